@@ -10,13 +10,14 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import Usage
-from mesh.base.names import base32
+from mesh.base.names import base32, project_from
 from mesh.base.ports import Member
 from mesh.records.kinds import CHECKOUT, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FOCUSES, FleetFilter, FleetRow, names_and_status
 from node.control.call import Call
+from node.control.unheard import unheard_note
 from node.daemon.last_look import LastLook
 from node.daemon.machine_names import find_machine
 from node.gate.rules.grammar import parse_rule_untrusted
@@ -47,6 +48,7 @@ class FleetHandlers:
         rules: Returns the lines of the setting ``rules``.
         extensions: Add the rows of terminals, and further fields, to the rows that ``fleet`` returns; applied in order.
         on_look: Called before a list is returned, and with True before each list of a watch.
+        warnings: Returns the protections of this machine that are not in force.
     """
 
     replica: Replica
@@ -59,6 +61,7 @@ class FleetHandlers:
     rules: Callable[[], Iterable[str]] = tuple
     extensions: list[Callable[[list[FleetRow]], list[FleetRow]]] = field(default_factory=list)
     on_look: Callable[[bool], Awaitable[None]] | None = None
+    warnings: Callable[[], Awaitable[list[str]]] | None = None
 
     def rows(self) -> list[FleetRow]:
         """Return the sessions of all machines of the owner."""
@@ -76,14 +79,16 @@ class FleetHandlers:
         def is_asked(machine: Member) -> bool:
             return not own and wanted.node in (None, base32(machine.node))
 
+        if self.warnings is not None and call.flag("warnings"):
+            for text in await self.warnings():
+                await call.event({"kind": "warning", "text": text})
         if call.flag("watch"):
             await self._watch(call, wanted, is_asked)
         if self.on_look is not None:
             await self.on_look(False)
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
-            names = ", ".join(machine.name for machine in silent)
-            await call.event({"kind": "note", "text": f"no answer from {names}; sessions that are shared from there are missing"})
+            await call.event({"kind": "note", "text": unheard_note([machine.name for machine in silent], "shared sessions")})
         return self._select(call, wanted, shared)
 
     async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:
@@ -123,7 +128,7 @@ class FleetHandlers:
             everything=call.flag("all"),
             looked_ms=self.last_look.at_ms() if call.flag("table") else None,
             status=call.optional_text("status"),
-            project=call.optional_text("project"),
+            project=project if (project := call.optional_text("project")) is None or project.isascii() else project_from(project),
             node=None if named is None else base32(find_machine(named, [self.replica.me, *self.replica.members()]).node),
             search=call.optional_text("search"),
             focus=focus,

@@ -27,6 +27,7 @@ from node.inbox.answers import answer_there, how_to_answer
 from node.inbox.call_text import PLAN_ACTION
 from node.inbox.exchange import ask_hooks, fetch_whole, run_serving
 from node.inbox.session_inbox import SessionInbox
+from node.inbox.unsaved import UnsavedWork
 from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
 from node.messages.inbox import DECISION, THERE, SessionRequest
@@ -35,6 +36,7 @@ from node.peers.news import MEMBER_CHANGED
 from node.peers.on_demand import whom_to_ask
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
+from node.supervisor import open_supervisor
 from node.tasks.api import Tasks
 from node.tasks.inbox.history import is_standing
 from node.tasks.inbox.inbox import InboxItem
@@ -224,13 +226,15 @@ async def open_inbox(
     folders = live.current.sessions_claude_dir
     sessions = SessionInbox(replica, watcher, journal, live, lambda: live.current.sessions_codex_wait_s, folders, read_clock)
     handlers = InboxHandlers(replica, channels, sealer, runs, sessions, lambda: bool(installed_agents(home)))
+    unsaved = UnsavedWork(home.gate_dir, sessions.decisions)
     hooks.observe(sessions.observe)
+    hooks.observe(unsaved.observe)
     hooks.respond(PERMISSION_REQUEST, sessions.permission_request)
     hooks.respond(PRE_TOOL_USE, sessions.ask_without_dialog)
     live.on_reload(sessions.wake)
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor("the inbox") as nursery:
         nursery.start_soon(sessions.run, runs.add_sessions(sessions))
-        nursery.start_soon(run_serving, channels, replica, sessions.item, handlers.has_hooks)
-        nursery.start_soon(handlers.run)
+        nursery.keep_running("the inbox", run_serving, channels, replica, sessions.item, handlers.has_hooks)
+        nursery.keep_running("the inbox", handlers.run)
+        nursery.keep_running("the inbox", unsaved.run)
         yield handlers
-        nursery.cancel_scope.cancel()

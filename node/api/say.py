@@ -22,7 +22,7 @@ from node.config.live import LiveSettings
 from node.control.call import Call
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.control.server import VerbHandler
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
 from node.daemon.machine_names import find_machine
 from node.home.paths import Home
 from node.hooks.plugins.receipts import installed_agents
@@ -30,12 +30,14 @@ from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.messages import say as wire
 from node.peers.on_demand import whom_to_ask
+from node.peers.rights import SPEAK, may
 from node.say import store
 from node.say.delivery import OUTCOME_S, Delivery, check_text, open_delivery
 from node.say.queue import Entry, MessageQueue
 from node.say.wake_codex import wake_codex
 from node.sessions.watcher import Watcher
-from node.tasks.inbox.answer_rules import session_refusal
+from node.supervisor import open_supervisor
+from node.tasks.state.channels import serve_channel
 
 REPLY_S = OUTCOME_S + 10.0
 """Seconds that another machine has to reply; then it counts as unreachable."""
@@ -157,7 +159,7 @@ class SayHandlers:
         limiter = trio.CapacityLimiter(SERVED_MAX)
         async with trio.open_nursery() as nursery:
             async for one in self.channels.incoming(range(wire.PURPOSE_SAY, wire.PURPOSE_SAY + 1)):
-                nursery.start_soon(self._serve, one, limiter)
+                nursery.start_soon(serve_channel, self._serve, one, limiter)
 
     async def _serve(self, one: Incoming, limiter: trio.CapacityLimiter) -> None:
         try:
@@ -198,17 +200,16 @@ async def open_say(
     """
 
     def refusal(sender: NodeId) -> Refused | None:
-        return None if sender == directory.me.node else session_refusal(directory.me, directory.member(sender), live.session_answerers())
+        return None if sender == directory.me.node else may(SPEAK, directory.me, directory.member(sender), live.rights()).refusal
 
     folders = live.current.sessions_codex_dir
 
     async def wake(session: str, text: str) -> bool:
         return await wake_codex(folders, watcher.process_of, session, text, live.current.programs["codex"])
 
-    with closing(open_rebuilt(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
+    with closing(open_renewable(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
         delivery = Delivery(MessageQueue(database, journal), watcher, read_clock, refusal, partial(installed_agents, home), wake)
-        async with open_delivery(delivery, hooks), trio.open_nursery() as nursery:
+        async with open_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
             handlers = SayHandlers(delivery, directory, channels)
-            nursery.start_soon(handlers.run_serving)
+            nursery.keep_running("messages to sessions", handlers.run_serving)
             yield handlers
-            nursery.cancel_scope.cancel()

@@ -23,8 +23,9 @@ from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
 from node.control.caller import CallingAgent
 from node.journal.journal import Journal
-from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord
+from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord, TaskSpec
 from node.sessions.status.summary import SessionState
+from node.supervisor import run_supervised
 from node.system.free_space import FreeBytes, free_bytes
 from node.system.inhibit_sleep import SleepInhibitor, holder_of
 from node.tasks.agent.monitor import AgentMonitor
@@ -368,9 +369,9 @@ class Tasks:
         """Let the gate advise on the prompts of delegated agents."""
         self._inbox.prompts.gate = gate
 
-    def add_lessons(self, lessons: LessonSource) -> None:
-        """Give lessons to the delegated agents that start here."""
-        self._queue.runner.lessons = lessons
+    def add_lessons(self, lessons: LessonSource, to_send: Callable[[TaskSpec, Path], Awaitable[str]]) -> None:
+        """Give lessons to the delegated agents that start here, and to those that start on a worker which reads none."""
+        self._queue.runner.lessons, self._submitter.lessons = lessons, to_send
 
     def item_json(self, item: InboxItem) -> dict[str, object]:
         """Convert an inbox item to the JSON object that scripts rely on."""
@@ -536,7 +537,7 @@ async def _run_services(context: TaskContext, journal: Journal, loopback: Loopba
         for service in (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context, loopback.own_input), input_sender, capacity):
             nursery.start_soon(service.run)
         nursery.start_soon(server.run_own, loopback.own)
-        nursery.start_soon(run_sweeps, context)
+        nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
         yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, input_sender, capacity)

@@ -75,7 +75,9 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
     assert ask(mini, "job.follow", job=job)["state"] == "ready"
     with pytest.raises(MeshError, match="changes files on laptop"):
         ask(mini, "job.accept", job=job)
-    assert ask(mini, "job.discard", job=job)["state"] == "discarded"
+    with pytest.raises(MeshError, match="drops the job's work on laptop"):
+        ask(mini, "job.discard", job=job)
+    assert ask(laptop, "job.discard", job=job)["state"] == "discarded"
     until("its refs are gone", lambda: job not in git(laptop, folder, "for-each-ref"))
 
 
@@ -91,6 +93,11 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
         ask(mini, "job.accept", job=job)
     ask(laptop, "job.accept", job=job)
     assert ((folder / "b.txt").read_text(), ask(mini, "job.show", job=job)["state"]) == ("dirty\n", "accepted")
+
+    job = start(laptop, folder, step("new", "echo only > c.txt"), on="mini")
+    ask(laptop, "job.follow", job=job)
+    laptop.run("undo", laptop.run("job", "discard", job).err.split()[-1])
+    assert git(laptop, folder, "show", f"refs/hivemesh/job/{job}/line:c.txt") == "only\n"
 
 
 @pytest.mark.soak
@@ -214,6 +221,7 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         laptop.up()
         until("the old job is gone", lambda: old not in str(ask(laptop, "job.list", all=True)))
         assert old not in git(laptop, folder, "for-each-ref")
+        assert any(old[:12] in warning and "hivemesh undo" in warning for warning in laptop.ask("status")["warnings"])
         rows = {row["job"]: row for row in ask(laptop, "job.list")["jobs"]}
         assert ("damaged" in rows[damaged]["reason"], "newer" in rows[newer]["reason"]) == (True, True)
         laptop.run("job", "list"), laptop.run("job", "show", damaged)

@@ -18,12 +18,14 @@ from typing import Any
 import pytest
 
 from tests.fakes.commands import PYTHONPATH
+from tests.fakes.damage import USUAL_DAMAGE
 from tests.fakes.phones import Visitor
 from tests.process.coordination import operate
 from tests.process.nodes import PROGRAM, until
 from tests.process.terminals import needs_tmux, open_terminal_network, wait_for
 from tests.process.test_nodes_fleet import ask_over_http
 from tests.released.comparison import lost
+from tests.released.damaged_home import DamagedHome
 from tests.released.full_home import OPTIONS, FullHome
 from tests.released.installation import V0_2_0, Installation
 
@@ -154,7 +156,7 @@ def test_what_waited_is_taken_up(opened: Opened) -> None:
 
 def test_nothing_is_set_aside_as_damaged(opened: Opened) -> None:
     laptop = opened.home.laptop
-    assert [path.name for path in laptop.home.rglob("*") if re.search(r"\.(damaged|suspect|anew)$", path.name)] == []
+    assert [path.name for path in laptop.home.rglob("*") if re.search(r"\b(damaged|suspect|anew)$", path.name)] == []
     assert [row for row in map(json.loads, (laptop.home / "log/node.log").read_text().splitlines()) if row["level"] not in ("debug", "info")] == []
     assert laptop.ask("access", "audit", "--verify")["ok"]
 
@@ -197,3 +199,29 @@ def test_the_cached_setup_is_used(opened: Opened) -> None:
     until("they are linked", partial(home.mini.up().sees, home.laptop))
     assert home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop).out == "installed\nMODE=test\n"
     assert runs.read_text() == before
+
+
+@pytest.fixture(scope="module")
+def damaged(opened: Opened) -> DamagedHome:
+    """The tests with it come last, since it stops the nodes."""
+    return DamagedHome(opened.home)
+
+
+def test_every_file_has_a_fate_when_it_is_damaged(damaged: DamagedHome) -> None:
+    assert damaged.without_fate() == []
+
+
+@pytest.mark.parametrize("damage", USUAL_DAMAGE)
+def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: DamagedHome, damage: str) -> None:
+    damaged.check(damaged.optional(), damage)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("damage", USUAL_DAMAGE)
+def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, damage: str) -> None:
+    for name in damaged.one_of_each():
+        damaged.check([name], damage)
+
+
+def test_the_node_goes_on_without_its_tasks_and_keeps_their_work_trees(damaged: DamagedHome) -> None:
+    damaged.check(["tasks.db"], "truncated")

@@ -11,12 +11,14 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Damaged, MeshError, Refused, Usage
-from mesh.base.names import NodeId, base32, project_name
+from mesh.base.names import NodeId, base32, typed_project
 from mesh.base.ports import Member
+from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FleetRow
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
+from node.daemon.readers import is_cut_off, make_brake_sealer
 from node.inbox.proposals import Proposal, Proposals
 from node.limits.hold.exchange import count_waiting, run_answers
 from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
@@ -33,6 +35,8 @@ from node.messages.hold import (
     Hold,
     HoldEnd,
 )
+from node.peers.rights import BRAKE, roles_for
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 from node.tasks.state.holds import StoredHolds
 from node.terminals.terminal import PREFIX_CHARS_MIN
@@ -41,23 +45,23 @@ CONFIRM_S = 3.0
 """Longest wait for the confirmations of live machines; the others are listed as unheard."""
 
 
-def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_hold(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the services, and add their handlers."""
     node, context = parts.node, parts.node.runs.context
-    records = HoldRecords(node.replica, node.replica, node.sealer)
-    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.replica))
+    records = HoldRecords(node.replica, node.replica, make_brake_sealer(node.keyring, node.replica))
+    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.keyring, node.replica), node.live.rights)
     context.brakes.at_start.append(holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
     handlers = HoldHandlers(holds, node.runs, parts.fleet.rows, node.inbox.sessions.proposals)
     parts.verbs.update({"hold.on": handlers.on, "hold.off": handlers.off, "hold.status": handlers.status})
     parts.warnings.append(handlers.warnings)
     # These run only once the other parts have added their brakes.
-    nursery.start_soon(holds.run)
-    nursery.start_soon(run_answers, holds)
+    nursery.keep_running("holds", holds.run)
+    nursery.keep_running("holds", run_answers, holds)
 
 
-def _is_too_old(replica: Replica, node: NodeId) -> bool:
-    return (heard := replica.heard.get(node)) is not None and heard.presence.revision < HOLD_REVISION
+def _is_too_old(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
+    return (heard := replica.heard.get(node)) is not None and (heard.presence.revision < HOLD_REVISION or is_cut_off(keyring, replica, node))
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +80,8 @@ class HoldHandlers:
     async def on(self, call: Call) -> object:
         """Set a hold; returns the status once the live machines have confirmed it."""
         scope, target = self._scope(call)
+        if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
+            raise Refused("only a machine with the role member or viewer holds other machines", reason="role", hint="to hold this one: hivemesh hold on --here")
         reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
         if scope == SESSION and call.agent is not None:
             await self._check_started(call, target)
@@ -100,7 +106,9 @@ class HoldHandlers:
         if ends:
             await self.holds.end(ends)
             await self._wait_confirmed()
-        resumed = (bool(resume) and self.holds.resume_rules(resume)) or waiting.resumed
+        if waiting.refused:
+            raise Refused("the hold has ended, but " * bool(ends) + waiting.refused, reason="not_named")
+        resumed = self.holds.resume(resume, self.holds.context.directory.me)[0] or waiting.resumed
         found = await self._status(call, scope, target, waiting.tasks - waiting.freed)
         return found | {"ended": [hold_json(one) for one in named], "starting": waiting.freed, "resumed": resumed}
 
@@ -117,7 +125,7 @@ class HoldHandlers:
             raise Usage("give only one of --here, --project and --session")
         if session is not None:
             return SESSION, self._find_session(session)
-        return (PROJECT, project_name(project)) if project is not None else (MACHINE if call.flag("here") else 0, "")
+        return (PROJECT, typed_project(project)) if project is not None else (MACHINE if call.flag("here") else 0, "")
 
     def _find_session(self, text: str) -> str:
         """Return ``AGENT:SESSION`` for the start of an id or a terminal's name; a paused session need not be listed any more."""
@@ -157,7 +165,7 @@ class HoldHandlers:
         return store.holds()
 
     def _others(self) -> list[Member]:
-        return sorted((one for one in self.holds.context.directory.members() if one.mine and one.is_in), key=lambda one: one.name)
+        return sorted(self.holds.others(), key=lambda one: one.name)
 
     async def _wait_confirmed(self) -> None:
         holds = self.holds

@@ -10,6 +10,7 @@ from pathlib import Path
 from mesh.base.errors import MeshError, Usage
 from node.api.rules import changes, own_lines, unapplied_edits
 from node.cli.console import Console, shown
+from node.config.last_used import remember_settings
 from node.config.settings import load_settings
 from node.gate.compiled import read_compiled
 from node.home.lock import make_home
@@ -40,6 +41,7 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         yield outcome
         try:
             write_rules_file(home, load_settings(home, console.environ))
+            remember_settings(home)
             outcome["applied"] = True
         except Usage as error:
             console.warn(f"warning: saved, but not in force: {shown(error.message)}")
@@ -59,11 +61,14 @@ def write_journal(console: Console, events: Sequence[tuple[str, str]], **fields:
         return
     from mesh.base.clock import read_clock
     from mesh.base.db import Database
+    from node.home.preflight import emptied
     from node.journal import store
     from node.journal.events import stored
 
     entries = [store.Entry(read_clock().wall_ms, event, stored({"rule": line, **fields})) for event, line in events]
     try:
+        if damage := emptied(console.home.journal_db):  # Opening it would hide that from the node.
+            raise damage
         with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
             database.write_now(lambda connection: store.append(connection, entries))
     except MeshError as error:

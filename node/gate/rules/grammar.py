@@ -54,7 +54,7 @@ _FORMS = {
     "errors": (r"[0-9]{1,6}", "a whole number"),
     "times": (r"[1-9][0-9]{0,5}", "a whole number above 0"),
     "for": (r"[0-9]{1,6}[smhd]?", "a duration such as 30s, 5m or 2h"),
-    "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it"),
+    "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it, or the whole name of its folder"),
     "role": (r"[a-z][a-z0-9_-]{0,31}", "a role's name without its project, such as reviewer"),
     "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
     "inbox": ("any|permission|question|task|proposal|problem|gate", "any, permission, question, task, proposal, problem or gate"),
@@ -65,6 +65,7 @@ _FORMS = {
     "danger": _YES_OR_NO,
 }
 """Pairs whose case means nothing: the valid values as a regular expression, and in words."""
+_SUBCOMMAND = r"(push|commit|checkout|rebase|stash|filter-branch|publish|unpublish|destroy|prune|system prune|delete(?! from\b)|(reset|clean|branch)(?= -))( |\Z)"
 _QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
 _WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
 _URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?:\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
@@ -175,9 +176,14 @@ def pattern_commands(pattern: str) -> list[list[str]]:
     return [command for command in commands if command]
 
 
+def lacks_program(pattern: str) -> bool:
+    """Tell whether a pattern begins with a well-known subcommand, as ``push --force`` does, where a program must stand."""
+    return re.match(_SUBCOMMAND, pattern) is not None
+
+
 def pattern_from_substring(text: str) -> str:
     """Convert a text that claudectl looks for anywhere in a line to a pattern for ``deny``: a last long option may go on."""
-    text = text.strip()
+    text = "* " * lacks_program(text.strip()) + text.strip()
     return text + "*" if re.search(r"(^| )--[\w-]+\Z", text[-200:]) else text
 
 
@@ -216,6 +222,10 @@ def _pairs(action: str, words: list[str]) -> dict[str, str]:
             raise ValueError(f"{action} has no {name[:20]}=; use {', '.join(_NAMES[action])}")
         if name in pairs:
             raise ValueError(f"{name}= is given twice; write two lines")
+        if name == "project" and not value.isascii() and not {"*", "/"} & set(value):
+            from mesh.base.names import project_from  # slow to import
+
+            value = project_from(value)
         if name in _FORMS:
             value = value.lower()
             if not re.fullmatch(_FORMS[name][0], value):

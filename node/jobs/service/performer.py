@@ -38,6 +38,7 @@ from node.jobs.state.events import Answered, Done, Ended, Event, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
+from node.supervisor import Supervisor
 from node.tasks.state.context import TaskContext
 
 
@@ -73,7 +74,7 @@ class Performer:
     work: Work
     history: History
     decisions: Decisions
-    nursery: trio.Nursery
+    nursery: Supervisor
     changed: Callable[[], None]
 
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
@@ -153,8 +154,8 @@ class Performer:
             self.decisions.withdraw(action.id)
 
     async def finish(self, run: JobRun, tasks: list[str]) -> None:
-        """Tell the history of a job's end, and drop the refs of a discarded one and of its tasks."""
+        """Tell the history of a job's end, and set aside the refs of a discarded one and of its tasks."""
         job = run.job
         await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
         if job.state == "discarded":
-            await Line(self.context, job.id, run.origin.base).remove(tasks)
+            await Line(self.context, job.id, run.origin.base).discard(tasks)

@@ -22,10 +22,19 @@ from node.limits.spend import store
 from node.limits.spend.entries import name_of
 from node.limits.spend.ledger import RETRY_S, FleetLedger
 from node.limits.spend.records import BODY_BYTES_MAX, own_bodies
-from node.messages.spend import PURPOSE_SPEND, SPEND_MESSAGES, SPEND_REVISION, AskEntries, Entries, SpendBody
+from node.messages.spend import (
+    PURPOSE_SPEND,
+    SPEND_MESSAGES,
+    SPEND_REVISION,
+    AskEntries,
+    Entries,
+    FleetUse,
+    SpendBody,
+)
 from node.peers.news import MEMBER_CHANGED, pause_s
 from node.peers.on_demand import whom_to_ask
 from node.sessions.transcripts.charges import SLOT_MS
+from node.tasks.state.channels import serve_channel
 
 PAUSE_S = 0.2
 """Pause after a record was published or entries were fetched; changes in between are combined."""
@@ -79,7 +88,13 @@ class Exchange:
         self._tried_s: dict[NodeId, float] = {}
 
     def _others(self) -> list[Member]:
-        return [one for one in self._replica.members() if one.mine and one.is_in and "member" in one.roles]
+        """List the machines whose use counts here: the members, and the workers that have announced any."""
+        own = [one for one in self._replica.members() if one.mine and one.is_in] if self._replica.me.is_reader else []
+        return [one for one in own if "member" in one.roles or ("worker" in one.roles and self._replica.entries(SPEND, one.node))]
+
+    def use_besides(self, worker: NodeId, project: str) -> FleetUse:
+        """Sum up the use of all machines but a worker, which gets these sums with a task of a project."""
+        return self._ledger.use_besides(self._lineage(worker), project)
 
     def _lineage(self, node: NodeId) -> NodeId:
         """Return the id of a machine's first key; its entries are stored under it, so that they count once after a rotation."""
@@ -115,7 +130,7 @@ class Exchange:
             try:
                 state = (self._ledger.database.read(partial(store.serial_of, node=store.HERE)), me.node, me.roles, len(self._replica.members_now.certificates))
                 if state != published or trio.current_time() >= next_s:
-                    if "member" in me.roles and me.is_in:
+                    if not me.roles.isdisjoint(("member", "worker")) and me.is_in:
                         await self._publish()
                     published, next_s = state, trio.current_time() + LOOK_S
             except MeshError as error:
@@ -128,13 +143,16 @@ class Exchange:
     async def _publish(self) -> None:
         now_ms = self._ledger.clock().wall_ms
         fresh = {key: body for key, body, at_ms in self._bodies(self._replica.me.node) if abs(now_ms - at_ms) < RENEW_MS}
-        for key, body in reversed(self._ledger.database.read(partial(own_bodies, now_slot=now_ms // SLOT_MS)).items()):
+        for key, whole in reversed(self._ledger.database.read(partial(own_bodies, now_slot=now_ms // SLOT_MS)).items()):
+            # Other workers can open the records of a mere worker, so those only say that there is something to fetch.
+            body = whole if self._replica.me.is_reader else replace(whole, projects=())
             if fresh.get(key) != body:
                 await self._replica.publish(SPEND, key, self._sealer.seal(encode(body)))
 
     async def run_listen(self) -> None:
         """Count the others' records and fetch their entries, until cancelled. Who watches acceptances is woken when a group key arrives."""
         unheard: list[str] = []
+        self._revisions = {}
         async with trio.open_nursery() as nursery, self._replica.changes({SPEND, ACCEPTANCE, MEMBER_CHANGED}) as changes:
             while True:
                 revisions, others = self._replica.revisions(SPEND), self._others()
@@ -160,14 +178,16 @@ class Exchange:
         return member is not None and member.state == "live" and member.linked == linked
 
     async def _run_fetch(self, node: NodeId) -> None:
-        wait_s = PAUSE_S
-        while self._is_due(node, linked=True):
-            wait_s = PAUSE_S if await self._try_fetch(node) else min(2 * wait_s, RETRY_S_MAX)
-            if wait_s > RETRY_S:
-                self._failed.add(node)
-            self._ledger.note_change()
-            await trio.sleep(wait_s)
-        self._fetching.remove(node)
+        try:
+            wait_s = PAUSE_S
+            while self._is_due(node, linked=True):
+                wait_s = PAUSE_S if await self._try_fetch(node) else min(2 * wait_s, RETRY_S_MAX)
+                if wait_s > RETRY_S:
+                    self._failed.add(node)
+                self._ledger.note_change()
+                await trio.sleep(wait_s)
+        finally:
+            self._fetching.remove(node)
 
     async def run_fetch_unlinked(self) -> None:
         """Fetch from the machines without a link in turns, until cancelled; else each reply of an agent would make all machines dial its machine."""
@@ -230,7 +250,7 @@ class Exchange:
         async with trio.open_nursery() as nursery:
             async for incoming in self._channels.incoming(range(PURPOSE_SPEND, PURPOSE_SPEND + 1)):
                 await places.acquire()
-                nursery.start_soon(self._serve, incoming, places)
+                nursery.start_soon(serve_channel, self._serve, incoming, places)
 
     async def _serve(self, incoming: Incoming, places: trio.Semaphore) -> None:
         read = self._ledger.database.read

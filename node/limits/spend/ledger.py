@@ -17,6 +17,7 @@ from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.agents.pricing import ModelTotal
+from node.gate.projects.names import names_of
 from node.limits.spend import store
 from node.limits.spend.entries import Amount, Place, growth, name_of, priced, settle
 from node.limits.spend.periods import Calendar, PeriodClock
@@ -24,7 +25,7 @@ from node.limits.spend.price_file import PriceFile
 from node.limits.spend.records import UNNAMED_MODEL, Excess, excess
 from node.limits.spend.store import Sum
 from node.limits.spend.use import Period, Used
-from node.messages.spend import SpendBody
+from node.messages.spend import AMOUNT_MAX, FleetUse, PeriodUse, SpendBody
 from node.sessions.transcripts import charges
 from node.sessions.transcripts.charges import SLOT_MS, Account
 from node.sessions.watcher import Watcher
@@ -37,6 +38,7 @@ AHEAD_SLOTS = 7 * 96
 """Slots after the present whose use counts in the current period, since a clock was set back or is ahead."""
 RETRY_S = 5.0
 PRUNE_S = 86_400.0
+_TOLD: tuple[tuple[Period, bool], ...] = (("day", False), ("week", False), ("day", True), ("week", True), ("ever", True))
 
 _log = logging.getLogger(__name__)
 
@@ -60,6 +62,7 @@ class FleetLedger:
         self.troubles: dict[str, str] = {}
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
+        self._told: dict[str, FleetUse] = {}
         self._watcher = watcher
         self._period_clock = PeriodClock(clock())
         self._changed, self._due = trio.Event(), trio.Event()
@@ -104,7 +107,25 @@ class FleetLedger:
 
     def period(self, period: Period, project: str | None = None) -> Used:
         """Return the use in the current period."""
-        return self.since(self._start_ms(period), project)
+        start_ms = self._start_ms(period)
+        used, fresh = self.since(start_ms, project), (told for name, told in self._told.items() if project in (None, name) and told.at_ms >= start_ms)
+        sums = [one for told in fresh for one in told.periods if (one.period, one.is_of_project) == (period, project is not None)]
+        return replace(used, micro=used.micro + max(one.micro for one in sums), tokens=used.tokens + max(one.tokens for one in sums)) if sums else used
+
+    def use_besides(self, worker: NodeId, project: str) -> FleetUse:
+        """Sum up the use of all machines but one, which is named by its first key; periods that cannot be read are left out."""
+        found = []
+        with suppress(MeshError):
+            for period, is_of_project in _TOLD:
+                sums = [one for one in self.sums("node", self._start_ms(period), project if is_of_project else None) if one.key != worker]
+                found.append(PeriodUse(period, is_of_project, min(sum(one.micro for one in sums), AMOUNT_MAX), min(sum(one.tokens for one in sums), AMOUNT_MAX)))
+        return FleetUse(self.clock().wall_ms, tuple(found))
+
+    def take_told(self, project: str, told: FleetUse) -> None:
+        """Count the other machines' use that came with a task, unless a later sum for its project is known."""
+        if project not in self._told or told.at_ms > self._told[project].at_ms:
+            self._told[project] = told
+            self.note_change()
 
     def since(self, at_ms: int, project: str | None = None) -> Used:
         """Return the use since a time."""
@@ -141,7 +162,7 @@ class FleetLedger:
 
         found, ahead = self.database.read(read)
         for one in ahead:
-            if one.slot >= first and (name is None or one.use.project in (name, None)):
+            if one.slot >= first and (name is None or one.use.project in (*names_of(name), None) or name in names_of(one.use.project or "")):
                 keys = {"project": one.use.project or name or "", "node": one.node, "model": UNNAMED_MODEL, "day": self.calendar.day_of(one.slot).isoformat()}
                 found.append(Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0))
         return found

@@ -19,11 +19,12 @@ import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
-from node.checkouts.worktrees import Worktrees
+from node.checkouts.worktrees import Removal, Worktrees
 from node.journal.journal import Journal
 from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
 from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
 from node.sessions.transcripts.workspace import read_place
+from node.supervisor import Supervisor, contained
 from node.system.open_at import inode_of
 from node.system.processes import start_time
 from node.system.remove import remove_folder, remove_parts
@@ -41,7 +42,6 @@ from node.tasks.launcher.executor_handle import (
     reattach,
 )
 from node.tasks.launcher.kill import continue_stopped, kill_processes
-from node.tasks.state.containment import contained
 from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
 from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
 from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, check_terminal
@@ -49,7 +49,8 @@ from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
 from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
-from node.terminals.host.changes import COLLECT_FOLDER, check_fetched
+from node.tasks.worker.uncollected import set_work_aside
+from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, is_fetched
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
@@ -89,7 +90,7 @@ class TerminalHost:
     journal: Journal
     scrollback: Callable[[], int]
     is_running: Callable[[str, str], Awaitable[bool]]
-    nursery: trio.Nursery
+    nursery: Supervisor
     moved_to: Callable[[str, str], str | None] = lambda agent, session: None
     resume_options: Callable[[str, str], tuple[str, ...]] = lambda agent, session: ()
     _naming: trio.Lock = field(default_factory=trio.Lock)
@@ -101,7 +102,7 @@ class TerminalHost:
         for terminal in self.terminals.local():
             may_resume = not terminal.by_agent and not self.terminals.context.is_expelled(terminal.opener)
             self.nursery.start_soon(self._find_again, terminal.id, resume_lost and may_resume)
-        self.nursery.start_soon(self._open_accepted)
+        self.nursery.keep_running("terminals", self._open_accepted)
 
     async def _find_again(self, id_: str, resume_lost: bool) -> None:
         task = self.terminals.task(id_)
@@ -206,8 +207,8 @@ class TerminalHost:
                     await self._open(task)
             except MeshError as fault:
                 await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
-        if failure.unforeseen:
-            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.unforeseen}; to report it, there: hivemesh debug bundle"))
+        if failure.error is not None and failure.is_unforeseen:
+            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.error.message}; on its machine, {failure.error.hint}"))
         self._busy.discard(task.key)
 
     async def _wait_for_brakes(self, task: Task) -> Task:
@@ -227,7 +228,7 @@ class TerminalHost:
             if task.final:
                 await self._discard(task, state)
                 return
-            await self._launch(task, setup)
+            await self._launch_or_fail(task, setup)
         except MeshError:
             await self._discard(task, state)
             raise
@@ -274,6 +275,14 @@ class TerminalHost:
             raise Usage("the path of that folder is too long")
         project = truncate((await trio.to_thread.run_sync(read_place, str(place))).project or "", NAME_BYTES_MAX)
         return TerminalState(session="" if spec.fork else spec.resume, project=project, cwd=os.fsencode(place), worktree=tree), None
+
+    async def _launch_or_fail(self, task: Task, setup: SetupState | None) -> None:
+        """Launch a listed terminal; an unforeseen error ends it as any other does, or it would stay ``starting`` and keep its name."""
+        with contained(f"terminal {task.text_id}", but=(MeshError,)) as failure:
+            await self._launch(task, setup)
+        if failure.error is not None:
+            await self._advance(task, CannotStart(OurFault.kind, _sentence(failure.error)))
+            raise failure.error
 
     async def _launch(self, task: Task, setup: SetupState | None) -> None:
         """Start the executor of a terminal that is recorded as starting; returns once its program or setup script runs.
@@ -381,8 +390,8 @@ class TerminalHost:
                     post.send_nowait(fault)
                 finally:
                     self._busy.discard(key)
-            if failure.happened:
-                post.send_nowait(OurFault(failure.unforeseen or "the terminal's files cannot be used", hint="to report it: hivemesh debug bundle"))
+            if failure.error is not None:
+                post.send_nowait(failure.error)
 
         self._busy.add(key)
         self.nursery.start_soon(run)
@@ -420,7 +429,7 @@ class TerminalHost:
             task = _next_attempt(self.terminals.task(id_), session, context.now_ms())
             await context.store.put(task)
         context.signals.wake(task.key)
-        await self._launch(task, None)
+        await self._launch_or_fail(task, None)
         self._record("terminal.restarted", task)
 
     async def rename(self, id_: str, name: str) -> None:
@@ -431,21 +440,18 @@ class TerminalHost:
             await self.terminals.update(id_, lambda state: replace(state, name=name))
         self._record("terminal.renamed", self.terminals.task(id_))
 
-    async def remove(self, id_: str, *, worktree: bool = False, force: bool = False) -> str:
+    async def remove(self, id_: str, *, worktree: bool = False, force: bool = False) -> Removal:
         """End a terminal and take it off the list.
 
         Args:
             id_: Id of the terminal.
             worktree: Remove the work tree that was made for it too.
-            force: Do so although there is work that is stored nowhere else.
-
-        Returns:
-            The ref with the uncommitted work of the work tree, or empty.
+            force: Do so although there is work that is stored nowhere else, which is set aside.
         """
         task = self.terminals.task(id_)
         return await self._alone(task.key, partial(self._remove, task, worktree, force))
 
-    async def _remove(self, task: Task, worktree: bool, force: bool) -> str:
+    async def _remove(self, task: Task, worktree: bool, force: bool) -> Removal:
         path, guards_tree = self._worktree_of(task) if worktree else None, task.spec.tree is not None and not force
         if path is not None:
             await self.worktrees.check_removal(path, force=force)
@@ -454,10 +460,14 @@ class TerminalHost:
         await self.kill(task.text_id)
         if guards_tree:  # The program may have written until its end.
             await check_fetched(self.terminals.context, self.terminals.task(task.text_id))
-        kept = await self.worktrees.remove(path, force=force) if path is not None else None
+        removal = await self.worktrees.remove(path, force=force) if path is not None else Removal()
+        if task.spec.tree is not None:
+            context = self.terminals.context
+            is_stored = guards_tree or await is_fetched(context, self.terminals.task(task.text_id))
+            removal = Removal(copy=await set_work_aside(context, context.folder_of(task.key), "hivemesh rm", inode=task.inode, only_ignored=is_stored))
         self._record("terminal.removed", task)
         await self._forget(task)
-        return kept or ""
+        return removal
 
     def _worktree_of(self, task: Task) -> Path | None:
         assert task.terminal is not None

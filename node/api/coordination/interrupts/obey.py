@@ -14,21 +14,22 @@ from functools import partial, reduce
 
 import trio
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.printable import one_line
 from node.api.coordination.parts import CoordinationParts
 from node.control.call import Call
 from node.inbox.decisions import Decision
 from node.limits.budgets.limit_lines import Subject
-from node.limits.budgets.pauses import PAUSED_MAX
-from node.mail.database import FAULTS
+from node.limits.budgets.pauses import BY_MAIL, PAUSED_MAX
 from node.mail.handoffs.attachment import Attachment, attachment_untrusted
-from node.mail.interrupts.rights import BY_MAIL, Sender, lifted, ruling, source_of
+from node.mail.interrupts.rights import Sender, lifted, ruling, source_of
 from node.mail.message import ANSWER, ENDS, INTERRUPTS, NOTICE, Address, Draft, Message
 from node.mail.service import Mail
 from node.mail.state import id_from
+from node.roles.address import is_role
 from node.roles.party import Party
 from node.roles.service import Roles
+from node.supervisor import contained
 from node.tasks.state.task import WORKED
 
 LOOK_S = 0.5
@@ -41,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 def named(party: Party) -> str:
     """Name a sender in a sentence of the node."""
-    who = {"person": "a person", "node": "HiveMesh"}.get(party.kind) or f"the agent {party.role or (party.session or party.task)[:8]}"
+    who = {"person": "a person", "node": "HiveMesh"}.get(party.kind) or f"the agent {party.role if is_role(party.role) else (party.session or party.task)[:8]}"
     return one_line(f"{who} on {party.name}", 60)
 
 
@@ -69,7 +70,7 @@ class Interrupts:
         mail.withheld.append(self._is_withheld)
         mail.on_arrival.append(lambda message: self._arrived.set() if message.kind in _OBEYED else None)
         mail.on_change.append(self._forget)
-        self.parts.nursery.start_soon(self._run)
+        self.parts.nursery.keep_running("interrupts", self._run)
 
     def _is_withheld(self, message: Message) -> bool:
         return message.kind in _OBEYED and message.id not in self._told
@@ -84,7 +85,7 @@ class Interrupts:
         if draft.any or draft.to.role in ("person", "supervisor"):
             raise Usage(f"a message of the kind {draft.kind} goes to one session or role", hint="see hivemesh role list")
         call = args.get("call")
-        holders = self.roles.holders(self.roles.resolve(str(draft.to), sender.project), sender.project) if sender.kind != "person" else []
+        holders = self.roles.holders(self.roles.resolve(str(draft.to), sender.project, sender.repository), sender.project) if sender.kind != "person" else []
         target = holders[0].session if holders else ""
         data = Attachment(started=target if isinstance(call, Call) and self._has_started(call, target) else "")
         is_asked = ruling(draft.kind, _relation(sender, data, target), "", ()) == "ask"
@@ -109,10 +110,9 @@ class Interrupts:
     async def _run(self) -> None:
         while True:
             self._arrived = trio.Event()
-            try:
+            with contained("obeying an interrupt") as failure:
                 is_left = await self._obey_all()
-            except FAULTS as fault:
-                _log.warning("an interrupt is not obeyed yet: %s", fault.message if isinstance(fault, MeshError) else type(fault).__name__)
+            if failure.error is not None:
                 is_left = True
                 await trio.sleep(10 * LOOK_S)
             with trio.move_on_after(LOOK_S if is_left else float("inf")):
@@ -150,7 +150,7 @@ class Interrupts:
             raise Refused(f"only a person may send {kind} to this session; send it with --when person", reason="not_yours")
         if kind == "input":
             await self._ask(message, session)
-        elif kind in _MAY_BE_TOLD and (found == "tell" or (kind == "compact" and not self._compact(session))):
+        elif kind in _MAY_BE_TOLD and (found == "tell" or (kind == "compact" and not (self.mail.directory.speaks(message) and self._compact(session)))):
             self._told.add(message.id)
             for observer in self.mail.on_arrival:
                 observer(message)
@@ -170,12 +170,16 @@ class Interrupts:
         if not to_lift:
             return "it was not paused"
         if is_free := set(to_lift) == pauses.of(session.agent, session.session).keys():  # First, since a paused session gets no mail.
-            words = f" Their words: {message.text}" if message.sender.kind == "person" and message.text != message.kind else ""
+            words = f" Their words: {message.text}" if message.sender.kind == "person" and self._has_words(message) else ""
             text = f"Your pause was ended by {named(message.sender)}. Go on with your work, and repeat the call that was denied.{words}"
             await self.mail.send(self.mail.me, Draft(_address(session), text, NOTICE, id=id_from("resumed", message.id)))
         for source in to_lift:
             pauses.resume(session.agent, session.session, source)
         return "resumed" if is_free else "this pause has ended, but another one holds"
+
+    def _has_words(self, message: Message) -> bool:
+        """Tell whether an interrupt has a text that may stand in a sentence of the node."""
+        return message.text != message.kind and self.mail.directory.speaks(message)
 
     async def _pause(self, message: Message, session: Party) -> str:
         operate, is_stop, source = self.parts.operate, message.kind == "stop", source_of(message.sender)
@@ -185,7 +189,7 @@ class Interrupts:
             for agent, gone, its, _ in all_:
                 if its.startswith(BY_MAIL) and gone not in listed:
                     pauses.resume(agent, gone, its)
-        reason = f"by {named(message.sender)}, until `hivemesh send {session.session[:13]} --kind resume`" + (f"; their words: {one_line(message.text, 200)}" if message.text != message.kind else "")
+        reason = f"by {named(message.sender)}, until `hivemesh send {session.session[:13]} --kind resume`" + (f"; their words: {one_line(message.text, 200)}" if self._has_words(message) else "")
         was_stopped = pauses.of(session.agent, session.session).get(source, {}).get("stop", False)
         pauses.pause(session.agent, session.session, source, reason, stop=is_stop or was_stopped)
         task = next((one for one in runs.context.store.live(WORKED) if one.text_id == session.session), None)
@@ -204,7 +208,7 @@ class Interrupts:
     async def _ask(self, message: Message, session: Party) -> None:
         what = f"{named(message.sender)} asks for your word to session {session.role or session.session[:8]}"
         text = f"Unchecked text from {named(message.sender)}:\n{message.text}"
-        decision = Decision(f"input {message.id}", "question", what, text, partial(self._answer, message, session), project=session.project)
+        decision = Decision(f"input {message.id}", "question", what, text, partial(self._answer, message, session), project=session.project, passes_words=True)
         await self.parts.operate.node.inbox.sessions.decisions.open(decision)
         self._asked.add(message.id)
 

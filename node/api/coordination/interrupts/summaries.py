@@ -74,7 +74,8 @@ class Summaries:
             if found := await _ask(endpoint, event.text, others):
                 what, text = f"pass a summary from {source.role} to {found[0]}", f"Unchecked text of the model, from the last words of {source.role}:\n{found[1]}"
                 settle = partial(self._settle, source, *found)
-                await node.inbox.sessions.decisions.open(Decision(f"summary {source.role}@{source.project}", "proposal", what, text, settle, ("send", "drop"), source.project))
+                key = f"summary {source.role}@{source.project}"
+                await node.inbox.sessions.decisions.open(Decision(key, "proposal", what, text, settle, ("send", "drop"), source.project, passes_words=True))
         except MeshError as error:
             _log.info("no summary is proposed: %s", error.message)
 
@@ -82,7 +83,7 @@ class Summaries:
         if option == "drop":
             return "nothing is sent"
         mail, text = await self.parts.mail.load(), f"A summary of the work of {source.role}, which a person passed on: {summary if option else words}"
-        return f"sent as message {(await mail.send(mail.me, Draft(Address(role, source.project), text))).id[:12]}"
+        return f"sent as message {(await mail.send(mail.me, Draft(Address(role, source.project, repository=source.repository), text))).id[:12]}"
 
 
 async def _ask(endpoint: Endpoint, words: str, others: dict[str, str]) -> tuple[str, str] | None:
