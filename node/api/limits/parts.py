@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
-import trio
-
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
@@ -20,6 +18,7 @@ from node.limits.quota.tracker import QuotaTracker
 from node.limits.spend.use import Ledger
 from node.notices.notices import Notices
 from node.say.delivery import Delivery
+from node.supervisor import Supervisor
 
 
 @dataclass(slots=True)
@@ -56,6 +55,6 @@ class LimitParts:
     def __post_init__(self) -> None:
         self.pauses = Pauses(self.node.home.gate_dir, self.node.journal)
 
-    def announce(self, nursery: trio.Nursery, event: str, text: str) -> None:
+    def announce(self, nursery: Supervisor, event: str, text: str) -> None:
         """Send a notice in the background."""
         nursery.start_soon(partial(self.notices.announce, event, text, desktop=self.node.live.notify()))
