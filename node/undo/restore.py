@@ -56,7 +56,7 @@ def restore(store: str, copy: Copy) -> Restored:
         in_the_way |= {path for path in manifest["absent"] if _first_obstacle(path) == path and not stat.S_ISDIR(os.lstat(path).st_mode)}
         losses = [Loss(in_the_way, DELETED | {BUILD_OUTPUT})]
         losses += [Loss(_staged_otherwise(part), (), staged=True) for part in manifest["repositories"]]
-        done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you"), [], [])
+        done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id), [], [])
         parts = [_GitRestore(part, f"{copy.folder}/{number}.pack", copy.id, done) for number, part in enumerate(manifest["repositories"])]
         for part in parts:
             part.prepare()

@@ -26,7 +26,7 @@ WHAT_CHARS_MAX = 200
 _PIECE_BYTES = 1 << 20
 
 
-def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, limits: Limits | None = None, link: bool = False) -> Copy | None:
+def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, limits: Limits | None = None, link: bool = False, spared: str = "") -> Copy | None:
     """Save what one or several losses would destroy for good, as one copy.
 
     Args:
@@ -36,6 +36,7 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
         by: The session or part of HiveMesh, for the list.
         limits: Bounds for a caller that cannot wait; without them a full store refuses nothing.
         link: Make hard links where possible. Only for a caller that deletes the originals next.
+        spared: Id of a copy that must not make room for this one.
 
     Returns:
         The copy; None if everything exists elsewhere.
@@ -59,7 +60,7 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
         if newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000:
             return newest[0]  # The same call again, as after a person's yes.
         _check_size(found.size, limits)
-        if not make_room(store, at_ms, found.size) and limits:
+        if not make_room(store, at_ms, found.size, spared=spared) and limits:
             raise NotSaved(f"the copies of the last day fill the {STORE_BYTES_MAX // 10**9} GB that are kept")
         os.makedirs(store, 0o700, exist_ok=True)
         os.mkdir(folder, 0o700)

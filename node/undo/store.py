@@ -82,8 +82,11 @@ def list_copies(store: str, count_max: int | None = None) -> list[Copy]:
     return copies
 
 
-def make_room(store: str, now_ms: int, size: int = 0) -> bool:
-    """Delete expired copies and what a killed saving left, and old copies until one more fits; return whether it does."""
+def make_room(store: str, now_ms: int, size: int = 0, *, spared: str = "") -> bool:
+    """Delete expired copies and what a killed saving left, and old copies until one more fits; return whether it does.
+
+    The copy with the id ``spared`` stays.
+    """
     for match in _matching(store, PART_PATTERN):
         if now_ms - int(match[1]) > YOUNG_MS:
             shutil.rmtree(f"{store}/{match[0]}", ignore_errors=True)
@@ -93,7 +96,7 @@ def make_room(store: str, now_ms: int, size: int = 0) -> bool:
     fits = size + sum(young) <= STORE_BYTES_MAX and len(young) < COPIES_MAX
     for one in stored:
         is_in_the_way = fits and (total > STORE_BYTES_MAX or count >= COPIES_MAX)
-        if now_ms - one.at_ms >= KEPT_MS or is_in_the_way:
+        if one.id != spared and (now_ms - one.at_ms >= KEPT_MS or is_in_the_way):
             shutil.rmtree(one.folder, ignore_errors=True)
             total, count = total - one.size, count - 1
     return fits

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import shutil
 from pathlib import Path
@@ -12,7 +13,7 @@ from mesh.base.errors import OurFault, Refused
 from node.undo.loss import EDITED, IGNORED, UNTRACKED, Loss
 from node.undo.restore import restore
 from node.undo.save import set_aside
-from node.undo.store import Copy
+from node.undo.store import Copy, list_copies
 from tests.fakes.destroyed import make_busy_tree, picture, shell
 
 PRUNE = "git reflog expire --expire-unreachable=now refs/heads/main HEAD; git gc -q --prune=now"
@@ -134,6 +135,17 @@ def test_what_would_be_overwritten_is_set_aside_first(tree: Path, store: str) ->
     assert not (tree / "src/deleted.c").exists()
     restore(store, replaced)
     assert shell(tree, "git show :src/both.c; cat src/both.c src/deleted.c") == "newer\nnewest\nkept\n"
+
+
+@pytest.mark.parametrize("days", [2, 15])
+def test_the_copy_that_is_put_back_does_not_make_room_for_what_it_overwrites(tree: Path, store: str, days: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    copy = saved(store, Loss([f"{tree}/.env"]))
+    os.rename(copy.folder, copy.folder.replace(str(copy.at_ms), str(copy.at_ms - days * 86_400_000)))
+    monkeypatch.setattr("node.undo.store.COPIES_MAX", 1)
+    (tree / ".env").write_text("new")
+
+    assert restore(store, list_copies(store)[0]).replaced is not None
+    assert (tree / ".env").read_text() == "KEY=1\n"
 
 
 def test_nothing_is_written_through_a_link_that_replaced_the_tree(tree: Path, store: str, tmp_path: Path) -> None:
