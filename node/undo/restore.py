@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
 from mesh.base.errors import OurFault, Refused
-from node.gate.work_tree import WorkTree, resolved
+from node.gate.work_tree import WorkTree, is_within, resolved
 from node.undo.folders import Parents
 from node.undo.loss import BUILD_OUTPUT, DELETED, Loss, NotSaved
 from node.undo.only_copies import SECONDS_MAX
@@ -58,9 +58,14 @@ def restore(store: str, copy: Copy) -> Restored:
         losses += [Loss(_staged_otherwise(part), (), staged=True) for part in manifest["repositories"]]
         done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id), [], [])
         parts = [_GitRestore(part, f"{copy.folder}/{number}.pack", copy.id, done) for number, part in enumerate(manifest["repositories"])]
+        # Git makes a linked work tree only in an empty folder, and only once its repository, which may be among the files, is back.
+        tops = [part["top"] for part in manifest["repositories"] if part["is_unlinked"]]
+        paths = {*files, *in_the_way, *folders}
+        linked = {path for path in paths if any(is_within(path, top) for top in tops)}
+        _write_files(files, in_the_way, folders, paths - linked)
         for part in parts:
             part.prepare()
-        _write_files(files, in_the_way, folders)
+        _write_files(files, in_the_way, folders, linked)
         for part in parts:
             part.finish()
         for path in reversed(folders):
@@ -112,18 +117,19 @@ def _first_obstacle(path: str) -> str:
     return folder
 
 
-def _write_files(files: Mapping[str, tuple[str, int]], in_the_way: set[str], folders: list[str]) -> None:
-    """Write files with the present time, so that builds see them as changed."""
+def _write_files(files: Mapping[str, tuple[str, int]], in_the_way: set[str], folders: list[str], chosen: set[str]) -> None:
+    """Put the chosen paths back; files get the present time, so that builds see them as changed."""
     with closing(Parents()) as parents:
-        for path in sorted(in_the_way, reverse=True):
+        for path in sorted(in_the_way & chosen, reverse=True):
             at, name = parents.of(path)
             if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
                 shutil.rmtree(name, dir_fd=at)
             else:
                 os.unlink(name, dir_fd=at)
-        for path in folders:
+        for path in chosen.intersection(folders):
             parents.of(f"{path}/.", make=True)
-        for path, (saved, mode) in sorted(files.items()):
+        for path in sorted(files.keys() & chosen):
+            saved, mode = files[path]
             at, name = parents.of(path, make=True)
             if stat.S_ISLNK(mode):
                 os.symlink(os.readlink(saved), name, dir_fd=at)

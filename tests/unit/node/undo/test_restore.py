@@ -91,6 +91,17 @@ def test_a_linked_work_tree_comes_back_with_its_index(tree: Path, store: str, re
     assert (copy.project, copy.files) == ("shop", (".env", "a"))
 
 
+def test_a_linked_work_tree_comes_back_together_with_its_repository(tree: Path, store: str) -> None:
+    fix = tree / "local/fix"
+    shell(tree, "git worktree add -q local/fix; cd local/fix; echo a > a; git add a; git commit -qm a; echo b >> a; git add a; echo c >> a")
+    before = picture(tree), picture(fix)
+    copy = saved(store, Loss([str(tree)]))
+    shutil.rmtree(tree)
+
+    assert restore(store, copy).problems == []
+    assert (picture(tree), picture(fix)) == before
+
+
 def test_the_commits_of_a_detached_work_tree_are_only_copies(tree: Path, store: str) -> None:
     fix = tree.parent / "fix"
     shell(tree, "git worktree add -q --detach ../fix; cd ../fix; echo a > a; git add a; git commit -qm a")
