@@ -118,9 +118,11 @@ def find_only_copies(loss: Loss | Sequence[Loss], limits: Limits | None = None, 
         NotSaved: The time is over, or a folder cannot be read.
     """
     deadline, found = deadline or Deadline(limits.seconds if limits else SECONDS_MAX), OnlyCopies()
-    for one in [loss] if isinstance(loss, Loss) else loss:
+    losses = [loss] if isinstance(loss, Loss) else loss
+    lost_refs = {ref for one in losses for ref in one.refs}
+    for one in losses:
         try:
-            found.add(_Search(one, deadline, is_hook=limits is not None).run())
+            found.add(_Search(one, lost_refs, deadline, is_hook=limits is not None).run())
         except OSError as error:
             raise NotSaved(f"{error.filename} cannot be read: {error.strerror}", one.paths) from error
         except GitError as error:
@@ -152,10 +154,10 @@ def _is_scratch(path: str) -> bool:
 
 
 class _Search:
-    """Goes through the places of one loss."""
+    """Goes through the places of one loss; ``lost_refs`` go with it or with another loss of the same call."""
 
-    def __init__(self, loss: Loss, deadline: Deadline, *, is_hook: bool) -> None:
-        self.loss, self.deadline, self.is_hook = loss, deadline, is_hook
+    def __init__(self, loss: Loss, lost_refs: Container[str], deadline: Deadline, *, is_hook: bool) -> None:
+        self.loss, self.lost_refs, self.deadline, self.is_hook = loss, lost_refs, deadline, is_hook
         self.paths = {_without_links(path) for path in loss.paths}
 
     def run(self) -> OnlyCopies:
@@ -294,7 +296,7 @@ class _Search:
         refs, stash = repository.refs(), repository.stash() if any("stash" in name for name in names) else []
         part.refs = [Ref(name, object_id) for name, object_id in refs.items() if name in names]
         part.refs += [entry for entry in stash if entry.name in names or "refs/stash" in names]
-        part.others = [object_id for name, object_id in refs.items() if name not in names] + ([part.head] if part.head else [])
+        part.others = [object_id for name, object_id in refs.items() if name not in self.lost_refs] + ([part.head] if part.head else [])
         if part.refs and repository.reaches_more([ref.object_id for ref in part.refs], part.others):
             found.parts, found.in_git = [part], [ref.name for ref in part.refs]
         return found

@@ -123,6 +123,17 @@ def test_a_deleted_branch_does_not_replace_a_new_one_of_its_name(tree: Path, sto
     assert shell(tree, "git rev-parse idea") == shell(tree, "git rev-parse HEAD")
 
 
+def test_branches_that_one_line_deletes_do_not_vouch_for_each_other(tree: Path, store: str) -> None:
+    shell(tree, "git branch idea $(git commit-tree -p HEAD -m idea HEAD^{tree}); git branch backup idea")
+    before = picture(tree)
+    copy = set_aside(store, [Loss(work_tree=str(tree), refs=[f"refs/heads/{name}"]) for name in ("idea", "backup")], what="both", by="pytest")
+    shell(tree, f"git branch -qD idea; git branch -qD backup; {PRUNE}")
+
+    assert copy is not None
+    assert restore(store, copy).problems == []
+    assert picture(tree) == before
+
+
 def test_a_conflict_comes_back_with_its_stages(tmp_path: Path, store: str) -> None:
     tree = tmp_path.resolve() / "merge"
     tree.mkdir()
