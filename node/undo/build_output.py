@@ -12,6 +12,8 @@ _TOOL_FOLDERS = frozenset(
 )
 """Names that only tools give."""
 _MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg", "CMakeCache.txt", "conda-meta")
+_SOURCE_MARKERS = ("CMakeLists.txt", "pyproject.toml", "setup.py", "requirements.txt")
+"""Files of a project in whose own folder ``cmake .`` or ``python -m venv .`` has left a marker."""
 _OUTPUT_FOLDERS = frozenset(
     ["build", "_build", ".build", "dist", "out", "target", "obj", "coverage", "htmlcov", ".nyc_output", ".cache", ".eggs", ".venv", "venv", "vendor", "Pods", "zig-out", "_site", "dist-newstyle", "bower_components", "CMakeFiles", "autom4te.cache"]
 )
@@ -28,7 +30,7 @@ def is_output_folder(path: str, *, ignored: bool) -> bool:
     name = os.path.basename(path)
     if name in _TOOL_FOLDERS or (ignored and (name in _OUTPUT_FOLDERS or name.endswith((".egg-info", ".dSYM")) or name.startswith("cmake-build-"))):
         return True
-    return any(os.path.lexists(f"{path}/{marker}") for marker in _MARKERS)
+    return any(os.path.lexists(f"{path}/{marker}") for marker in _MARKERS) and not any(os.path.lexists(f"{path}/{marker}") for marker in _SOURCE_MARKERS)
 
 
 def is_output_file(path: str, mode: int) -> bool:

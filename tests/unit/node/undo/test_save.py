@@ -42,6 +42,16 @@ def test_committed_files_and_build_output_are_no_only_copies(clean: Path, tmp_pa
     assert not is_output_folder(f"{clean}/build", ignored=False)
 
 
+def test_a_source_folder_in_which_cmake_has_built_is_no_build_output(clean: Path) -> None:
+    shell(clean, "mkdir -p tool/debug; touch tool/CMakeLists.txt tool/main.c tool/CMakeCache.txt tool/debug/CMakeCache.txt")
+    assert find_only_copies(Loss([f"{clean}/tool"])).names() == ["tool/CMakeCache.txt", "tool/CMakeLists.txt", "tool/main.c"]
+
+
+def test_a_project_that_is_its_own_python_environment_is_no_build_output(clean: Path) -> None:
+    shell(clean, "mkdir -p tool/env; touch tool/pyvenv.cfg tool/main.py tool/requirements.txt tool/env/pyvenv.cfg")
+    assert find_only_copies(Loss([f"{clean}/tool"])).names() == ["tool/main.py", "tool/pyvenv.cfg", "tool/requirements.txt"]
+
+
 def test_a_large_ignored_folder_is_generated_for_the_hook_and_work_for_our_own_deleters(clean: Path) -> None:
     (clean / "data").mkdir()
     (clean / "data/set").write_bytes(bytes(only_copies.IGNORED_BYTES_MAX + 1))
