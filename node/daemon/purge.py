@@ -33,7 +33,10 @@ _OF_NODE = (
     rf"|\.?({'|'.join(name.removesuffix('.db') for name in DATABASES)}){_DATABASE}"
 )
 _FOLDERS_OF_INIT = {
-    "gate": r"(rules|claims|exclusive|learned|model|facts|mail|roles|work|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|marks|moves",
+    "gate": (
+        r"(rules|claims|exclusive|learned|model|facts|mail|roles|work|pauses|limits|budgets|projects)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock"
+        r"|(last-settings|lost-settings-\w+)\.toml(\.\d+\.part)?|repositories|sessions|marks|moves|unsaved(-asked)?"
+    ),
     "undo": f"{undo_store.NAME_PATTERN}|{undo_store.PART_PATTERN}",
     "run": r"(lock|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
 }
@@ -57,7 +60,7 @@ _FOLDERS_OF_NODE = {
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
-    "index-private": r".+\.(ledger|follow|lock)(\.\d+\.new)?",
+    "index-private": r".+\.(ledger|follow|ignores|lock)(\.\d+\.new)?",
 }
 
 

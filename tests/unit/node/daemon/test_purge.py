@@ -33,6 +33,8 @@ def make(top: Path, *names: str) -> None:
         (["mesh.db", "mesh.db-wal", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
         (["mesh.db", "serve/key.pem", "serve/certificate.pem", "serve/address.json", "grants.head", "hivemesh.revoked"], ["serve/app.py"]),
         (["mesh.db", "gate/moves/claude-a.json", "moves/tmpab_d1234/pack", "put/0123abcd/a.png"], ["moves/e4.pgn", "put/options.csv", "checkouts/shop/a"]),
+        (["mesh.db", "gate/projects.json", "gate/unsaved/1.json", "gate/unsaved-asked/1.json", "index-private/shop.ignores"], ["gate/main.c"]),
+        (["gate/rules.json", "gate/last-settings.toml", "gate/last-settings.toml.12.part", "gate/lost-settings-0a1b2c.toml"], ["gate/my.toml"]),
         (["identity/node.key", f"tasks/{'a' * 16}-2/b", f"repos/{'a' * 26}/b"], ["identity/logo.svg", "tasks/todo/a", "repos/shop/a", "run2"]),
     ],
 )
