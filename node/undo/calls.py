@@ -74,6 +74,7 @@ class _Reader:
         self._call = call
         self._top = tree.top if (tree := call.repository_of(call.cwd)) else ""
         self._globs = Globs(self._top)
+        self._finds = [command for command in call.commands if command.program == "find"]
         # Earlier commands of the line change what the later ones meet.
         self._moved: list[tuple[str, str]] = []
         self._has_added = self._has_stashed = self._has_dropped = self._in_submodules = False
@@ -121,6 +122,15 @@ class _Reader:
         for pattern in patterns:
             paths = self._globs.expand(pattern)
             self._add(what, [path for path in paths if with_folders or path.endswith(SOME_OF) or not _is_folder(path)] + self._moved_to(pattern))
+            self._add(what, self._hidden(pattern))
+
+    def _hidden(self, pattern: str) -> list[str]:
+        """List the names with a leading dot that a star means if it stands for all that ``find`` yields."""
+        for find in self._finds if pattern.endswith("/*") else ():
+            if pattern in (joined(find.folder, path) for path in found_paths(find)):
+                spares_git = any(".git" in word for word in find.words)
+                return [path for path in self._globs.expand(pattern[:-1] + ".*") if not (spares_git and path.endswith("/.git"))]
+        return []
 
     def _overwrite(self, what: str, pattern: str) -> None:
         paths = self._globs.expand(pattern)

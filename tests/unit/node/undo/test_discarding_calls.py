@@ -62,6 +62,8 @@ SHELL = {
     'rm "$DIR/.env"': ".env eiu",
     "find . -name '*.py' -delete": "src/a.py src/b.py eiu",
     "find src -type f -exec rm {} +": "src/a.py src/b.py src/local.toml eiu",
+    "find . -mindepth 1 -delete": "README app link src eiu | .env .git .gitignore eiu",
+    "find . -type f -not -path './.git/*' -exec rm {} +": "README link eiu | .env .gitignore eiu",
     "find . -name '*.tsx' | xargs rm": "app/[id]/page.tsx eiu",
     "git ls-files -o | xargs rm": ". eu | . i",
     "mv README gone && rm gone": "README eiu",
