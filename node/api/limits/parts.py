@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
@@ -17,6 +18,7 @@ from node.limits.quota.tracker import QuotaTracker
 from node.limits.spend.use import Ledger
 from node.notices.notices import Notices
 from node.say.delivery import Delivery
+from node.supervisor import Supervisor
 
 
 @dataclass(slots=True)
@@ -52,3 +54,7 @@ class LimitParts:
 
     def __post_init__(self) -> None:
         self.pauses = Pauses(self.node.home.gate_dir, self.node.journal)
+
+    def announce(self, nursery: Supervisor, event: str, text: str) -> None:
+        """Send a notice in the background."""
+        nursery.start_soon(partial(self.notices.announce, event, text, desktop=self.node.live.notify()))
