@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import shutil
 from pathlib import Path
@@ -12,7 +13,7 @@ from mesh.base.errors import OurFault, Refused
 from node.undo.loss import EDITED, IGNORED, UNTRACKED, Loss
 from node.undo.restore import restore
 from node.undo.save import set_aside
-from node.undo.store import Copy
+from node.undo.store import Copy, list_copies
 from tests.fakes.destroyed import make_busy_tree, picture, shell
 
 PRUNE = "git reflog expire --expire-unreachable=now refs/heads/main HEAD; git gc -q --prune=now"
@@ -90,6 +91,17 @@ def test_a_linked_work_tree_comes_back_with_its_index(tree: Path, store: str, re
     assert (copy.project, copy.files) == ("shop", (".env", "a"))
 
 
+def test_a_linked_work_tree_comes_back_together_with_its_repository(tree: Path, store: str) -> None:
+    fix = tree / "local/fix"
+    shell(tree, "git worktree add -q local/fix; cd local/fix; echo a > a; git add a; git commit -qm a; echo b >> a; git add a; echo c >> a")
+    before = picture(tree), picture(fix)
+    copy = saved(store, Loss([str(tree)]))
+    shutil.rmtree(tree)
+
+    assert restore(store, copy).problems == []
+    assert (picture(tree), picture(fix)) == before
+
+
 def test_the_commits_of_a_detached_work_tree_are_only_copies(tree: Path, store: str) -> None:
     fix = tree.parent / "fix"
     shell(tree, "git worktree add -q --detach ../fix; cd ../fix; echo a > a; git add a; git commit -qm a")
@@ -109,6 +121,17 @@ def test_a_deleted_branch_does_not_replace_a_new_one_of_its_name(tree: Path, sto
     assert restore(store, copy).notes == [f"refs/heads/idea exists again, so the saved one is refs/heads/idea-{copy.id}"]
     assert shell(tree, f"git rev-parse idea-{copy.id}^{{commit}}") == lost
     assert shell(tree, "git rev-parse idea") == shell(tree, "git rev-parse HEAD")
+
+
+def test_branches_that_one_line_deletes_do_not_vouch_for_each_other(tree: Path, store: str) -> None:
+    shell(tree, "git branch idea $(git commit-tree -p HEAD -m idea HEAD^{tree}); git branch backup idea")
+    before = picture(tree)
+    copy = set_aside(store, [Loss(work_tree=str(tree), refs=[f"refs/heads/{name}"]) for name in ("idea", "backup")], what="both", by="pytest")
+    shell(tree, f"git branch -qD idea; git branch -qD backup; {PRUNE}")
+
+    assert copy is not None
+    assert restore(store, copy).problems == []
+    assert picture(tree) == before
 
 
 def test_a_conflict_comes_back_with_its_stages(tmp_path: Path, store: str) -> None:
@@ -134,6 +157,17 @@ def test_what_would_be_overwritten_is_set_aside_first(tree: Path, store: str) ->
     assert not (tree / "src/deleted.c").exists()
     restore(store, replaced)
     assert shell(tree, "git show :src/both.c; cat src/both.c src/deleted.c") == "newer\nnewest\nkept\n"
+
+
+@pytest.mark.parametrize("days", [2, 15])
+def test_the_copy_that_is_put_back_does_not_make_room_for_what_it_overwrites(tree: Path, store: str, days: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    copy = saved(store, Loss([f"{tree}/.env"]))
+    os.rename(copy.folder, copy.folder.replace(str(copy.at_ms), str(copy.at_ms - days * 86_400_000)))
+    monkeypatch.setattr("node.undo.store.COPIES_MAX", 1)
+    (tree / ".env").write_text("new")
+
+    assert restore(store, list_copies(store)[0]).replaced is not None
+    assert (tree / ".env").read_text() == "KEY=1\n"
 
 
 def test_nothing_is_written_through_a_link_that_replaced_the_tree(tree: Path, store: str, tmp_path: Path) -> None:
