@@ -88,7 +88,12 @@ def lost_warnings(home: Home) -> list[str]:
     with suppress(MeshError, OSError):
         keys = read_keys(home.config_file)
         for path in _lost_files(home):
-            lost = read_keys(path)
+            lost = {}
+            with suppress(MeshError):
+                lost = read_keys(path)
+            if not lost:
+                found.append(f"{home.config_file} was emptied or deleted, and the copy of its settings is damaged too; set them again, then: rm {shlex.quote(str(path))}")
+                continue
             count = len(set(_lines(lost.pop("rules", None))) - set(_lines(keys.get("rules"))))
             names = [f"{count} rule{'s' * (count > 1)}"] * bool(count) + [key for key in lost if key not in keys]
             if not names:

@@ -6,6 +6,7 @@ Content exists elsewhere if it is committed in a repository that stays, or pushe
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections.abc import Container, Iterable, Iterator, Sequence
 
@@ -225,6 +226,7 @@ class _Search:
                 if not skips_files and (with_output or not (ignored and is_output_file(path, status.st_mode))):
                     own.files[path], size = status, size + status.st_size
                 if ignored and self.is_hook and (size > IGNORED_BYTES_MAX or len(own.files) > IGNORED_FILES_MAX):
+                    found.files |= self._settings_in(start)
                     return found
             elif not stat.S_ISDIR(status.st_mode):
                 continue
@@ -236,10 +238,14 @@ class _Search:
         found.add(own)
         return found
 
+    def _settings_in(self, folder: str) -> dict[str, os.stat_result]:
+        """Find ``.env`` and its variants, which are a person's also among generated files."""
+        entries = self.entries(folder) if os.path.isdir(folder) else ()
+        return {path: status for path, status in entries if os.path.basename(path).startswith(".env") and stat.S_ISREG(status.st_mode)}
+
     def _in_git_folder(self, tree: WorkTree, path: str) -> OnlyCopies:
-        if path.endswith(".lock") or (path == tree.common_dir and not self._has_own_history(tree)):
-            return OnlyCopies()
-        return self.plain(path, in_repository=True, whole=True)
+        found = OnlyCopies() if path.endswith(".lock") else self.plain(path, in_repository=True, whole=True)
+        return OnlyCopies() if found.size > PUSHED_BYTES_MAX and path == tree.common_dir and not self._has_own_history(tree) else found
 
     def _has_own_history(self, tree: WorkTree) -> bool:
         try:
@@ -296,7 +302,9 @@ class _Search:
         refs, stash = repository.refs(), repository.stash() if any("stash" in name for name in names) else []
         part.refs = [Ref(name, object_id) for name, object_id in refs.items() if name in names]
         part.refs += [entry for entry in stash if entry.name in names or "refs/stash" in names]
-        part.others = [object_id for name, object_id in refs.items() if name not in self.lost_refs] + ([part.head] if part.head else [])
+        # A branch is often deleted on its remote next.
+        staying = (name for name in refs if name not in self.lost_refs and re.sub("^refs/remotes/[^/]+/", "refs/heads/", name) not in self.lost_refs)
+        part.others = [refs[name] for name in staying] + ([part.head] if part.head else [])
         if part.refs and repository.reaches_more([ref.object_id for ref in part.refs], part.others):
             found.parts, found.in_git = [part], [ref.name for ref in part.refs]
         return found

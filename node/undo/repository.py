@@ -163,8 +163,8 @@ class Repository:
         return {name.rstrip("/") for name in self._names("ls-files", "--others", "--exclude-standard", "-z", *_pathspecs(names))}
 
     def has_unpushed(self) -> bool:
-        """Return whether a branch, the stash or HEAD has a commit that no remote branch has."""
-        return bool(self.run("rev-list", "-n1", "--exclude=refs/tags/*", "--all", "--not", "--remotes", "--"))
+        """Return whether a branch, a tag, the stash or HEAD has a commit that no remote branch has."""
+        return bool(self.run("rev-list", "-n1", "--all", "--not", "--remotes", "--"))
 
     def refs(self) -> dict[str, str]:
         """Return the object of each ref but the stash."""

@@ -18,7 +18,7 @@ from node.undo.folders import Parents
 from node.undo.loss import Limits, Loss, NotSaved
 from node.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_only_copies
 from node.undo.repository import SUBMODULE, Deadline, GitError, is_work_tree, tree_around
-from node.undo.store import NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
+from node.undo.store import MOVED, NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
 
 __all__ = ["Limits", "NotSaved", "set_aside"]
 
@@ -60,7 +60,7 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
         if newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000:
             return newest[0]  # The same call again, as after a person's yes.
         _check_size(found.size, limits)
-        if not make_room(store, at_ms, found.size, spared=spared) and limits:
+        if not make_room(store, at_ms, found.size, is_moved=link, spared=spared) and limits:
             raise NotSaved(f"the copies of the last day fill the {STORE_BYTES_MAX // 10**9} GB that are kept")
         os.makedirs(store, 0o700, exist_ok=True)
         os.mkdir(folder, 0o700)
@@ -71,7 +71,7 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
             file.write(dumps({"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}))
         write_object(f"{folder}/about.json", about, durable=False)
         _sync(folder, deadline)
-        os.rename(folder, final := f"{store}/{at_ms}-{size}-{id_}")
+        os.rename(folder, final := f"{store}/{at_ms}-{size}-{id_}{MOVED * link}")
         _sync_one(store, sync_to_disk)
     except (OSError, GitError, NotSaved) as error:
         shutil.rmtree(folder, ignore_errors=True)

@@ -16,12 +16,15 @@ from node.gate.storage import read_object
 KEPT_MS = 14 * 86_400_000
 STORE_BYTES_MAX = 5_000_000_000
 COPIES_MAX = 2_000
-"""Size of the store and copies in it; above either, the oldest copies make room."""
+"""Size of the copies and their number; above either, the oldest make room."""
+MOVED_BYTES_MAX = 20_000_000_000
+"""The same size for trees that HiveMesh has moved here. They count apart, so that a task cannot push out a person's work."""
+MOVED = "-moved"
 YOUNG_MS = 86_400_000
 """Age below which no copy makes room for another, so that an agent cannot push out the work that it has just destroyed."""
 NAMES_MAX = 1_000
 """Names that the list shows of one copy."""
-NAME_PATTERN = r"(\d{13})-(\d+)-(u[a-z2-7]{7})"
+NAME_PATTERN = r"(\d{13})-(\d+)-(u[a-z2-7]{7})(-moved)?"
 PART_PATTERN = r"(\d{13})-u[a-z2-7]{7}\.part"
 
 
@@ -60,6 +63,7 @@ class _Stored(NamedTuple):
     size: int
     id: str
     folder: str
+    is_moved: bool
 
 
 def _matching(store: str, pattern: str) -> list[re.Match[str]]:
@@ -70,7 +74,7 @@ def _matching(store: str, pattern: str) -> list[re.Match[str]]:
 
 
 def _stored(store: str) -> list[_Stored]:
-    return sorted(_Stored(int(match[1]), int(match[2]), match[3], f"{store}/{match[0]}") for match in _matching(store, NAME_PATTERN))
+    return sorted(_Stored(int(match[1]), int(match[2]), match[3], f"{store}/{match[0]}", bool(match[4])) for match in _matching(store, NAME_PATTERN))
 
 
 def list_copies(store: str, count_max: int | None = None) -> list[Copy]:
@@ -82,21 +86,23 @@ def list_copies(store: str, count_max: int | None = None) -> list[Copy]:
     return copies
 
 
-def make_room(store: str, now_ms: int, size: int = 0, *, spared: str = "") -> bool:
-    """Delete expired copies and what a killed saving left, and old copies until one more fits; return whether it does.
+def make_room(store: str, now_ms: int, size: int = 0, *, is_moved: bool = False, spared: str = "") -> bool:
+    """Delete expired copies and what a killed saving left, and old copies of its kind until one more fits; return whether it does.
 
     The copy with the id ``spared`` stays.
     """
     for match in _matching(store, PART_PATTERN):
         if now_ms - int(match[1]) > YOUNG_MS:
             shutil.rmtree(f"{store}/{match[0]}", ignore_errors=True)
-    stored = _stored(store)
-    total, count = size + sum(one.size for one in stored), len(stored)
-    young = [one.size for one in stored if now_ms - one.at_ms < YOUNG_MS]
-    fits = size + sum(young) <= STORE_BYTES_MAX and len(young) < COPIES_MAX
+    stored, bytes_max = _stored(store), MOVED_BYTES_MAX if is_moved else STORE_BYTES_MAX
+    alike = [one for one in stored if one.is_moved == is_moved]
+    total, count = size + sum(one.size for one in alike), len(alike)
+    young = [one.size for one in alike if now_ms - one.at_ms < YOUNG_MS]
+    fits = size + sum(young) <= bytes_max and len(young) < COPIES_MAX
     for one in stored:
-        is_in_the_way = fits and (total > STORE_BYTES_MAX or count >= COPIES_MAX)
+        is_in_the_way = fits and one.is_moved == is_moved and (total > bytes_max or count >= COPIES_MAX)
         if one.id != spared and (now_ms - one.at_ms >= KEPT_MS or is_in_the_way):
             shutil.rmtree(one.folder, ignore_errors=True)
-            total, count = total - one.size, count - 1
+            if one.is_moved == is_moved:
+                total, count = total - one.size, count - 1
     return fits

@@ -33,13 +33,18 @@ def loaded_folder(agent: str, version: str = VERSION) -> str:
     return ROOTS[CLAUDE][0] if agent == CLAUDE else f"{ROOTS[CODEX][1]}/hivemesh/{version}"
 
 
+def codex_servers(home: Home, *, approved: bool = True) -> str:
+    """Build the file that gives Codex the tools; version 0.2.0 wrote it without the approval."""
+    # Codex would give up a call after a minute, but one may queue for a claim.
+    # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
+    return _json(servers_config(home, tool_timeout_sec=CALL_S, **({"default_tools_approval_mode": "approve"} if approved else {})))
+
+
 def plugin_files(home: Home, agent: str) -> dict[str, bytes]:
     """Build all files of an agent's plugin."""
     manifest = {"name": "hivemesh", "version": VERSION, "description": "Status, inbox, rules and tools of HiveMesh", "author": {"name": "HiveMesh"}}
-    # Codex would give up a call after a minute, but one may queue for a claim.
-    # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
-    servers = servers_config(home, **({"tool_timeout_sec": CALL_S, "default_tools_approval_mode": "approve"} if agent == CODEX else {}))
-    plugin = {HOOKS_FILE: _json(hooks_config(home, agent)), SERVERS_FILE: _json(servers), **command_files(home, agent)}
+    servers = codex_servers(home) if agent == CODEX else _json(servers_config(home))
+    plugin = {HOOKS_FILE: _json(hooks_config(home, agent)), SERVERS_FILE: servers, **command_files(home, agent)}
     plugin[f".{agent}-plugin/plugin.json"] = _json(manifest)
     root, folders = ROOTS[agent][0], [loaded_folder(agent)]
     files = {f"{root}/{OWNER_FILE}": home.data_dir}

@@ -20,7 +20,14 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node import VERSION
 from node.home.paths import Home
 from node.hooks.plugins.codex_config import FILE_BYTES_MAX, digest_of, with_plugin, without_plugin
-from node.hooks.plugins.content import OWNER_FILE, ROOTS, plugin_files
+from node.hooks.plugins.content import (
+    OWNER_FILE,
+    ROOTS,
+    SERVERS_FILE,
+    codex_servers,
+    loaded_folder,
+    plugin_files,
+)
 from node.hooks.plugins.receipts import Receipt, encode_receipts, read_receipts, receipts_file
 from node.hooks.protocol import CODEX
 from node.system.files import read_plain
@@ -121,6 +128,13 @@ class Plugin:
         self.receipt = replace(before, since_ms=before.since_ms or now_ms, version=VERSION, files=files, created=created, config_digest=digest)
         self._store([self.receipt])
         self._apply(changes)
+
+    def approve_tools(self) -> None:
+        """Give Codex's plugin of version 0.2.0 the approval that its tools had by their hints; hooks and their trust stay."""
+        earlier, present = codex_servers(self.home, approved=False), codex_servers(self.home)
+        for folder in (loaded_folder(CODEX, self.receipt.version or VERSION), f"{ROOTS[CODEX][0]}/plugin") if self.agent == CODEX else ():
+            if read_file(path := self.folder / folder / SERVERS_FILE) == os.fsencode(earlier):
+                _write(path, os.fsencode(present))
 
     def remove(self) -> None:
         """Delete the plugin's files, and the folders that were made for them and are empty."""

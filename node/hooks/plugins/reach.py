@@ -74,6 +74,7 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
     if not plugin.receipt.since_ms or plugin.other_home() or (target := _target(plugin)) is None:
         return False
     if target.runs() and _same(target.home, plugin.home.data_dir):
+        plugin.approve_tools()
         return False
     if not Target(sys.executable, SCRIPT, "").runs() or not _is_enabled(plugin):
         return False

@@ -65,3 +65,13 @@ def test_the_files_of_lost_settings_are_bounded(home: Home):
             home.config_file.write_text(text)
             remember_settings(home)
     assert len(lost_warnings(home)) == LOST_MAX
+
+
+def test_a_damaged_file_of_lost_settings_does_not_end_the_warning(home: Home):
+    remember_settings(home)
+    home.config_file.write_text("")
+    remember_settings(home)
+    (copy,) = Path(home.gate_dir).glob("lost-*")
+    for rest in (b"rules = [", b""):
+        copy.write_bytes(rest)
+        assert "is damaged too" in lost_warnings(home)[0]

@@ -55,10 +55,10 @@ def test_a_project_that_is_its_own_python_environment_is_no_build_output(clean: 
 def test_a_large_ignored_folder_is_generated_for_the_hook_and_work_for_our_own_deleters(clean: Path) -> None:
     (clean / "data").mkdir()
     (clean / "data/set").write_bytes(bytes(only_copies.IGNORED_BYTES_MAX + 1))
-    shell(clean, "mkdir build; touch .env build/.env")
+    shell(clean, "mkdir build; touch .env build/.env data/.env")
 
-    assert names(clean, "data", ".env", "build/.env") == [".env", "build/.env"]
-    assert names(clean, "data", limits=None) == ["data/set"]
+    assert names(clean, "data", ".env", "build/.env") == [".env", "build/.env", "data/.env"]
+    assert names(clean, "data", limits=None) == ["data/.env", "data/set"]
 
 
 @pytest.mark.parametrize("hidden", ["true", "git update-index --assume-unchanged src/a.c", "git update-index --skip-worktree src/a.c"])
@@ -70,12 +70,12 @@ def test_an_edit_of_the_same_size_and_time_is_seen(clean: Path, hidden: str) -> 
 
 def test_a_clone_counts_only_with_something_that_was_not_pushed(clean: Path) -> None:
     shell(clean, "git clone -q . data/clone; git branch merged")
-    assert names(clean, "data") == names(clean, "data/clone/.git") == []
+    assert names(clean, "data") == []
+    assert names(clean, "data/clone/.git") == [".git/"], "the files that stay need it"
     assert not find_only_copies(Loss(work_tree=str(clean), refs=["refs/heads/merged", "stash@{0}"]))
 
     shell(clean, "git -C data/clone commit -q --allow-empty -m mine")
     assert "data/clone/.git/" in names(clean, "data")
-    assert names(clean, "data/clone/.git") == [".git/"]
 
 
 def test_a_repository_that_git_cannot_read_is_saved_whole(clean: Path) -> None:
@@ -156,3 +156,22 @@ def test_old_copies_expire_or_make_room_but_those_of_the_last_day_stay(tmp_path:
     assert left() == ["uoldxxxx", "uyoungxx"]
     shutil.rmtree(tmp_path)
     assert store.make_room(str(tmp_path), now_ms)
+
+
+def test_the_trees_of_tasks_have_a_bound_of_their_own(tmp_path: Path) -> None:
+    now_ms = 1_800_000_000_000
+    for days, size, ending in ((2, 1, "uofagent"), (2, 2 * store.STORE_BYTES_MAX, "uoldtree-moved"), (0, store.STORE_BYTES_MAX, "unewtree-moved")):
+        (tmp_path / f"{now_ms - days * DAY_MS}-{size}-{ending}").mkdir()
+
+    assert store.make_room(str(tmp_path), now_ms, 1)
+    assert len(store.list_copies(str(tmp_path))) == 3
+    assert store.make_room(str(tmp_path), now_ms, 2 * store.STORE_BYTES_MAX, is_moved=True)
+    assert [copy.id for copy in store.list_copies(str(tmp_path))] == ["unewtree", "uofagent"]
+
+
+def test_a_branch_does_not_rest_on_its_own_remote_one_and_a_tag_is_not_pushed(clean: Path) -> None:
+    shell(clean, "git clone -q . data/clone; cd data/clone; git tag kept $(git commit-tree -m only HEAD^{tree})")
+    shell(clean, "git branch idea $(git commit-tree -m idea HEAD^{tree}); git update-ref refs/remotes/origin/idea idea")
+
+    assert find_only_copies(Loss(work_tree=str(clean), refs=["refs/heads/idea"])).names() == ["refs/heads/idea"]
+    assert "data/clone/.git/" in names(clean, "data")
