@@ -385,7 +385,7 @@ async def open_node(
             )  # fmt: skip
             for run in (AuditAnchor(replica, stores.grants, sealer).run, machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.keep_running("the upkeep of members and grants", run)
-            itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
+            itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set, live.overridden)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
                 sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases(),

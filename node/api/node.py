@@ -28,12 +28,14 @@ class NodeHandlers:
     Attributes:
         reload: Reads the settings again and applies those that need no restart; returns the applied keys.
         end: Stops the node.
+        overridden: Keys of the settings that were given for this run only.
     """
 
     home: Home
     machines: MachineHandlers
     reload: Callable[[], frozenset[str]]
     end: Callable[[], None]
+    overridden: tuple[str, ...] = ()
 
     async def config_set(self, call: Call) -> object:
         """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs no restart."""
@@ -64,4 +66,4 @@ class NodeHandlers:
 
     async def down(self, call: Call) -> object:
         """Stop the node after the reply is sent."""
-        return AfterReply({"stopping": True}, self.end)
+        return AfterReply({"stopping": True, "overridden": list(self.overridden)}, self.end)

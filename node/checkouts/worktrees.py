@@ -274,9 +274,16 @@ class Worktrees:
                     # Without --force, git would run its own status there, with the repository's filters.
                     await self._git.run(tree.common_dir, "worktree", "remove", "--force", tree.top)
             with suppress(OSError):
-                self._link(path).unlink()
+                if copy is None:  # Else ``undo`` may bring the tree back, which is then listed again.
+                    self._link(path).unlink()
+                self._forget_oldest_removed()
                 path.parent.rmdir()
         return Removal(kept, copy)
+
+    def _forget_oldest_removed(self) -> None:
+        removed = sorted((link for link in self._folder.glob("tree-*") if not link.exists()), key=lambda link: link.lstat().st_mtime_ns)
+        for link in removed[:-WORKTREES_MAX]:
+            link.unlink()
 
     def _own(self, path: Path) -> WorkTree:
         tree = WorkTree(str(path))

@@ -15,7 +15,7 @@ def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
     """Warn, below a list, of the machines that did not answer."""
     if names:
         console.flush()
-        console.warn(shown(unheard_note(names, what)))
+        console.warn(role_note(console, what) or shown(unheard_note(names, what)))
 
 
 def empty_note(console: Console, what: str, empty: str) -> str:
@@ -24,4 +24,15 @@ def empty_note(console: Console, what: str, empty: str) -> str:
         peers: Any = call(console.home, "peers", {"members": True})
     except MeshError:  # The command has said that the node does not run.
         return empty
-    return shown(unheard_note(away_names(peers), what)) or empty
+    return role_note(console, what) or shown(unheard_note(away_names(peers), what)) or empty
+
+
+def role_note(console: Console, what: str) -> str:
+    """Say that this machine is not told ``what`` other machines have, if its roles are the reason."""
+    try:
+        mesh: Any = call(console.home, "mesh.show")
+    except MeshError:
+        return ""
+    roles = mesh["members"][0]["roles"]
+    reads = "member" in roles or "viewer" in roles
+    return "" if reads or not roles else shown(f"this machine is only {' and '.join(roles)}, so it is not shown {what} of the others")

@@ -70,9 +70,10 @@ class LiveSettings:
         """Call a function whenever the settings have been read again."""
         self._listeners.append(listener)
 
-    def is_overridden(self, key: str) -> bool:
-        """Return whether a setting was given for this run, in place of that of the file."""
-        return key in self._overrides
+    @property
+    def overridden(self) -> tuple[str, ...]:
+        """Keys of the settings that were given for this run, in place of those of the file."""
+        return tuple(sorted(self._overrides))
 
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""

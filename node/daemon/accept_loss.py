@@ -9,6 +9,7 @@ from pathlib import Path
 from mesh.base.db import Database, suspect_mark
 from mesh.base.errors import Damaged, Refused
 from mesh.replica import store
+from node.daemon.purge import refuse_running_tasks
 from node.home.damaged import end_warnings, keep_damaged
 from node.home.files import FILES, NEXT_KEY, OWNER_KEY, ROOT_KEY, STOP, DataFile
 from node.home.lock import lock_holder, lock_home
@@ -30,7 +31,7 @@ def accept_loss(home: Home, agrees_to_leave: Callable[[str], bool]) -> tuple[lis
         The names of the files whose loss is accepted, and the folders of those that were moved now.
 
     Raises:
-        Refused: The person did not agree, or the node runs on such a file.
+        Refused: The person did not agree, the node runs on such a file, or tasks run whose list is damaged.
         OurFault: The disk cannot be written.
     """
     moved: dict[str, Path] = {}
@@ -54,6 +55,7 @@ def _stopping(home: Home, *, is_running: bool = False) -> DataFile | None:
 def _go_on_without(home: Home, file: DataFile, agrees_to_leave: Callable[[str], bool]) -> Path:
     data_dir = Path(home.data_dir)
     if file is FILES["tasks.db"]:
+        refuse_running_tasks(home)  # They would go on in no list.
         folder = keep_damaged(data_dir, file, with_sidecars(home.tasks_db))
         anew_mark(home.tasks_db).touch(0o600)
     elif file.name in _KEY_FACTS:

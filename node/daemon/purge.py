@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -16,15 +17,19 @@ from node.daemon.relocate import old_link
 from node.daemon.rescue import OnlyCopy, list_only_copies, rescue
 from node.home import damaged
 from node.home.files import DATABASES
-from node.home.lock import lock_home
+from node.home.lock import lock_holder, lock_home
 from node.home.paths import Home
+from node.system.processes import start_time
 from node.system.remove import remove_folder, remove_parts
-from node.tasks.launcher.executor_handle import has_executor
+from node.tasks.launcher.executor_handle import has_executor, read_executor_process
+from node.tasks.launcher.kill import ROUND_S, kill_processes
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.task import FOLDER_PATTERN
 from node.terminals.host.server import TmuxServer
 from node.undo import store as undo_store
 
+END_S = 10.0
+"""Seconds that killed tasks get to end."""
 _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
 _OF_INIT = rf"claude\.token(\.part)?|plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
@@ -92,8 +97,34 @@ def refuse_running_tasks(home: Home) -> None:
         Refused: A task runs.
     """
     in_clusters = [folder for folder in _in_clusters(home) if os.path.isdir(folder / "tree") and not os.path.exists(folder / "exit")]
-    if in_clusters or any(map(has_executor, _matching(home.tasks_dir, _ANY))):
-        raise Refused("a task still runs on this machine", reason="busy", hint="find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`")
+    if in_clusters or running_tasks(home):
+        by_node = in_clusters or lock_holder(home) not in (None, os.getpid())
+        hint = "find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`" if by_node else "to end it and keep its files: hivemesh down --terminals"
+        raise Refused("a task or terminal still runs on this machine", reason="busy", hint=hint)
+
+
+def running_tasks(home: Home) -> list[Path]:
+    """List the folders of the tasks and terminals that run on this machine."""
+    return [folder for folder in _matching(home.tasks_dir, _ANY) if has_executor(folder)]
+
+
+def end_running_tasks(home: Home) -> None:
+    """End the tasks and terminals of a node that has stopped; their files stay.
+
+    Raises:
+        Refused: A node runs, or a task goes on.
+    """
+    with lock_home(home):
+        for folder in running_tasks(home):
+            pid, started = read_executor_process(folder)
+            # Only the list of tasks has the id with which the processes are marked, so they are found as descendants.
+            kill_processes(folder, folder.name, executor=pid if started and start_time(pid) == started else 0)
+        trio.run(TmuxServer(home, os.environ).stop)
+        deadline = time.monotonic() + END_S
+        while left := running_tasks(home):
+            if time.monotonic() > deadline:
+                raise Refused(f"the task in {left[0]} does not end", reason="busy", hint="end its processes yourself, or restart the machine")
+            time.sleep(ROUND_S)
 
 
 def _in_clusters(home: Home) -> list[Path]:

@@ -30,6 +30,10 @@ A task's `tree` is a git work tree, and a task may have changed the settings in 
 `files` has set-aside files as they were. To read a bundle, in the repository that it came from:
 
     git fetch FILE.bundle 'refs/*:refs/rescued/*'
+
+A `.pack` has the versions that were only staged; `manifest.json` names their objects under "staged":
+
+    git unpack-objects < 0.pack && git show OBJECT
 """
 _ALTERNATES_BYTES_MAX = 8_192
 

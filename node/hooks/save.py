@@ -45,7 +45,7 @@ def save_discarded(home: Home, call: Call, report: Mapping[str, Any], *, can_ask
     names = _listed(error.names or [path for loss in discards.losses for path in loss.paths], call)
     note = f"{saving.by} ran `{discards.what or call.tool}` in {_plain(call.cwd)}\n  not saved: {names}\n  cause: {_plain(error.why)}"
     write_note(home.gate_dir, UNSAVED, report, note)
-    return "HiveMesh could not save what this call discards.", ""
+    return "HiveMesh could not save all that this call discards.", ""
 
 
 class _Saving:

@@ -77,7 +77,8 @@ class _Reader:
         self._finds = [command for command in call.commands if command.program == "find"]
         # Earlier commands of the line change what the later ones meet.
         self._moved: list[tuple[str, str]] = []
-        self._has_added = self._has_stashed = self._has_dropped = self._in_submodules = False
+        self._has_added = self._has_dropped = self._in_submodules = False
+        self._stashed: set[str] = set()
 
     def command(self, command: Invocation) -> None:
         for path in command.overwrites:
@@ -182,7 +183,8 @@ class _Reader:
         self._in_submodules |= subcommand == "submodule" and "foreach" in operands
         self._has_added |= subcommand in ("add", "stage")
         if subcommand == "stash":
-            self._has_stashed |= operands[:1] not in (["drop"], ["clear"], ["pop"], ["apply"], ["list"], ["show"])
+            if operands[:1] not in (["drop"], ["clear"], ["pop"], ["apply"], ["list"], ["show"]):
+                self._stashed |= DELETED if given.has("-a", "--all") else {EDITED, UNTRACKED}
             self._has_dropped |= operands[:1] in (["drop"], ["pop"])
 
     def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> None:
@@ -190,9 +192,11 @@ class _Reader:
             self._add(what, [top])
         refs = ["".join("*" if one in RESERVED else one for one in ref) for ref in effect.refs]
         if any(ref.startswith(("stash@", STASH)) for ref in refs):
-            refs = [STASH] if self._has_stashed or self._has_dropped else refs
-            if self._has_stashed:
+            refs = [STASH] if self._stashed or self._has_dropped else refs
+            if self._stashed:
                 self.found.add(what, Loss([tree.top], {EDITED, UNTRACKED}, tree.top, staged=True))
+            if IGNORED in self._stashed:
+                self.found.add(what, Loss([tree.top], {IGNORED}))
         wanted = {EDITED: effect.edited, UNTRACKED: effect.untracked or (effect.edited and effect.staged and self._has_added), IGNORED: effect.ignored}
         paths = [path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)]
         if paths or refs or (effect.staged and not effect.pathspecs):

@@ -31,6 +31,8 @@ SECONDS_MAX = 600.0
 IGNORED_BYTES_MAX = 10_000_000
 IGNORED_FILES_MAX = 200
 """Size of an ignored file or folder, and files in such a folder, above which the hook takes it for generated."""
+NAMED_BYTES_MAX = 100_000_000
+"""The same size for one ignored file that a call names, such as a database."""
 PUSHED_BYTES_MAX = 50_000_000
 """Size of a git folder up to which it is saved with uncommitted work although all its commits are pushed."""
 DEPTH_MAX = 200
@@ -90,6 +92,18 @@ class OnlyCopies:
         self.in_git += other.in_git
         self.named += other.named
 
+    def take_largest(self, bytes_max: int) -> list[str]:
+        """Take out the largest files until the rest has at most a size, a git folder only as a whole; returns their names."""
+        before, size, largest_first = self.names(), self.size, sorted(self.files, key=lambda path: -self.files[path].st_size)
+        start, taken = self.top.rstrip("/") + "/", set()
+        for path in largest_first:
+            if size > bytes_max:
+                size -= self.files[path].st_size
+                taken.add(_listed_as(path))
+        self.files = {path: status for path, status in self.files.items() if _listed_as(path) not in taken}
+        self.folders = {path: mode for path, mode in self.folders.items() if _listed_as(f"{path}/") not in taken}
+        return [name for name in before if start + name in taken]
+
     @property
     def size(self) -> int:
         """Bytes of the files."""
@@ -103,13 +117,15 @@ class OnlyCopies:
 
     def names(self) -> list[str]:
         """List the files and refs for a person; a git folder is one name."""
-        start, names = self.top.rstrip("/") + "/", set()
+        start = self.top.rstrip("/") + "/"
         if self.named:
             return [path.removeprefix(start) for path in self.named]
-        for path in (*self.files, *self.in_git):
-            before, git, _ = f"/{path.removeprefix(start)}".partition("/.git/")
-            names.add((before + git)[1:])
-        return sorted(names)
+        return sorted({_listed_as(f"/{path.removeprefix(start)}")[1:] for path in (*self.files, *self.in_git)})
+
+
+def _listed_as(path: str) -> str:
+    """Return a path, or the git folder that it lies in."""
+    return "".join(path.partition("/.git/")[:2])
 
 
 def find_only_copies(loss: Loss | Sequence[Loss], limits: Limits | None = None, deadline: Deadline | None = None) -> OnlyCopies:
@@ -199,7 +215,7 @@ class _Search:
                 found.files[path] = status
         bare = [f"{path}/" for path in self.paths if os.path.lexists(f"{path}/HEAD") and os.path.lexists(f"{path}/objects")]
         newest_first = sorted(found.files, key=lambda path: (-found.files[path].st_mtime_ns, path))
-        names = (next((one for one in bare if path.startswith(one)), "".join(path.partition("/.git/")[:2])) for path in newest_first)
+        names = (next((one for one in bare if path.startswith(one)), _listed_as(path)) for path in newest_first)
         found.named = sorted(dict.fromkeys(name for name in names if not name.endswith("/.git")), key=lambda name: name.endswith("/"))
         return found
 
@@ -219,13 +235,14 @@ class _Search:
         found, own, status = OnlyCopies(), OnlyCopies(), _status(start)
         left, size = [(start, status)] if status else [], 0
         with_output = whole or BUILD_OUTPUT in self.loss.kinds
+        bytes_max = NAMED_BYTES_MAX if start in self.paths and status and stat.S_ISREG(status.st_mode) else IGNORED_BYTES_MAX
         skips_files = self.is_hook and not in_repository and _is_scratch(start)
         while left:
             path, status = left.pop()
             if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
                 if not skips_files and (with_output or not (ignored and is_output_file(path, status.st_mode))):
                     own.files[path], size = status, size + status.st_size
-                if ignored and self.is_hook and (size > IGNORED_BYTES_MAX or len(own.files) > IGNORED_FILES_MAX):
+                if ignored and self.is_hook and (size > bytes_max or len(own.files) > IGNORED_FILES_MAX):
                     found.files |= self._settings_in(start)
                     return found
             elif not stat.S_ISDIR(status.st_mode):
@@ -235,13 +252,15 @@ class _Search:
             elif with_output or not is_output_folder(path, ignored=ignored):
                 own.folders[path] = stat.S_IMODE(status.st_mode)
                 left += self.entries(path)
+            elif in_repository:
+                found.files |= self._settings_in(path)
         found.add(own)
         return found
 
     def _settings_in(self, folder: str) -> dict[str, os.stat_result]:
         """Find ``.env`` and its variants, which are a person's also among generated files."""
-        entries = self.entries(folder) if os.path.isdir(folder) else ()
-        return {path: status for path, status in entries if os.path.basename(path).startswith(".env") and stat.S_ISREG(status.st_mode)}
+        paths = [f"{folder}/{name}" for name in os.listdir(folder) if name.startswith(".env")] if os.access(f"{folder}/.", os.R_OK) else []
+        return {path: status for path in paths if (status := _status(path)) and stat.S_ISREG(status.st_mode)}
 
     def _in_git_folder(self, tree: WorkTree, path: str) -> OnlyCopies:
         found = OnlyCopies() if path.endswith(".lock") else self.plain(path, in_repository=True, whole=True)

@@ -57,6 +57,8 @@ def restore(store: str, copy: Copy) -> Restored:
         losses = [Loss(in_the_way, DELETED | {BUILD_OUTPUT})]
         losses += [Loss(_staged_otherwise(part), (), staged=True) for part in manifest["repositories"]]
         done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id), [], [])
+        if copy.repository and not os.path.lexists(copy.path) and not os.path.lexists(copy.repository) and not any("/.git/" in path for path in files):
+            done.notes.append(f"the repository that was in {copy.path} is gone; if you have moved it, move these files there")
         parts = [_GitRestore(part, f"{copy.folder}/{number}.pack", copy.id, done) for number, part in enumerate(manifest["repositories"])]
         # Git makes a linked work tree only in an empty folder, and only once its repository, which may be among the files, is back.
         tops = [part["top"] for part in manifest["repositories"] if part["is_unlinked"]]
@@ -236,3 +238,7 @@ class _GitRestore:
                 self._done.notes.append(f"{name} exists again, so the saved one is {free}")
             if free not in refs:
                 self._git("update-ref", free, object_id, "", git_dir=git_dir)
+        if added := {name: object_id for name, object_id, _ in self._part["refs"] if name.startswith("stash@") and object_id not in stashed}:
+            now = self._git("rev-list", "--walk-reflogs", "refs/stash", git_dir=git_dir).split()
+            places = {name: f"stash@{{{now.index(object_id)}}}" for name, object_id in added.items()}
+            self._done.notes.extend(f"the saved {name} is now {place}" for name, place in places.items() if place != name)

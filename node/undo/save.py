@@ -42,12 +42,23 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
         The copy; None if everything exists elsewhere.
 
     Raises:
-        NotSaved: A limit was reached, or something cannot be read or written. No part of a copy stays.
+        NotSaved: A limit was reached, or something cannot be read or written. Past the size, the smaller files are saved and
+            it names the others; else no part of a copy stays.
     """
     deadline = Deadline(limits.seconds if limits else SECONDS_MAX)
     found = find_only_copies(loss, limits, deadline)
-    if not found:
-        return None
+    # A quarter leaves time to copy it, and room for git's objects.
+    too_large = found.take_largest(limits.bytes_max // 4) if limits and found.size > limits.bytes_max else []
+    try:
+        copy = _store(store, found, deadline, what=what, by=by, limits=limits, link=link, spared=spared) if found else None
+    except NotSaved as error:
+        raise NotSaved(error.why, [*too_large, *error.names]) from error
+    if limits and too_large:
+        raise NotSaved(_too_large(limits), too_large)
+    return copy
+
+
+def _store(store: str, found: OnlyCopies, deadline: Deadline, *, what: str, by: str, limits: Limits | None, link: bool, spared: str) -> Copy:
     at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), "u" + "".join("abcdefghijklmnopqrstuvwxyz234567"[byte % 32] for byte in os.urandom(7))
     tree, parts, folder = tree_around(found.top), [_described(part) for part in found.parts], f"{store}/{at_ms}-{id_}.part"
     about = {
@@ -59,14 +70,14 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
         newest = list_copies(store, 1)
         if newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000:
             return newest[0]  # The same call again, as after a person's yes.
-        _check_size(found.size, limits)
         if not make_room(store, at_ms, found.size, is_moved=link, spared=spared) and limits:
             raise NotSaved(f"the copies of the last day fill the {STORE_BYTES_MAX // 10**9} GB that are kept")
         os.makedirs(store, 0o700, exist_ok=True)
         os.mkdir(folder, 0o700)
         files = _copy_files(found, tree.top, f"{folder}/files", deadline, link=link)
         size = found.size + sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
-        _check_size(size, limits)
+        if limits and size > limits.bytes_max:
+            raise NotSaved(_too_large(limits))
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
             file.write(dumps({"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}))
         write_object(f"{folder}/about.json", about, durable=False)
@@ -79,9 +90,8 @@ def set_aside(store: str, loss: Loss | Sequence[Loss], *, what: str, by: str, li
     return Copy(id_, final, at_ms, **about | {"files": tuple(names[:NAMES_MAX])})  # type: ignore[arg-type]  # the fields of Copy
 
 
-def _check_size(size: int, limits: Limits | None) -> None:
-    if limits and size > limits.bytes_max:
-        raise NotSaved(f"it is more than {limits.bytes_max // 10**6} MB")
+def _too_large(limits: Limits) -> str:
+    return f"it is more than {limits.bytes_max // 10**6} MB"
 
 
 def _private(path: str, flags: int) -> int:

@@ -220,6 +220,22 @@ def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_pu
         assert [git(mini, tree, "status", "-s") for tree in rescued.glob("task-*/tree")] == ["?? only.txt\n"] * 2
 
 
+def test_the_hints_lead_out_of_a_damaged_list_of_tasks_while_a_terminal_runs(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        mini = network.node("mini")
+        mini.environ |= {"SHELL": "/bin/bash"}
+        shell = int(said(mini.up(), new(mini), "$$"))
+        assert "given for this run only: " in mini.run("down").err
+        mini.end(None)
+        os.truncate(mini.home / "tasks.db", 5000)
+        assert mini.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
+        assert "--yes" in mini.fault("down", "--terminals", code=3)["hint"]
+        mini.run("down", "--terminals", "--yes")
+        until("the shell has ended", lambda: not is_running(shell))
+        mini.run("doctor", "--accept-loss")
+        assert ask(mini.up(), "fleet") == []
+
+
 def test_there_opens_the_other_machines_own_checkout(fleet):
     laptop, mini = fleet
     here = repository(laptop, "store")

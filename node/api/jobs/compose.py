@@ -90,8 +90,8 @@ class LazyJobs:
         """Stop the node, and tell how many jobs that interrupts."""
         reply = await stop(call)
         with suppress(MeshError):
-            if isinstance(reply, AfterReply) and (count := self._count_jobs(-1)):
-                return AfterReply({"stopping": True, "jobs": count}, reply.act)
+            if isinstance(reply, AfterReply) and isinstance(reply.result, dict) and (count := self._count_jobs(-1)):
+                return AfterReply(reply.result | {"jobs": count}, reply.act)
         return reply
 
     async def serve(self, incoming: Incoming) -> None:
@@ -139,7 +139,7 @@ class LazyJobs:
 
 def _wait_for_restart(task: Task) -> Wait | None:
     """Keep a step from starting with the files of another version, which could use up its attempts."""
-    return Wait("starting", "its files were replaced, and its node must be restarted") if task.spec.step is not None and is_replaced() else None
+    return Wait("starting", "its files were replaced, and its node must be restarted there: hivemesh down, then up -d") if task.spec.step is not None and is_replaced() else None
 
 
 async def start_jobs(parts: OperateParts, nursery: Supervisor, coordination: CoordinationParts) -> None:

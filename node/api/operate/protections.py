@@ -42,7 +42,7 @@ log = logging.getLogger(__name__)
 async def start_protections(parts: OperateParts, nursery: Supervisor) -> None:
     """Look once before the node is ready, and then regularly and for each ``status``, ``doctor`` and ``fleet``."""
     node = parts.node
-    watch = ProtectionWatch(node.home, lambda: node.live.current, node.watcher.listed, node.live.is_overridden("rules"))
+    watch = ProtectionWatch(node.home, lambda: node.live.current, node.watcher.listed, "rules" in node.live.overridden)
 
     async def after_look(handler: VerbHandler, call: Call) -> object:
         await watch.refresh()

@@ -212,7 +212,9 @@ def _warn_unmatched(line: str, number: int, console: Console) -> None:
         console.warn(shown(f"warning: rule {number} may never match: {unmatched.why}"))
         for other in unmatched.instead:
             console.warn(shown(f"  instead: {console.advice('hivemesh rules add ')}{shlex.quote(other)}"), quotes=True)
-        console.warn(f"  to take it out: hivemesh rules remove {number}")
+        # By its text, which stays right after another line was removed.
+        command, rule = ("hivemesh config remove rules", shlex.quote(line)) if masked(line) == line else ("hivemesh rules remove", str(number))
+        console.warn(shown(f"  to take it out: {console.advice(command)} {rule}"), quotes=True)
 
 
 def _read_lines(console: Console) -> list[str]:

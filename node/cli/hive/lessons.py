@@ -10,6 +10,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import Column, print_fields, print_table
+from node.cli.unheard import role_note
 
 HEADS = (
     Column("LESSON"), Column("STATE", 3), Column("VERDICT", 1), Column("YES/NO", 4), Column("SCORE", 6), Column("SEEN BY", 5), Column("SCOPE", 2),
@@ -119,7 +120,7 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     found = [row for row in found if all(value in (None, row.get(name)) for name, value in wanted.items()) and arguments.person in (None, *row["owners"])]
     found = [row for row in found if all(word in f"{_summary(row)} {row['text']}".casefold() for word in arguments.search.casefold().split())][: arguments.limit]
     empty = "no lesson matches" if args.keys() - {"all"} or arguments.search or listed else "no lessons yet; they come from what you allow and deny in agent sessions"
-    _answer(console, found, lambda: _print_lessons(console, found, empty))
+    _answer(console, found, lambda: _print_lessons(console, found, "" if found else role_note(console, "lessons") or empty))
     if not console.as_json and any(row["state"] in ("suggested", "trial") for row in found):
         console.flush()
         console.note("to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust")

@@ -125,7 +125,7 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
     job: Any = call(console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S)
     _report(console, job, "")
     if (copy := job.get("set_aside")) and not console.as_json:
-        there = f", on {shown(copy['name'])}" if "name" in copy else ""
+        there = f" on {shown(copy['name'])}, there" if "name" in copy else ""
         console.note(f"its commits are set aside; to bring them back{there}: hivemesh undo {shown(copy['id'])}")
     return 0
 

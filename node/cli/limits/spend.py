@@ -12,7 +12,7 @@ from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.since import parse_since_ms
 from node.cli.table import Column, local_time, print_table
-from node.cli.unheard import warn_unheard
+from node.cli.unheard import role_note, warn_unheard
 
 SINCE = "7d"
 """Age of the oldest use that counts without ``--since``."""
@@ -57,7 +57,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     heads = ("COST", "TOKENS", "SESSIONS")
     widths = [max(map(len, column)) for column in zip(heads, *cells, strict=True)]
     rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
-    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty="" if found["unheard"] else f"no agent has used anything {since}")
+    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty="" if rows or found["unheard"] else role_note(console, "the use") or f"no agent has used anything {since}")
     if rows:
         console.line()
         console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} tokens {since}")

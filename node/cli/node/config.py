@@ -10,6 +10,7 @@ from node.cli.console import Console, shown
 from node.cli.node.offline_change import open_change
 from node.cli.table import Column, print_table
 from node.config.form import read_form, save_form, without_secrets
+from node.config.last_used import lost_warnings
 from node.config.setting import check_value, read_typed
 from node.config.settings import CHANGES, load_settings, parse_setting, setting_of, value_of
 from node.control.caller import refuse_agents_here
@@ -105,6 +106,8 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
 
 def _reload(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "config.reload")
+    for warning in lost_warnings(console.home):
+        console.warn(shown(f"warning: {warning}"))
     if console.as_json:
         console.json(found)
     else:

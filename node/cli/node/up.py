@@ -108,17 +108,36 @@ def _end_terminals(console: Console) -> None:
     call(console.home, "terminal.close_all")
 
 
+def _end_left_tasks(console: Console) -> bool:
+    """End what a stopped node has left running; returns whether there was anything. It needs no list of tasks, which may be damaged."""
+    from node.daemon.purge import end_running_tasks, running_tasks
+
+    if not (count := len(running_tasks(console.home))):
+        return False
+    refuse_agents_here("down --terminals", console.home, creates=False)
+    if not (console.yes or console.may_ask()):
+        raise NotRunning("no node runs, but terminals or tasks do", hint="to end them, add --yes")
+    if not console.ask(f"No node runs. Terminals and tasks that still do: {count}. End them? Their files stay."):
+        raise Refused("nothing was ended", reason="needs_yes")
+    end_running_tasks(console.home)
+    return True
+
+
 def _down(arguments: argparse.Namespace, console: Console) -> int:
-    def name_jobs(reply: Any) -> None:
+    def tell(reply: Any) -> None:
+        if keys := reply.get("overridden"):
+            console.note(shown(f"given for this run only: {', '.join(keys)}; repeat those options with the next up"))
         if count := reply.get("jobs"):
             console.note(f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up")
 
-    try:
-        if arguments.terminals:
-            _end_terminals(console)
-        pid = stop_node(console.home, name_jobs)
-    except NotRunning as error:
-        raise NotRunning(f"nothing to stop: {error.message}") from None
+    pid = None
+    if not (arguments.terminals and lock_holder(console.home) is None and _end_left_tasks(console)):
+        try:
+            if arguments.terminals:
+                _end_terminals(console)
+            pid = stop_node(console.home, tell)
+        except NotRunning as error:
+            raise NotRunning(f"nothing to stop: {error.message}") from None
     if console.as_json:
         console.json({"stopped": True, "pid": pid})
     else:

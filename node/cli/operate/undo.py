@@ -80,7 +80,9 @@ def _put_back(typed: str, console: Console) -> int:
 
     refuse_agents_here("undo ID", console.home, creates=False)
     start = typed.strip().lower()
-    found = [copy for copy in list_copies(console.home.undo_dir) if len(start) >= ID_CHARS_MIN and copy.id.startswith(start)]
+    if len(start) < ID_CHARS_MIN:
+        raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="hivemesh undo lists them")
+    found = [copy for copy in list_copies(console.home.undo_dir) if copy.id.startswith(start)]
     if len(found) != 1:
         raise Usage(f"{'several copies begin' if found else 'no copy on this machine begins'} with {typed[:40]!r}", hint="hivemesh undo lists them")
     copy = found[0]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
@@ -24,6 +25,8 @@ from node.hooks.plugins.verify import TRUST, UPGRADE, Problem, at, check_switche
 from node.hooks.protocol import CODEX, PRE_TOOL_USE
 from node.hooks.report import parse_object_untrusted
 
+UPGRADE_S = 60.0
+"""Seconds that another installation gets to rewrite a plugin."""
 _UNKNOWN = "it is unknown whether Codex trusts the hooks"
 
 
@@ -76,10 +79,21 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
     if target.runs() and _same(target.home, plugin.home.data_dir):
         plugin.approve_tools()
         return False
-    if not Target(sys.executable, SCRIPT, "").runs() or not _is_enabled(plugin):
+    if not _is_enabled(plugin):
         return False
-    plugin.install(now_ms)
-    return True
+    if Target(sys.executable, SCRIPT, "").runs():
+        plugin.install(now_ms)
+        return True
+    _upgrade_by_successor(plugin)
+    return _target(plugin) != target
+
+
+def _upgrade_by_successor(plugin: Plugin) -> None:
+    """Have the installation that took this one's place write its hooks; with another Python its files lie elsewhere."""
+    home = ["--home", plugin.home.data_dir] if plugin.home.one_folder else []
+    command = [os.path.join(os.path.dirname(sys.executable), "hivemesh"), *home, "init", "--upgrade", "--agent", plugin.agent]
+    with suppress(OSError, subprocess.TimeoutExpired):
+        subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=UPGRADE_S, check=False)
 
 
 def check_reach(plugin: Plugin) -> Problem | None:
@@ -95,7 +109,7 @@ def check_reach(plugin: Plugin) -> Problem | None:
             return Problem(f"no rule holds in {title}: {problem.found}", problem.mend + give_up)
     except MeshError as error:
         return Problem(f"it is unknown whether {title} runs the hooks: {error.message}", "hivemesh init --check")
-    if target and not _same(target.script, SCRIPT):
+    if target and os.path.isfile(SCRIPT) and not _same(target.script, SCRIPT):
         return Problem(f"the hooks of {title} run another installation of HiveMesh, that of {target.python}", f"to use this one: {UPGRADE}")
     return None
 

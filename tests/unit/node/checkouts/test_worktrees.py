@@ -16,6 +16,7 @@ from node.checkouts.uncommitted import find_uncommitted
 from node.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
 from node.gate.work_tree import WorkTree
 from node.tasks.policy.settings import RunSettings
+from node.undo.restore import restore
 from tests.fakes.checkouts import User, write
 from tests.fakes.set_aside import undo
 
@@ -144,6 +145,16 @@ async def test_removal_is_refused_with_work_and_force_keeps_all_of_it_like_a_sta
     user.git(shop, "stash", "apply", kept)
     user.git(shop, "add", "-A")
     assert user.git(shop, "ls-files").split("\n") == [".gitignore", "a.txt", "hidden", "link", "new/-x y", "swap/inner"]
+
+
+async def test_a_tree_that_undo_brings_back_is_listed_again(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(files={".gitignore": ".env\n"}), "x")).path
+    write(path, {".env": "KEY=1\n"})
+    copy = (await trees.remove(path, force=False)).copy
+    assert copy is not None
+    assert trees.paths() == []
+    restore(str(Path(copy.folder).parent), copy)
+    assert trees.paths() == [path]
 
 
 async def test_conflicts_and_commits_on_no_branch_are_kept(user: User, trees: Worktrees) -> None:

@@ -47,6 +47,7 @@ SHELL = {
     "git stash clear": "refs/stash",
     "git stash pop; git stash drop": "refs/stash",
     "git stash -u && git stash drop": ". eu staged | refs/stash",
+    "git stash -a && git stash clear": ". eu staged | . i | refs/stash",
     "git branch -D one two": "refs/heads/one refs/heads/two",
     "git branch | xargs git branch -D": "refs/heads/*",
     "git worktree remove --force ../fix": "../fix eiu",

@@ -129,6 +129,23 @@ def test_past_a_limit_nothing_is_kept_and_the_loss_is_named(clean: Path, tmp_pat
     assert Deadline(0).has_passed
 
 
+def test_a_large_file_does_not_keep_the_small_ones_from_being_saved(clean: Path, tmp_path: Path) -> None:
+    (clean / "film").write_bytes(bytes(1_000_001))
+    shell(clean, "echo b > src/a.c; echo KEY=1 > .env; git init -q inner; cp film inner/.git/pack; echo c > inner/notes")
+
+    with pytest.raises(NotSaved, match="it is more than 1 MB") as raised:
+        set_aside(f"{tmp_path}/undo", Loss([f"{clean}/{name}" for name in ("film", "src", ".env", "inner")]), what="rm", by="pytest", limits=Limits(1_000_000, 60))
+    assert raised.value.names == ["film", "inner/.git/"]
+    assert [copy.files for copy in store.list_copies(f"{tmp_path}/undo")] == [(".env", "inner/notes", "src/a.c")]
+
+
+def test_a_database_that_a_call_names_and_settings_in_build_output_are_saved(clean: Path) -> None:
+    shell(clean, "echo dev.db >> .git/info/exclude; mkdir build; touch build/.env build/a")
+    (clean / "dev.db").write_bytes(bytes(only_copies.IGNORED_BYTES_MAX + 1))
+
+    assert names(clean, "dev.db", "build") == ["build/.env", "dev.db"]
+
+
 def test_a_repeated_call_makes_one_copy(clean: Path, tmp_path: Path) -> None:
     def save() -> store.Copy | None:
         return set_aside(f"{tmp_path}/undo", Loss([f"{clean}/.env"]), what="rm .env", by="pytest")

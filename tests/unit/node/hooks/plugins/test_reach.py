@@ -101,7 +101,15 @@ def test_what_a_person_switched_off_stays_off(tmp_path: Path):
 def test_a_node_whose_own_installation_is_gone_writes_no_hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     install(tmp_path, "claude", python="/gone")
     monkeypatch.setattr(reach, "SCRIPT", "/gone/too")
+    monkeypatch.setattr(sys, "executable", "/gone/python")
     assert "which is gone" in left_alone(tmp_path, "claude")
+
+
+def test_the_installation_that_took_a_nodes_place_writes_the_hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    install(tmp_path, "claude", script="/gone/start.py")
+    monkeypatch.setattr(reach, "SCRIPT", "/gone/start.py")
+    assert mend(plugin(tmp_path, "claude"), 2)
+    assert check_reach(plugin(tmp_path, "claude")) is None
 
 
 def test_trust_is_in_doubt_until_codex_answers_or_calls_a_hook(tmp_path: Path):
