@@ -60,10 +60,11 @@ from mesh.records.offline_root import read_file_untrusted, write_file
 from mesh.records.presence import Presence
 from mesh.records.record import Record, Verdict, make, parse_untrusted
 from mesh.records.schemas import BODIES
-from mesh.replica.group_keys import GroupKeys
+from mesh.replica.group_keys import FLEET, GroupKeys
 from mesh.replica.keystore import Identity
 from mesh.replica.reconcile import CATEGORIES, Reconciler
 from mesh.replica.replica import Replica
+from mesh.replica.store import put_secret
 from mesh.replica.sync import control_only
 from node.daemon.offline_root import learn_untrusted
 from tests.fakes.meshes import NOW, NOW_S, Drawn
@@ -153,6 +154,7 @@ EPOCH = make(
 def keyring() -> GroupKeys:
     _, database, held = opened("keyring", MESH.founder)
     trio.run(held.take_untrusted, [EPOCH.wire], MINI.node)
+    database.write_now(lambda connection: put_secret(connection, FLEET, 0, bytes(range(32))))
     return GroupKeys(database, held, lambda: NOW, Drawn("k"))
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from node.undo.loss import EDITED, Loss
+from node.undo.save import set_aside
 from tests.fakes.chat_server import open_chat_server
 from tests.fakes.webhook import open_webhook
 from tests.manual.reader import CTRL_C, DETACH, ENTER, Reader
@@ -141,6 +143,11 @@ def notices(read: Reader) -> None:
     assert posted
 
 
+@scene("PROJECTS.md")
+def projects(read: Reader) -> None:
+    alone(read).sh("git init -q ~/acme/docs && git -C ~/acme/docs commit -q --allow-empty -m Begin")
+
+
 @scene("PROMPTS.md")
 def prompts(read: Reader) -> None:
     laptop, _ = fleet(read)
@@ -206,3 +213,13 @@ def terminals(read: Reader) -> None:
     read.run("open 3f2a", keys=[("Claude", DETACH)])
     read.run("--port", keys=[("Ctrl-C", CTRL_C)], code=130)
     read.run("run -t", keys=[("PID", "q")])
+
+
+@scene("UNDO.md")
+def undo(read: Reader) -> None:
+    """The hook's saving with real agents is in ``tests/process/test_undo_agents.py``."""
+    laptop, files = read.machines["laptop"], "src/cart.py src/prices.py tests/test_cart.py"
+    laptop.sh(f"mkdir src tests; touch {files}; git add .; git commit -qm Cart; echo work | tee .env {files}")
+    for loss, what, by in ((Loss([f"{laptop.shop}/.env"]), "rm .env", "codex 019a4f0c"), (Loss([str(laptop.shop)], [EDITED]), "git reset --hard", "claude 8be95b7b")):
+        set_aside(laptop.home.undo_dir, loss, what=what, by=by)
+        laptop.sh(what)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -122,8 +123,8 @@ def test_what_claude_may_not_do_it_asks_for(scene: Scene):
         assert "allowed on laptop" in told
         assert "denied on laptop" in told
     asked = json.dumps(scene.models.seen[-1][2])
-    assert '"42' in asked
-    assert '"72' not in asked
+    assert re.search(r'"42(?![\w-])', asked)
+    assert not re.search(r'"72(?![\w-])', asked), "a session's id may begin so too"
     assert "a person denied this" in asked
     assert scene.laptop.ask("tasks")[0]["denials"] == 1
 

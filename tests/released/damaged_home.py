@@ -95,6 +95,9 @@ class DamagedHome:
                 (self._folder / name).write_bytes(self._saved[name])
             else:
                 assert FILES[name].lost in error["hint"]
+                if name == "tasks.db":
+                    assert node.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
+                    node.run("down", "--terminals", "--yes")
                 command = error["hint"].rpartition(": ")[2].replace(f" --home {self._folder}", "")
                 follow({"mend": f"{command} --yes"}, f"{command} --yes", node)
             node.up(*OPTIONS, listen=self._home.address)

@@ -64,6 +64,8 @@ COMMANDS = (
 )  # fmt: skip
 CHANGING = ("last_seen_s", "unheard_s", "age_s", "eta_s", "took_ms", "left_s", "last_seen")
 """Fields that count the time. A phone's ``last_seen`` is stored only now and then."""
+OF_THE_VERSION = ("about", "outdated")
+"""The wording of a setting's help, and whether this very version has built an index."""
 OBSERVED = ("git", "status_source", "last_active")
 """Fields of a session that a node observes anew after each start."""
 
@@ -139,7 +141,7 @@ def test_the_home_has_something_in_every_file_and_table(opened: Opened) -> None:
 
 def test_what_the_released_version_printed_is_still_there(opened: Opened) -> None:
     assert [line for line, found in opened.said.items() if not found or found in ([[]], [{}])] == []
-    assert lost(opened.said, opened.now, changing=CHANGING) == []
+    assert lost(opened.said, opened.now, changing=(*CHANGING, *OF_THE_VERSION)) == []
 
 
 def test_what_waited_is_taken_up(opened: Opened) -> None:

@@ -153,7 +153,7 @@ async def test_a_tree_that_undo_brings_back_is_listed_again(user: User, trees: W
     copy = (await trees.remove(path, force=False)).copy
     assert copy is not None
     assert trees.paths() == []
-    restore(str(Path(copy.folder).parent), copy)
+    restore(copy.folder.rpartition("/")[0], copy)
     assert trees.paths() == [path]
 
 

@@ -290,7 +290,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
             ("connect mini h:1", "connect", {"node": "mini", "address": "h:1"}),
             ("invite", "invite", {"roles": [], "uses": 1, "ttl": "24h", "no_addresses": False, "code": False, "words": False}),
             ("invite --for b --role worker --role viewer --ttl 1h --no-addresses", "invite", {"for": "b", "roles": ["worker", "viewer"], "uses": 1, "ttl": "1h", "no_addresses": True, "code": False, "words": False}),
-            ("fleet --node mini", "fleet", {"all": False, "node": "mini", "table": True}),
+            ("fleet --node mini", "fleet", {"all": False, "node": "mini", "table": True, "warnings": True}),
             ("logs t --since 5 -f", "logs", {"task": "t", "since": 5, "follow": True}),
             ("access grant p --scope query --expires 2d --label l --rate 3 --per-day 9", "access.grant", {"project": "p", "scopes": ["query"], "expires": "2d", "label": "l", "rate_per_min": 3, "per_day": 9, "no_index": True, "folder": str(tmp_path)}),
             ("run mini --timeout 2h --no-tree --detach -- sh -c 'a --json -- b'", "run", {"node": "mini", "argv": ["sh", "-c", "a --json -- b"], "cwd": str(tmp_path), "tree": False, "detach": True, "yes": False, "timeout": "2h"}),

@@ -25,7 +25,7 @@ def test_the_first_and_the_latest_damages_of_a_file_are_kept(tmp_path: Path) -> 
 
 def test_an_accepted_loss_stays_kept_and_a_further_one_warns_again(tmp_path: Path) -> None:
     first = keep(tmp_path, "say.db", "one")
-    assert (end_warnings(tmp_path), loss_warnings(tmp_path), (first / "say.db").read_text()) == (["say.db"], [], "one")
+    assert (end_warnings(tmp_path, ["say.db"]), loss_warnings(tmp_path), (first / "say.db").read_text()) == (["say.db"], [], "one")
     second = keep(tmp_path, "say.db", "two")
     (warning,) = loss_warnings(tmp_path)
     assert f"days in {second}. " in warning

@@ -183,7 +183,7 @@ def test_the_latest_times_can_be_shown():
 def test_every_field_of_a_body_is_shown():
     names = {field.name for field in fields(SessionBody)}
     shown = set(row(body())) | {"since_ms", "input", "output", "cache_read", "cache_write", "cost_micro", "last_active_ms"}
-    assert names <= shown | {"source", "overdue", "findings", "role", "claimed"}
+    assert names <= shown | {"source", "overdue", "findings", "role", "claimed", "repository"}
 
 
 def states(count, **more):
