@@ -312,7 +312,7 @@ async def test_the_database_of_the_first_release_opens_whole(tmp_path):
         assert home.session(CLAUDE).seen.last_words is None
         await home.read()
         gone, kept = home.session(CLAUDE_TERMINAL), home.session(CLAUDE)
-        assert (gone.deleted, gone.seen.title, home.tokens()) == (True, "my title", (14_000, 1_400, 0, 0))
+        assert (gone.deleted, gone.seen.title, home.tokens()) == (True, None, (14_000, 1_400, 0, 0)), "its use counts, and its words go with it"
         assert (kept.seen.last_words, kept.helpers, len(kept.subagents)) == ("all done", 2, 2)
 
 
