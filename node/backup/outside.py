@@ -1,4 +1,4 @@
-"""What the rows of a backup point to, and it does not hold: the work of jobs, the results of tasks, and the indexes of grants."""
+"""Data that a backup refers to but does not hold: the work of jobs, the results of tasks, and the indexes of grants."""
 
 from __future__ import annotations
 

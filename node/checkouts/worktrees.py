@@ -58,7 +58,7 @@ class Worktree:
 
 @dataclass(frozen=True, slots=True)
 class Removal:
-    """What is left of a removed work tree.
+    """The saved work of a removed work tree.
 
     Attributes:
         kept: The ref with its uncommitted work; None if it had none.

@@ -74,7 +74,7 @@ NO_SETTINGS = RightSettings()
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """Whether a machine has a right; true unless it is ``no``.
+    """The decision on one right of a machine; true unless it is ``no``.
 
     Attributes:
         word: With ``ask``, a person decides each time.

@@ -30,7 +30,7 @@ _QUOTED = ("git", "rm", "rimraf", "unlink", "shred", "mv", "cp", "ln", "truncate
 
 
 class Discards:
-    """What a call discards.
+    """The losses of one call.
 
     Attributes:
         whats: The commands that do it, without secrets.

@@ -1,4 +1,4 @@
-"""What a git command discards."""
+"""Reads from a git command what it discards."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ DEPTH_MAX = 200
 
 
 class GitPart:
-    """What git is needed for to put one work tree back; names are relative to its top.
+    """The part of a work tree that is put back through git; names are relative to its top.
 
     Attributes:
         committed: Files that are deleted together with only copies, as name, git's mode, object and permissions.

@@ -92,7 +92,6 @@ def mode_of(claude: Terminal) -> str:
     return str(claude.until("the mode is shown", lambda: re.search("(manual mode|accept edits|plan mode|auto mode) on", claude.screen()))[1])
 
 
-@pytest.mark.soak
 def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk: Desk) -> None:
     shop = repository(desk.laptop, "planned")
     claude = desk.agents.terminal("claude", shop)

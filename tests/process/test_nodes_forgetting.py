@@ -139,7 +139,6 @@ def test_a_released_machine_sees_only_permissions_and_forgets_once_it_is_updated
         until("the copy has forgotten", lambda: f"{gone['scope']}permission{gone['tool']}{gone['pattern']}".encode() not in copy.read_bytes())
 
 
-@pytest.mark.soak
 def test_the_words_of_a_deleted_transcript_are_in_no_file_once_its_lesson_is_forgotten(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         nodes = laptop, _ = network.mesh("laptop", "mini")

@@ -116,7 +116,6 @@ def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_an
     until("its cost counts", lambda: {row["key"]: row["usd"] for row in operate(ana, "spend", by="node")["rows"]}.get("box") == 0.25)
 
 
-@pytest.mark.soak
 def test_a_promoted_worker_gets_the_group_key(fleet: Fleet, box: Node) -> None:
     ana = fleet.nodes[0]
     session = fleet.session(ana, repository(ana, "later"))

@@ -193,7 +193,6 @@ def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
     assert (tree / "b.txt").read_text() == "only\n"
 
 
-@pytest.mark.soak
 def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_purge(tmp_path):
     with open_terminal_network(tmp_path) as network:
         laptop, mini = network.node("laptop"), network.node("mini")

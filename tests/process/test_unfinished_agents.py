@@ -14,7 +14,7 @@ from tests.process.nodes import until
 from tests.process.terminals import ask, row_of, tmux
 from tests.process.test_move_agents import begin
 
-pytestmark = [needs("claude", "codex", "tmux"), pytest.mark.soak, pytest.mark.parametrize("agent", ["claude", "codex"])]
+pytestmark = [needs("claude", "codex", "tmux"), pytest.mark.parametrize("agent", ["claude", "codex"])]
 DRAFT = "drop the zebra table\nbut only after the backup"
 IN_BACKGROUND = {
     "claude": ('TOOL Bash {"command":"sleep 301","run_in_background":true}', 'TOOL CronCreate {"cron":"7 3 * * *","prompt":"look at CI"}', "DO nohup sleep 302 >/dev/null 2>&1 &"),

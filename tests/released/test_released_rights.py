@@ -6,8 +6,6 @@ import re
 import shlex
 from pathlib import Path
 
-import pytest
-
 from tests.process.budgets import Spender
 from tests.process.nodes import PROGRAM, Node, open_network, repository, until
 from tests.process.terminals import ask
@@ -22,7 +20,6 @@ def states(node: Node) -> dict[str, str]:
     return {one["name"]: "too old" if one["too_old"] else one["state"] for one in ask(node, "hold.status")["machines"]}
 
 
-@pytest.mark.soak
 def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         old, laptop = Installation(tmp_path / "installed", V0_2_0), network.node("laptop")

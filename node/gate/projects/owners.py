@@ -29,7 +29,7 @@ SEEN_MAX = 32
 
 
 class Name:
-    """What is known under one project name.
+    """The record of one project name.
 
     Attributes:
         seen: Identity by the folder of each repository that has the name, or had it in version 0.2.0.

@@ -54,7 +54,7 @@ class TreeChange:
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """What a change has done to the files of a work tree.
+    """The effect of a change on the files of a work tree.
 
     Attributes:
         deleted: All files that it deletes.
