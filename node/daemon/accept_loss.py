@@ -7,14 +7,14 @@ from contextlib import closing
 from pathlib import Path
 
 from mesh.base.db import Database, suspect_mark
-from mesh.base.errors import Damaged, Refused
+from mesh.base.errors import Refused
 from mesh.replica import store
 from node.daemon.purge import refuse_running_tasks
 from node.home.damaged import end_warnings, keep_damaged
-from node.home.files import FILES, NEXT_KEY, OWNER_KEY, ROOT_KEY, STOP, DataFile
+from node.home.files import FILES, NEXT_KEY, OWNER_KEY, ROOT_KEY, DataFile
 from node.home.lock import lock_holder, lock_home
 from node.home.paths import Home
-from node.home.preflight import anew_mark, database_faults, faults_of, file_of, with_sidecars
+from node.home.preflight import anew_mark, stopping_file, with_sidecars
 
 _KEY_FACTS = {NEXT_KEY: "", OWNER_KEY: "owner key", ROOT_KEY: "root key"}
 """Keys without which a machine stays in its mesh, each with the fact that records it."""
@@ -36,20 +36,14 @@ def accept_loss(home: Home, agrees_to_leave: Callable[[str], bool]) -> tuple[lis
     """
     moved: dict[str, Path] = {}
     if lock_holder(home) is not None:
-        if stopping := _stopping(home, is_running=True):
+        if stopping := stopping_file(home, is_running=True):
             raise Refused(f"{stopping.name} is damaged, and the node has it open", reason="already_running", hint="stop it first: hivemesh down")
-    elif _stopping(home):
+    elif stopping_file(home):
         with lock_home(home):
-            while (file := _stopping(home)) and file.name not in moved:
+            while (file := stopping_file(home)) and file.name not in moved:
                 moved[file.name] = _go_on_without(home, file, agrees_to_leave)
     # A refused start has shown the person only its own reason, so other losses are still to be told.
     return end_warnings(Path(home.data_dir), moved or FILES), moved
-
-
-def _stopping(home: Home, *, is_running: bool = False) -> DataFile | None:
-    faults = [*([] if is_running else faults_of(home)), *database_faults(home).values()]
-    files = (file_of(home, fault) for fault in faults if isinstance(fault, Damaged))
-    return next((file for file in files if file and file.if_damaged is STOP), None)
 
 
 def _go_on_without(home: Home, file: DataFile, agrees_to_leave: Callable[[str], bool]) -> Path:

@@ -19,6 +19,7 @@ from node.home import damaged
 from node.home.files import DATABASES
 from node.home.lock import lock_holder, lock_home
 from node.home.paths import Home
+from node.home.preflight import stopping_file
 from node.system.processes import start_time
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.launcher.executor_handle import has_executor, read_executor_process
@@ -98,7 +99,7 @@ def refuse_running_tasks(home: Home) -> None:
     """
     in_clusters = [folder for folder in _in_clusters(home) if os.path.isdir(folder / "tree") and not os.path.exists(folder / "exit")]
     if in_clusters or running_tasks(home):
-        by_node = in_clusters or lock_holder(home) not in (None, os.getpid())
+        by_node = in_clusters or lock_holder(home) not in (None, os.getpid()) or not stopping_file(home)
         hint = "find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`" if by_node else "to end it and keep its files: hivemesh down --terminals"
         raise Refused("a task or terminal still runs on this machine", reason="busy", hint=hint)
 

@@ -127,3 +127,10 @@ def faults_of(home: Home) -> list[MeshError]:
     except MeshError as fault:
         return [_with_repair(home, fault)]
     return [_with_repair(home, lost)] if lost else []
+
+
+def stopping_file(home: Home, *, is_running: bool = False) -> DataFile | None:
+    """Return a damaged file that keeps the node from starting."""
+    faults = [*([] if is_running else faults_of(home)), *database_faults(home).values()]
+    files = (file_of(home, fault) for fault in faults if isinstance(fault, Damaged))
+    return next((file for file in files if file and file.if_damaged is STOP), None)

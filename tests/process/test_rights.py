@@ -92,7 +92,7 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
     assert (session.id not in json.dumps(report := box.ask("report")), report["checked"]) == (True, ["box"])
     assert box.fault("query", "ask", "secret", "readme", "--node", "ana", code=5)["reason"] == "role"
     assert box.fault("hold", "on", code=5)["reason"] == "role"
-    assert all("is only relay and worker, so it is not shown" in box.run(*words).err for words in (["fleet"], ["spend"], ["hive", "lessons"]))
+    assert all("is only relay and worker, so it is not shown" in box.run(*words).err for words in (["fleet"], ["spend"], ["hive", "lessons"], ["hold", "off"]))
     assert {row["name"]: row["may"] for row in ana.ask("peers")} == {"ben": ["read", "brake", "run"], "box": []}
     assert "  speak    no   not in sessions.answer_from\n" in ana.run("peers", "--rights").out
     assert not [text for node in (ana, box) for text in operate(node, "status")["warnings"] if "key" in text]

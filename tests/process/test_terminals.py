@@ -226,6 +226,8 @@ def test_the_hints_lead_out_of_a_damaged_list_of_tasks_while_a_terminal_runs(tmp
         shell = int(said(mini.up(), new(mini), "$$"))
         assert "given for this run only: " in mini.run("down").err
         mini.end(None)
+        mini.run("down", "--terminals", "--yes", code=3)
+        assert is_running(shell), "a node that can start takes it up again"
         os.truncate(mini.home / "tasks.db", 5000)
         assert mini.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
         assert "--yes" in mini.fault("down", "--terminals", code=3)["hint"]

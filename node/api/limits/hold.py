@@ -97,9 +97,8 @@ class HoldHandlers:
         named = [one for one in in_force if ((one.scope, one.target) == (scope, target) if scope else is_wide(one))]
         if not (named or scope or call.flag("wide")):
             named = list(in_force)
-        roles = self.holds.context.directory.me.roles
-        # A relay is not told of the holds of others, so it cannot say that there is none.
-        if "member" not in roles and (shared(named) or (scope != MACHINE and not named and roles.isdisjoint({"viewer", "worker"}))):
+        is_member = "member" in self.holds.context.directory.me.roles
+        if shared(named) and not is_member:
             raise Refused("only a machine with the role member ends a hold of the fleet", reason="role", hint="run it on another machine of yours")
         self.holds.check_writable()
         ends, resume = [HoldEnd(one.id, one.round) for one in named], target if scope == SESSION else ""

@@ -10,6 +10,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import role_note
 from node.control.unheard import unheard_note
 
 _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
@@ -58,6 +59,8 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     if found["waiting"]:
         console.text(f"{counted(found['waiting'], 'task')} {'waits' if found['waiting'] == 1 else 'wait'}")
     _print_machines(console, found["machines"])
+    if not found["holds"] and (note := role_note(console, "all holds")):
+        console.warn(note)
     if word == "status":
         _print_quota(console, found)
     console.flush()

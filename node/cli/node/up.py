@@ -109,10 +109,11 @@ def _end_terminals(console: Console) -> None:
 
 
 def _end_left_tasks(console: Console) -> bool:
-    """End what a stopped node has left running; returns whether there was anything. It needs no list of tasks, which may be damaged."""
+    """End what still runs in a home whose node cannot start; returns whether there was anything. It needs no list of tasks."""
     from node.daemon.purge import end_running_tasks, running_tasks
+    from node.home.preflight import stopping_file
 
-    if not (count := len(running_tasks(console.home))):
+    if not (count := len(running_tasks(console.home))) or not stopping_file(console.home):
         return False
     refuse_agents_here("down --terminals", console.home, creates=False)
     if not (console.yes or console.may_ask()):
