@@ -1,7 +1,8 @@
 """Data types of the hive: observation, finding, unit, their keys, and validation of what peers send.
 
-A *unit* is one machine's part of a lesson, such as how often its user approved and denied tool calls that match one pattern.
-Its counters only grow and never include decisions made on other machines. A lesson combines the units of all machines.
+A *unit* is one machine's part of a lesson, such as how often its user approved and denied tool calls that match one
+pattern. Its counters only grow and never include decisions made on other machines. A lesson combines the units of all
+machines.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import unicodedata
 from dataclasses import dataclass, field
 from typing import Annotated, Final, Literal
 
-from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, is_tool_name, kind_of, pattern_problem
+from hive.shell.pattern import PATTERN_BYTES_MAX, is_plain, is_tool_name, kind_of, pattern_problem
 from mesh.base.clock import FUTURE_MS_MAX
 from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted, encode
 from mesh.base.crypto import digest
@@ -54,8 +55,12 @@ PERSONAL: Final = "personal"
 """Class of the units that never leave their machine."""
 CLASSES: Final = (BEST_PRACTICE, TECHNIQUE, WORKFLOW_PATTERN, PERSONAL)
 DEFAULT_CLASSES: Final = {
-    PERMISSION: BEST_PRACTICE, FAILURE: TECHNIQUE, LESSON: BEST_PRACTICE, ACCURACY: WORKFLOW_PATTERN, ARTIFACT: TECHNIQUE,
-}  # fmt: skip
+    PERMISSION: BEST_PRACTICE,
+    FAILURE: TECHNIQUE,
+    LESSON: BEST_PRACTICE,
+    ACCURACY: WORKFLOW_PATTERN,
+    ARTIFACT: TECHNIQUE,
+}
 
 Verdict = Literal["approve", "deny"]
 APPROVE: Final = "approve"
@@ -70,7 +75,9 @@ BROKE: Final = ("failed", "undone")
 
 _LANGUAGE = re.compile(r"[a-z][a-z0-9+#-]{0,31}\Z")
 _PATH_PART = re.compile(r"[\w.@+*\[(][\w.@+*\[\]()=, -]*(?<![. ])\Z")
-_PROSE_MARKS = re.compile(r"""[,;:"'`()¡¿«»\u2013\u2014\u2018-\u201f、。]|(?<=\w)-(?=\w)|[.!?]+(?=["'`)\u2019\u201d]*(?:\s|\Z))| - """)
+_PROSE_MARKS = re.compile(
+    r"""[,;:"'`()¡¿«»\u2013\u2014\u2018-\u201f、。]|(?<=\w)-(?=\w)|[.!?]+(?=["'`)\u2019\u201d]*(?:\s|\Z))| - """
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +138,8 @@ class Finding:
     Attributes:
         source_id: 16 bytes that identify the occurrence, which counts once.
         project: The project's name. Without one, the scope is ``language``, and without that it is global.
-        pattern: One line: a failure's signature, the subject of an accuracy, an artifact's path or command. A lesson has none.
+        pattern: One line: a failure's signature, the subject of an accuracy, an artifact's path or command. A lesson
+            has none.
         text: Free text; it identifies a lesson. The first text of a topic stays.
         files: Paths relative to the project; invalid ones are left out.
         positive: False counts against: a wrong answer, a lesson that did not help, a run without the failure.
@@ -163,8 +171,8 @@ class Topic:
     Attributes:
         scope: ``global``, ``language:NAME`` or ``project:NAME``.
         category: One of CATEGORIES.
-        tool: The tool's normalised name (see ``hive.commands.pattern.tool_name``).
-        pattern: For a permission, the calls it covers, in the syntax of ``hive.commands.pattern``; else see ``Finding``.
+        tool: The tool's normalised name (see ``hive.shell.pattern.tool_name``).
+        pattern: For a permission, the calls it covers, in the syntax of ``hive.shell.pattern``; else see ``Finding``.
     """
 
     scope: str
@@ -175,7 +183,9 @@ class Topic:
     @property
     def key(self) -> bytes:
         """Hash that identifies the topic: BLAKE2b-128 of the four fields in NFC, each prefixed with its length."""
-        parts = (unicodedata.normalize("NFC", part).encode() for part in (self.scope, self.category, self.tool, self.pattern))
+        parts = (
+            unicodedata.normalize("NFC", part).encode() for part in (self.scope, self.category, self.tool, self.pattern)
+        )
         return digest(*parts, size=KEY_BYTES, person=b"hivemesh-unit")
 
     @property
@@ -191,7 +201,9 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class OwnDecision:
-    """A stored decision of this machine's user; its texts are redacted, and a subject that was cut ends with an ellipsis."""
+    """A stored decision of this machine's user; its texts are redacted, and a subject that was cut ends with an
+    ellipsis.
+    """
 
     source_id: bytes
     topic: Topic
@@ -211,7 +223,8 @@ class Unit:
     """Body of a lesson record: one machine's decisions on one topic.
 
     Attributes:
-        stance: The decision this machine's user states or mostly makes: ``approve`` or ``deny``; NOTE in other categories.
+        stance: The decision this machine's user states or mostly makes: ``approve`` or ``deny``; NOTE in other
+            categories.
         positive: Approvals, or occurrences, on this machine; only grows.
         negative: Denials and other evidence against it on this machine; only grows.
         last_observed_ms: Time of the newest decision.
@@ -233,7 +246,9 @@ class Unit:
     text: Annotated[str, Size(0, TEXT_BYTES_MAX)] = ""
     by_hand: bool = False
     class_: Annotated[str, Size(1, 32)] = field(default=BEST_PRACTICE, metadata=LATER)
-    files: Annotated[tuple[Annotated[str, Size(1, PATH_BYTES_MAX)], ...], Count(FILES_MAX)] = field(default=(), metadata=LATER)
+    files: Annotated[tuple[Annotated[str, Size(1, PATH_BYTES_MAX)], ...], Count(FILES_MAX)] = field(
+        default=(), metadata=LATER
+    )
     broke: Annotated[int, Range(0, COUNT_MAX)] = field(default=0, metadata=LATER)
 
     @property
@@ -250,7 +265,9 @@ class Unit:
     @property
     def is_stated(self) -> bool:
         """True if the user stated the stance, as it says itself or as its counters show."""
-        return self.by_hand or (self.stance != NOTE and (self.stance == APPROVE) != (self.positive > self.negative - self.broke))
+        return self.by_hand or (
+            self.stance != NOTE and (self.stance == APPROVE) != (self.positive > self.negative - self.broke)
+        )
 
 
 def scope_of(project: str = "", language: str = "") -> str:
@@ -264,7 +281,9 @@ def is_language(name: str) -> bool:
 
 
 def text_pattern(text: str) -> str:
-    """Return the pattern of a lesson in words: a hash that ignores case, spacing, Unicode form and the punctuation of prose."""
+    """Return the pattern of a lesson in words: a hash that ignores case, spacing, Unicode form and the punctuation of
+    prose.
+    """
     words = _PROSE_MARKS.sub(" ", unicodedata.normalize("NFKC", text).casefold()).split()
     return "text-" + base32(digest(" ".join(words).encode(), size=16, person=b"hivemesh-text"))[:16]
 

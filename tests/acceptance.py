@@ -13,18 +13,16 @@ from itertools import groupby
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-PROOFS = ("test", "stage", "impossible", "decided")
-WORDS = {"stage": "comes with stage", "impossible": "cannot be shown here:", "decided": "differs:"}
+PROOFS = ("test", "impossible", "decided")
+WORDS = {"impossible": "cannot be shown here:", "decided": "differs:"}
 SOURCES = {"agents": "claudectl", "claudectl": "claudectl", "terminals": "anthrex", "anthrex": "anthrex"}
 LIST = tomllib.loads((ROOT / "tests" / "acceptance.toml").read_text())
 
 
-def fault(row: Mapping[str, object], closed_stage: int) -> str:
+def fault(row: Mapping[str, object]) -> str:
     """Return what is wrong with a row, or an empty text."""
     if not row.get("about") or not any(row.get(proof) for proof in PROOFS) or not row.keys() <= {"about", *PROOFS}:
         return f"a row has about, and one or more of {', '.join(PROOFS)}"
-    if "stage" in row and int(str(row["stage"])) <= closed_stage:
-        return f"stage {row['stage']} is closed"
     if "test" in row:
         path, _, name = str(row["test"]).partition("::")
         source = (ROOT / path).read_text() if (ROOT / path).is_file() else ""
@@ -35,7 +33,10 @@ def fault(row: Mapping[str, object], closed_stage: int) -> str:
 
 def row_lines(item: str, row: Mapping[str, object], wrong: str) -> list[str]:
     """Format a row; a test stays on one line, so that it can be given to pytest."""
-    texts = [str(row.get("about")), *([f"WRONG: {wrong}"] if wrong else [f"{word} {row[proof]}" for proof, word in WORDS.items() if proof in row])]
+    texts = [
+        str(row.get("about")),
+        *([f"WRONG: {wrong}"] if wrong else [f"{word} {row[proof]}" for proof, word in WORDS.items() if proof in row]),
+    ]
     lines = [line for text in texts for line in textwrap.wrap(text, 78)] + [str(row.get("test"))] * ("test" in row)
     return [f"{'' if at else item:<21} {line}" for at, line in enumerate(lines)]
 
@@ -43,7 +44,7 @@ def row_lines(item: str, row: Mapping[str, object], wrong: str) -> list[str]:
 def main() -> int:
     """Print the list by source, and which rows have a reason; returns 1 if a row is wrong."""
     rows = LIST["items"]
-    faults = {item: fault(row, LIST["closed_stage"]) for item, row in rows.items()}
+    faults = {item: fault(row) for item, row in rows.items()}
     for source, items in groupby(rows, lambda item: SOURCES.get(item.split()[0])):
         print(f"== What {source} promises" if source else "== Known faults of similar systems")
         print("\n".join(line for item in items for line in row_lines(item, rows[item], faults[item])), end="\n\n")

@@ -1,7 +1,8 @@
-"""Shared by all tests: their flags, and commands that behave as in a user's shell."""
+"""Shared by all tests: the three runs, their flags, and commands that behave as in a user's shell."""
 
 from __future__ import annotations
 
+import argparse
 import gc
 import logging
 import os
@@ -9,14 +10,37 @@ import random
 import signal
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
 
+from tests import effort
 from tests.fakes.plain_machine import hide_settings
 from tests.process import preloaded
+
+TESTS = Path(__file__).parent
+
+RUNS = {
+    "soak": ("soak",),
+    "full": ("manual", "sim", "released", "lan", "browser", "process", "fuzz", "homes", "integration", "contract"),
+    "quick": ("journeys", "features", "house", "unit"),
+}
+"""The folders that each run adds to the runs below it.
+
+Workers take them in this order, long files first, so that no worker is left alone with one at the end.
+"""
+
+ALLOWED_SKIPS = (
+    "reftable needs Git 2.45",
+    "rustup is not installed in a home",
+    "no IPv6 loopback",
+    "no multicast on loopback here",
+    "a tunnel needs /dev/net/tun",
+)
+"""Reasons for which ``--full`` may skip a test in CI, since ``.ci/run`` cannot install what they miss."""
 
 AGENTS = {
     "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
@@ -27,13 +51,12 @@ AGENTS = {
 EXAMPLES_MIN = 30
 """Without ``--soak`` a property test gets a third of its examples, but not fewer than this."""
 
-ORDER = ("sim", "released", "lan", "browser", "process", "house", "fuzz", "unit/node", "unit/mesh", "unit/query", "unit/hive", "")
-"""Directories in the order in which workers take their files: long files first, so that no worker is left alone with one at the end."""
-
 # Hypothesis's own time limits fail correct tests on a busy machine.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
 
+# The agents under test draw no screen where they find this variable.
+IS_CI = bool(os.environ.pop("CI", ""))
 hide_settings()
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
@@ -43,7 +66,9 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 @pytest.fixture(scope="session", autouse=True)
 def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep tests away from the developer's own sessions, plugins and settings; only pip keeps its settings and cache."""
+    """Keep tests away from the developer's own sessions, plugins and settings; only pip keeps its settings
+    and cache.
+    """
     home = tmp_path_factory.mktemp("home")
     for kept in (".config/pip", ".cache/pip"):
         if (Path.home() / kept).exists():
@@ -66,11 +91,12 @@ class _Bugs(logging.Handler):
 
 @pytest.fixture(autouse=True)
 def bugs() -> Iterator[list[BaseException]]:
-    """Fail a test in whose process the supervisor contained an unforeseen error; a test that causes one clears this list.
+    """Fail a test in whose process the supervisor contained an unforeseen error; a test that causes one clears this
+    list.
 
     For nodes in other processes, ``open_network`` searches their logs.
     """
-    log, handler = logging.getLogger("node.supervisor"), _Bugs()
+    log, handler = logging.getLogger("node.base.supervisor"), _Bugs()
     log.addHandler(handler)
     yield handler.found
     log.removeHandler(handler)
@@ -79,15 +105,39 @@ def bugs() -> Iterator[list[BaseException]]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--soak", action="store_true", help="also run the long simulations and soaks")
-    parser.addoption("--agents", choices=tuple(AGENTS), help="install other versions of Claude Code and Codex with npm, and test with them")
+    parser.addoption("--full", action="store_true", help="also run every other test that asserts behaviour")
+    parser.addoption("--soak", action="store_true", help="as --full, with tests/soak and more examples and seeds")
+    parser.addoption("--rest", action="store_true", help="with --full or --soak: leave out the quick run's folders")
+    parser.addoption("--room", help="only the tests of one room of node/, or of mesh, hive or query")
+    parser.addoption(
+        "--agents",
+        choices=tuple(AGENTS),
+        help="install other versions of Claude Code and Codex with npm, and test with them",
+    )
+
+
+def _chosen_paths(options: argparse.Namespace) -> list[str]:
+    """List the folders of the run that the flags choose, or a room's parts of them."""
+    is_chosen = {"soak": options.soak, "full": options.full or options.soak, "quick": not options.rest}
+    patterns = [folder for run, folders in RUNS.items() if is_chosen[run] for folder in folders]
+    if room := options.room:
+        patterns = [f"{folder}/{part}" for folder in patterns for part in (room, f"node/{room}", f"test_{room}*.py")]
+    if not (paths := [str(path) for pattern in patterns for path in sorted(TESTS.glob(pattern))]):
+        raise pytest.UsageError("these flags choose no tests; see docs/TESTING.md")
+    return paths
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    preloaded.is_on = sys.platform == "linux" and not config.getoption("--soak")
+    effort.is_soak = config.option.soak
+    if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
+        config.args = _chosen_paths(config.option)
+    preloaded.is_on = sys.platform == "linux"
     if (which := config.getoption("--agents")) and not hasattr(config, "workerinput"):
         folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", f"hivemesh-agents-{which}")
-        subprocess.run(["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]], check=True)
+        subprocess.run(
+            ["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]],
+            check=True,
+        )
         os.environ["HIVEMESH_AGENTS"] = str(folder)
 
 
@@ -97,8 +147,12 @@ def pytest_collection() -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Let each worker load the files in another order: in a new checkout, one compiles a file and the others find its byte code."""
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Let each worker load the files in another order: in a new checkout, one compiles a file and the others find its
+    byte code.
+    """
     report = yield
     if isinstance(collector, pytest.Directory) and hasattr(collector.config, "workerinput"):
         random.Random(collector.config.workerinput["workerid"]).shuffle(report.result)
@@ -114,18 +168,44 @@ def pytest_collection_finish() -> None:
 
 def _place(item: pytest.Item) -> tuple[int, str]:
     file = item.nodeid.partition("::")[0]
-    return next(rank for rank, folder in enumerate(ORDER) if not folder or file.startswith(f"tests/{folder}/")), file
+    folders = [f"tests/{folder}/" for run in RUNS.values() for folder in run]
+    return next((rank for rank, folder in enumerate(folders) if file.startswith(folder)), len(folders)), file
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if hasattr(config, "workerinput"):
         items.sort(key=_place)
-    if config.getoption("--soak"):
+    if config.option.soak:
         return
-    for item in items:
-        if item.get_closest_marker("soak"):
-            item.add_marker(pytest.mark.skip(reason="a long run; pass --soak"))
-    for test in {item.function for item in items if isinstance(item, pytest.Function) and is_hypothesis_test(item.function)}:
+    for test in {
+        item.function for item in items if isinstance(item, pytest.Function) and is_hypothesis_test(item.function)
+    }:
         # Hypothesis has no public way to change a number that a test has set for itself.
         if (full := getattr(test, "_hypothesis_internal_use_settings", None)) and full.max_examples > EXAMPLES_MIN:
-            test._hypothesis_internal_use_settings = settings(full, max_examples=max(EXAMPLES_MIN, full.max_examples // 3))
+            test._hypothesis_internal_use_settings = settings(
+                full, max_examples=max(EXAMPLES_MIN, full.max_examples // 3)
+            )
+
+
+def _skips(config: pytest.Config) -> Counter[str]:
+    reports = config.pluginmanager.get_plugin("terminalreporter").stats.get("skipped", ())
+    return Counter(" ".join(report.longrepr[2].removeprefix("Skipped: ").split()) for report in reports)
+
+
+def _forbidden_skips(config: pytest.Config) -> list[str]:
+    """List the reasons that fail the run: in CI, a test that is skipped unnoticed is never run anywhere."""
+    if not (IS_CI and config.option.full) or hasattr(config, "workerinput"):
+        return []
+    return [reason for reason in _skips(config) if not reason.startswith(ALLOWED_SKIPS)]
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if session.exitstatus == pytest.ExitCode.OK and _forbidden_skips(session.config):
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if skips := _skips(config):
+        terminalreporter.line("skipped: " + ", ".join(f"{count} ({reason})" for reason, count in skips.most_common()))
+    for reason in _forbidden_skips(config):
+        terminalreporter.line(f"FAILED: a skip that ALLOWED_SKIPS in tests/conftest.py lacks: {reason}", red=True)

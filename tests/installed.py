@@ -1,4 +1,5 @@
-"""Checks an installed HiveMesh: ``PYTHON -P tests/installed.py`` runs the ``--help`` of every command and sub-command, and ``demo``.
+"""Checks an installed HiveMesh: ``PYTHON -P tests/installed.py`` runs the ``--help`` of every command and sub-command,
+and ``demo``.
 
 It needs nothing but that installation, so that ``.ci/run`` can use it with any Python.
 """
@@ -45,4 +46,6 @@ def check_help() -> int:
 if __name__ == "__main__":
     sys.path.insert(0, os.path.join(sysconfig.get_path("purelib"), "hivemesh", "packages"))
     print(f"Python {sys.version}: {check_help()} commands have their help", flush=True)
-    sys.exit(subprocess.call([os.path.join(sysconfig.get_path("scripts"), "hivemesh"), "demo"], stdin=subprocess.DEVNULL))
+    sys.exit(
+        subprocess.call([os.path.join(sysconfig.get_path("scripts"), "hivemesh"), "demo"], stdin=subprocess.DEVNULL)
+    )

@@ -1,6 +1,7 @@
 """Makes the pictures in ``docs/pictures`` from real nodes: ``python -m tests.pictures``.
 
-Four nodes run on loopback with made-up sessions. The page uses the fonts Inter and JetBrains Mono where they are installed.
+Four nodes run on loopback with made-up sessions. The page uses the fonts Inter and JetBrains Mono where they are
+installed.
 """
 
 from __future__ import annotations
@@ -19,7 +20,11 @@ PICTURES = (("dashboard", "sessions", 1440, 820, "dark", 1.25), ("phone", "inbox
 
 def main() -> None:
     """Write the pictures, and print their names."""
-    with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network, open_browser(Path(folder)) as browser:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        open_network(Path(folder)) as network,
+        open_browser(Path(folder)) as browser,
+    ):
         (laptop, *_), ids = working_day(network)
         try:
             page = Page(browser)

@@ -1,7 +1,7 @@
 """The hive's advice on one tool call; a pure function of the view, which answers nothing by itself.
 
-``deny`` needs the user's own evidence, from any of their machines, or an acceptance. ``ask`` needs two trusted people, and no
-approval by the user. ``allow`` needs an approval or acceptance on this machine for every command of the line.
+``deny`` needs the user's own evidence, from any of their machines, or an acceptance. ``ask`` needs two trusted people,
+and no approval by the user. ``allow`` needs an approval or acceptance on this machine for every command of the line.
 """
 
 from __future__ import annotations
@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, NamedTuple
 
-from hive.commands.command_pattern import segments
-from hive.commands.invocation import Invocation
-from hive.commands.pattern import (
+from hive.knowledge.lessons import QUORUM, Lesson, Vote, backers, fold
+from hive.knowledge.view import View
+from hive.shell.command_pattern import segments
+from hive.shell.invocation import Invocation
+from hive.shell.pattern import (
     SUBJECT_CHARS_MAX,
     covering_patterns,
     is_plain,
@@ -24,9 +26,7 @@ from hive.commands.pattern import (
     split_commands,
     tool_name,
 )
-from hive.commands.shell import read_line_untrusted
-from hive.knowledge.lessons import QUORUM, Lesson, Vote, backers, fold
-from hive.knowledge.view import View
+from hive.shell.shell import read_line_untrusted
 from hive.unit import APPROVE, DENY, GLOBAL, PERMISSION, Topic
 from mesh.base.names import OwnerId
 
@@ -88,7 +88,8 @@ def advise(
         project: The project's name, or empty.
         languages: The project's languages.
         folder: The session's absolute working folder.
-        dangerous: False only if the gate's rules and danger table have nothing against the call; else it gets no ``allow``.
+        dangerous: False only if the gate's rules and danger table have nothing against the call; else it gets no
+            ``allow``.
         commands: The commands of the line, if the gate has parsed it already.
     """
     tool = tool_name(tool)
@@ -133,13 +134,21 @@ class _Adviser:
         self._foreign_left = FOREIGN_PATTERNS_MAX
 
     def matching_command(self, command: Invocation) -> list[Lesson]:
-        """Find the lessons on a command; denials also if its program has a folder, or a word is known only when it runs."""
+        """Find the lessons on a command; denials also if its program has a folder, or a word is known only when it
+        runs.
+        """
         if not command.words or sum(map(len, command.words)) > SUBJECT_CHARS_MAX:
             return []
         words = [word if is_plain(word) else "any-word" for word in command.words]
         loose = [command.program, *words[1:]]
-        spellings = (shlex.join(words), shlex.join(loose), " ".join(f'"{word}"' if " " in word else word for word in loose))
-        denials = [lesson for text in dict.fromkeys(spellings) for lesson in self.matching(text) if lesson.stance == DENY]
+        spellings = (
+            shlex.join(words),
+            shlex.join(loose),
+            " ".join(f'"{word}"' if " " in word else word for word in loose),
+        )
+        denials = [
+            lesson for text in dict.fromkeys(spellings) for lesson in self.matching(text) if lesson.stance == DENY
+        ]
         return self.matching(shlex.join(command.words)) + denials
 
     def matching(self, text: str) -> list[Lesson]:
@@ -154,10 +163,16 @@ class _Adviser:
         wide = pattern_of(self._tool, text, folder=self._folder, denied=True) or narrow
         covering = covering_patterns(self._tool, text, folder=self._folder)
         learned = {narrow, *(covering[0] if len(covering) == 1 else ())}
-        patterns = {Topic(scope, PERMISSION, self._tool, pattern).key: pattern for scope in self._scopes for pattern in {*learned, wide}}
+        patterns = {
+            Topic(scope, PERMISSION, self._tool, pattern).key: pattern
+            for scope in self._scopes
+            for pattern in {*learned, wide}
+        }
         found = []
         for key, pattern in sorted((patterns | self._written(text, narrow)).items()):
-            fits = pattern in learned or (self._may_fit(pattern, text, narrow) and matches(pattern, self._tool, text, folder=self._folder))
+            fits = pattern in learned or (
+                self._may_fit(pattern, text, narrow) and matches(pattern, self._tool, text, folder=self._folder)
+            )
             lesson = self._view.lesson(key, self._point) if fits or pattern == wide else None
             if lesson and lesson.state != "muted" and (fits or lesson.stance == DENY or lesson.state == "contested"):
                 found.append(lesson)
@@ -169,14 +184,18 @@ class _Adviser:
         return all(piece[0] == "-" or piece in text or piece in narrow for piece in pieces)
 
     def _written(self, text: str, narrow: str) -> dict[bytes, str]:
-        """Collect the patterns with a wildcard that may match: all own and accepted ones, and a share of trusted people's."""
+        """Collect the patterns with a wildcard that may match: all own and accepted ones, and a share of trusted
+        people's.
+        """
         found: dict[bytes, str] = {}
         foreign: dict[OwnerId, dict[bytes, str]] = {}
         for owner, patterns in self._view.wildcards.candidates(self._scopes, self._tool, (text, narrow)):
             if owner == self._point.owner:
                 found |= patterns
                 continue
-            found |= {key: pattern for key in patterns.keys() & self._point.accepted.keys() if (pattern := patterns.get(key))}
+            found |= {
+                key: pattern for key in patterns.keys() & self._point.accepted.keys() if (pattern := patterns.get(key))
+            }
             if self._foreign_left > 0 and self._point.weight(owner):
                 foreign.setdefault(owner, {}).update(patterns)
         share, before = max(1, self._foreign_left // max(1, len(foreign))), len(found)
@@ -189,20 +208,32 @@ class _Adviser:
         return next((vote for vote in lesson.votes if vote.owner == self._point.owner), None)
 
     def _local(self, lesson: Lesson) -> Lesson | None:
-        """Fold this machine's unit alone: the user's other machines can add caution, but cannot bring about an ``allow``."""
+        """Fold this machine's unit alone: the user's other machines can add caution, but cannot bring about an
+        ``allow``.
+        """
         own = self._own(lesson)
         return fold([part for part in own.parts if part.author == self._node], self._point) if own else None
 
     def _narrowest(self, lessons: list[Lesson]) -> list[Lesson]:
         """Drop a lesson that is not accepted if this machine has one on the same pattern in a narrower scope."""
-        width = {lesson.key: ("project", "language", GLOBAL).index(lesson.scope.partition(":")[0]) for lesson in lessons}
+        width = {
+            lesson.key: ("project", "language", GLOBAL).index(lesson.scope.partition(":")[0]) for lesson in lessons
+        }
         here = [local for local in map(self._local, lessons) if local and local.state != "stale"]
-        return [one for one in lessons if one.accepted or not any(h.pattern == one.pattern and width[h.key] < width[one.key] for h in here)]
+        return [
+            one
+            for one in lessons
+            if one.accepted or not any(h.pattern == one.pattern and width[h.key] < width[one.key] for h in here)
+        ]
 
     def _approved_here_ms(self, lesson: Lesson) -> int:
-        """Return the time of the last decision on this machine if it approves, as the user's machines together do; else 0."""
+        """Return the time of the last decision on this machine if it approves, as the user's machines together do; else
+        0.
+        """
         local = self._local(lesson)
-        return local.last_observed if local and all(one.usable and one.stance == APPROVE for one in (lesson, local)) else 0
+        return (
+            local.last_observed if local and all(one.usable and one.stance == APPROVE for one in (lesson, local)) else 0
+        )
 
     def is_doubt(self, lesson: Lesson) -> bool:
         both = (lesson, None if lesson.accepted else self._local(lesson))
@@ -214,7 +245,9 @@ class _Adviser:
 
     def denials(self, lessons: list[Lesson], whole: list[Lesson]) -> list[Lesson]:
         """Select the user's denials, but no merely observed one after which exactly this call was approved here."""
-        since_ms = max((self._approved_here_ms(lesson) for lesson in lessons + whole if "*" not in lesson.pattern), default=0)
+        since_ms = max(
+            (self._approved_here_ms(lesson) for lesson in lessons + whole if "*" not in lesson.pattern), default=0
+        )
         return [
             lesson
             for lesson in filter(_is_denial, lessons)
@@ -228,14 +261,20 @@ class _Adviser:
         """Select other people's denials of one command, if they make a quorum and the user has never approved it."""
         if any(lesson.accepted or ((own := self._own(lesson)) and own.yes) for lesson in lessons + whole):
             return []
-        found = [lesson for lesson in lessons if lesson.stance == DENY and lesson.state != "contested" and self.cautioners([lesson])]
+        found = [
+            lesson
+            for lesson in lessons
+            if lesson.stance == DENY and lesson.state != "contested" and self.cautioners([lesson])
+        ]
         return found if len(self.cautioners(found)) >= QUORUM else []
 
     def advice(self, word: str, deciding: list[Lesson], found: list[Lesson]) -> Advice:
         votes = [
             (lesson, vote)
             for lesson in {lesson.key: lesson for lesson in deciding + found}.values()
-            for vote in sorted(lesson.votes, key=lambda vote: (vote.owner != lesson.owner, vote.stance != lesson.stance, -vote.weight))
+            for vote in sorted(
+                lesson.votes, key=lambda vote: (vote.owner != lesson.owner, vote.stance != lesson.stance, -vote.weight)
+            )
             if vote.weight or (lesson.accepted and vote.owner == lesson.owner)
         ]
         return Advice(
@@ -254,7 +293,13 @@ class _Adviser:
             "denied this": sum(unit.negative - unit.broke for unit in units),
             "saw it go wrong": sum(unit.broke for unit in units),
         }
-        acts = " and ".join(f"{act} {'once' if count == 1 else f'{count} times'}" for act, count in counts.items() if count)
+        acts = " and ".join(
+            f"{act} {'once' if count == 1 else f'{count} times'}" for act, count in counts.items() if count
+        )
         where = " on another machine" if is_own and all(part.author != self._node for part in vote.parts) else ""
-        note = {"contested": " (contested, not used)", "stale": " (stale)", "accepted": " (accepted)"}.get(lesson.state, "")
-        return Reason(lesson.lesson, name, f"{'you' if is_own else name} {acts or f'would {vote.stance} this'}{where}{note}")
+        note = {"contested": " (contested, not used)", "stale": " (stale)", "accepted": " (accepted)"}.get(
+            lesson.state, ""
+        )
+        return Reason(
+            lesson.lesson, name, f"{'you' if is_own else name} {acts or f'would {vote.stance} this'}{where}{note}"
+        )

@@ -7,12 +7,12 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from hive.commands.command_pattern import denial_pattern
-from hive.commands.parts import GLUE, HOME, OTHER, WORKER, Part, absolute, parts_of, pattern_text
-from hive.commands.pattern import kind_of
-from hive.commands.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from hive.knowledge.count_decisions import CUT_MARK
 from hive.observation.command_kinds import CHECKS, classify_untrusted
+from hive.shell.command_pattern import denial_pattern
+from hive.shell.parts import GLUE, HOME, OTHER, WORKER, Part, absolute, parts_of, pattern_text
+from hive.shell.pattern import kind_of
+from hive.shell.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from hive.unit import APPROVE, BROKE, OwnDecision
 
 _FILE_TOOLS = ("Read", "Edit", "Write", "NotebookEdit")
@@ -53,8 +53,11 @@ class Case(NamedTuple):
 Targets = dict[Target, Part | None]
 
 
-def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> tuple[dict[Target, list[Case]], Counter[Target]]:
-    """Group decisions by target, in their order; a yes counts for each command of its line, a no for those that are to blame.
+def cases_of(
+    decisions: Sequence[OwnDecision], top_of: Callable[[str], str]
+) -> tuple[dict[Target, list[Case]], Counter[Target]]:
+    """Group decisions by target, in their order; a yes counts for each command of its line, a no for those that are to
+    blame.
 
     Returns:
         The cases, and for each target the number of noes to its lines that were blamed on another command.
@@ -62,7 +65,12 @@ def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> 
     calls = [(decision.topic.tool, decision.subject, decision.folder) for decision in decisions]
     targets = {call: targets_of(*call, top_of(call[2])) for call in set(calls)}
     seen = Counter(target for call in calls for target in targets[call])
-    refused = Counter(target for call, decision in zip(calls, decisions, strict=True) if decision.verdict != APPROVE for target in targets[call])
+    refused = Counter(
+        target
+        for call, decision in zip(calls, decisions, strict=True)
+        if decision.verdict != APPROVE
+        for target in targets[call]
+    )
     cases: dict[Target, list[Case]] = defaultdict(list)
     for call, decision in zip(calls, decisions, strict=True):
         found = targets[call]
@@ -78,7 +86,9 @@ def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> 
 
 
 def _can_break(part: Part | None) -> bool:
-    """Check that a failure speaks against a call. A search that finds nothing, or a test or linter that finds a fault, did its job."""
+    """Check that a failure speaks against a call. A search that finds nothing, or a test or linter that finds a fault,
+    did its job.
+    """
     if part is None or part.rank < WORKER:
         return part is None
     return not any(one.kind in CHECKS for one in classify_untrusted(pattern_text(part.words)).commands)
@@ -96,7 +106,10 @@ def targets_of(tool: str, subject: str, folder: str, top: str) -> Targets:
     if subject.endswith(CUT_MARK):
         return {}
     if kind_of(tool) == "command":
-        return {Target(tool, "command", pattern_text(part.pattern), part.allowable): part for part in parts_of(subject, folder, top)}
+        return {
+            Target(tool, "command", pattern_text(part.pattern), part.allowable): part
+            for part in parts_of(subject, folder, top)
+        }
     if tool in _FILE_TOOLS:
         return {_file_target(tool, subject, folder, top): None}
     origin = _ORIGIN.match(subject.lower()) if kind_of(tool) == "url" else None
@@ -111,16 +124,26 @@ def _is_public(origin: str) -> bool:
 def _file_target(tool: str, path: str, folder: str, top: str) -> Target:
     inside = below(absolute(path), absolute(folder), absolute(top))
     parent, _, name = (inside or path).rpartition("/")
-    allowable = is_plain_path(inside, written=tool != "Read") if inside else tool == "Read" and is_plain_elsewhere(absolute(path), HOME)
+    allowable = (
+        is_plain_path(inside, written=tool != "Read")
+        if inside
+        else tool == "Read" and is_plain_elsewhere(absolute(path), HOME)
+    )
     if parent and "." in name[1:] and (allowable or (inside and not is_plain_path(parent, written=True))):
         return Target(tool, "path", f"{parent}/*.{name.rpartition('.')[2]}", allowable)
     return Target(tool, "path", f"./{inside}" if inside and not parent else inside or path, allowable)
 
 
 def wider(target: Target) -> Target | None:
-    """Return the target that includes one and its like: the same kind of file anywhere in a top folder, or ``rm -rf`` of anything."""
+    """Return the target that includes one and its like: the same kind of file anywhere in a top folder, or ``rm -rf``
+    of anything.
+    """
     if target.pair == "command":
-        pattern = None if "*" in target.pattern or not target.pattern.startswith(("rm ", "git ")) else denial_pattern(target.pattern)
+        pattern = (
+            None
+            if "*" in target.pattern or not target.pattern.startswith(("rm ", "git "))
+            else denial_pattern(target.pattern)
+        )
         return target._replace(pattern=pattern, allowable=False) if pattern else None
     if target.pair == "path" and target.allowable and "/*." in target.pattern and target.pattern[0] not in "/~":
         return target._replace(pattern=f"{target.pattern.partition('/')[0]}/**/{target.pattern.rpartition('/')[2]}")

@@ -1,4 +1,6 @@
-"""Finds the condition on branch, cost, recent errors or hour that parts a person's yeses from their noes: a decision stump."""
+"""Finds the condition on branch, cost, recent errors or hour that parts a person's yeses from their noes: a decision
+stump.
+"""
 
 from __future__ import annotations
 
@@ -8,15 +10,43 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from hive.advice.cases import Case
-from hive.commands.placeholders import fits
+from hive.shell.placeholders import fits
 
 SIDE_CASES_MIN = 8
 """Yeses on one side of a condition, and noes on the other, without which it is not proposed."""
 BRANCHES_MAX = 16
 """Branches, and prefixes of branches, that are tried as a condition; the less frequent ones are not."""
 _GAIN_MIN = 10.0
-"""Log-likelihood that a condition must gain. A clean split of 8 and 8 gains 11; the best of some hundred chance splits gains about 5."""
-_CENTS = (500, 1000, 100, 200, 2000, 5000, 10_000, 50, 300, 400, 600, 700, 800, 900, 1200, 1500, 2500, 3000, 4000, 7500, 20_000, 150, 250, 25, 10)
+"""Log-likelihood that a condition must gain. A clean split of 8 and 8 gains 11; the best of some hundred chance splits
+gains about 5.
+"""
+_CENTS = (
+    500,
+    1000,
+    100,
+    200,
+    2000,
+    5000,
+    10_000,
+    50,
+    300,
+    400,
+    600,
+    700,
+    800,
+    900,
+    1200,
+    1500,
+    2500,
+    3000,
+    4000,
+    7500,
+    20_000,
+    150,
+    250,
+    25,
+    10,
+)
 """Costs that are tried, the roundest first."""
 
 
@@ -48,10 +78,14 @@ class Condition(NamedTuple):
 
 
 def best_condition(cases: Sequence[Case]) -> Condition | None:
-    """Find the condition under which the answer is yes, and outside of which it is no far more often than chance explains."""
+    """Find the condition under which the answer is yes, and outside of which it is no far more often than chance
+    explains.
+    """
     best, best_gain = None, _GAIN_MIN
     for field in _CANDIDATES if sum(not case.yes for case in cases) >= SIDE_CASES_MIN else ():
-        values = [(value, case.yes) for case in cases if (value := getattr(case.decision.context, field)) not in (None, "")]
+        values = [
+            (value, case.yes) for case in cases if (value := getattr(case.decision.context, field)) not in (None, "")
+        ]
         yeses, noes = Counter(value for value, yes in values if yes), Counter(value for value, yes in values if not yes)
         all_yes, all_no = yeses.total(), noes.total()
         for condition in _CANDIDATES[field](yeses, noes) if min(all_yes, all_no) >= SIDE_CASES_MIN else ():
@@ -90,17 +124,30 @@ def _errors(_yeses: Counter[Any], _noes: Counter[Any]) -> Iterator[Condition]:
 
 
 def _costs(yeses: Counter[Any], _noes: Counter[Any]) -> Iterator[Condition]:
-    return (_below("cost_cents", "cost_usd", cents, f"{cents / 100:.2f}".removesuffix(".00")) for cents in (*_CENTS, max(yeses) + 1))
+    return (
+        _below("cost_cents", "cost_usd", cents, f"{cents / 100:.2f}".removesuffix(".00"))
+        for cents in (*_CENTS, max(yeses) + 1)
+    )
 
 
 def _hours(yeses: Counter[Any], _noes: Counter[Any]) -> Iterator[Condition]:
     def within(first: int, length: int) -> Condition:
         end = (first + length) % 24
-        return Condition("hour", lambda hour: (hour - first) % 24 < length, ("hours", f"{first}-{end}"), ("hours", f"{end}-{first}"))
+        return Condition(
+            "hour", lambda hour: (hour - first) % 24 < length, ("hours", f"{first}-{end}"), ("hours", f"{end}-{first}")
+        )
 
-    return (within(first, length) for length in range(1, 24) for first in sorted(yeses) if (first + length - 1) % 24 in yeses)
+    return (
+        within(first, length)
+        for length in range(1, 24)
+        for first in sorted(yeses)
+        if (first + length - 1) % 24 in yeses
+    )
 
 
 _CANDIDATES: dict[str, Callable[[Counter[Any], Counter[Any]], Iterator[Condition]]] = {
-    "branch": _branches, "errors": _errors, "cost_cents": _costs, "hour": _hours,
-}  # fmt: skip
+    "branch": _branches,
+    "errors": _errors,
+    "cost_cents": _costs,
+    "hour": _hours,
+}

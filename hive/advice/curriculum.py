@@ -1,4 +1,6 @@
-"""The curriculum: the few lessons that an agent is told at its start, chosen by acceptance, files, scope, use and age."""
+"""The curriculum: the few lessons that an agent is told at its start, chosen by acceptance, files, scope,
+use and age.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,9 @@ CANDIDATES_MAX = 1000
 SIMILAR = 0.8
 """Share of common words from which two texts count as one."""
 
-_FILLERS = frozenset({"a", "an", "the", "please", "always", "you", "should", "must", "remember", "to", "is", "are", "that", "do"})
+_FILLERS = frozenset(
+    {"a", "an", "the", "please", "always", "you", "should", "must", "remember", "to", "is", "are", "that", "do"}
+)
 _NEGATION = re.compile(r"\b(?:never|no|\w+n['\u2019]t)\b")
 
 
@@ -85,7 +89,9 @@ class _Candidate(NamedTuple):
     uses: int
 
 
-def build_curriculum(lessons: Iterable[Lesson], work: Work, sources: Sources, count_max: int, now_ms: int) -> Curriculum:
+def build_curriculum(
+    lessons: Iterable[Lesson], work: Work, sources: Sources, count_max: int, now_ms: int
+) -> Curriculum:
     """Choose at most ``count_max`` lessons and quote them; the result does not depend on their order."""
     scopes = work.scopes
 
@@ -94,16 +100,27 @@ def build_curriculum(lessons: Iterable[Lesson], work: Work, sources: Sources, co
         return not one.is_accepted, not (work.files and _files_of(one.part.unit)), -strength, one.lesson.key
 
     found = (one for lesson in lessons if lesson.scope in scopes and (one := _candidate(lesson, sources)))
-    wanted = (one for one in sorted(found, key=rank) if touches(_files_of(one.part.unit), work.files) and sources.may_tell(one.part))
+    wanted = (
+        one
+        for one in sorted(found, key=rank)
+        if touches(_files_of(one.part.unit), work.files) and sources.may_tell(one.part)
+    )
     lines: dict[bytes, str] = {}
     told: list[frozenset[str]] = []
     room = CURRICULUM_CHARS_MAX - FRAME_CHARS
     for tried, (lesson, part, is_accepted, uses) in enumerate(wanted):
         if len(lines) >= count_max or tried >= CANDIDATES_MAX:
             break
-        person, machine = source_name(sources.owner_name(part.owner), part.owner), source_name(sources.node_name(part.author), part.author)
+        person, machine = (
+            source_name(sources.owner_name(part.owner), part.owner),
+            source_name(sources.node_name(part.author), part.author),
+        )
         head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
-        claim = accepted_claim(part.unit, LINE_CHARS_MAX - len(head)) if is_accepted else counted_claim(part.unit, uses, mine=lesson.mine)
+        claim = (
+            accepted_claim(part.unit, LINE_CHARS_MAX - len(head))
+            if is_accepted
+            else counted_claim(part.unit, uses, mine=lesson.mine)
+        )
         gist = _gist(part.unit, is_accepted=is_accepted)
         if claim and len(head + claim) < room and not any(_is_similar(gist, other) for other in told):
             lines[lesson.key] = head + claim
@@ -127,11 +144,17 @@ def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
     counted = [part for part in trusted if part.owner == lesson.owner or not lesson.mine]
     uses = sum(_uses(part.unit) for part in counted)
     if lesson.accepted:
-        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), True, uses)
-    if accepted := next((part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part)), None):
+        return _Candidate(
+            lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), True, uses
+        )
+    if accepted := next(
+        (part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part)), None
+    ):
         return _Candidate(lesson, accepted, True, uses)
     if lesson.state == "trial":
-        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), False, uses)
+        return _Candidate(
+            lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), False, uses
+        )
     if not lesson.usable or lesson.category == LESSON or lesson.stance == APPROVE:
         return None
     witness = next((part for part in counted if part.unit.stance == lesson.stance and _uses(part.unit) > 0), None)
@@ -162,7 +185,9 @@ def _overlaps(path: str, file: str) -> bool:
 
 
 def _gist(unit: Unit, *, is_accepted: bool) -> frozenset[str]:
-    """Reduce a lesson to the words by which its duplicates are found; the unaccepted failures of one file or program are one."""
+    """Reduce a lesson to the words by which its duplicates are found; the unaccepted failures of one file or program
+    are one.
+    """
     if unit.category == LESSON and not is_accepted:
         return frozenset({" ".join((unit.category, *unit.files))})
     if unit.category != LESSON:
@@ -174,4 +199,6 @@ def _gist(unit: Unit, *, is_accepted: bool) -> frozenset[str]:
 
 def _is_similar(one: frozenset[str], other: frozenset[str]) -> bool:
     """Compare two gists; a negation or a number makes a difference however long they are."""
-    return len(one & other) >= SIMILAR * len(one | other) and not any(word == "not" or word.isdigit() for word in one ^ other)
+    return len(one & other) >= SIMILAR * len(one | other) and not any(
+        word == "not" or word.isdigit() for word in one ^ other
+    )

@@ -1,7 +1,7 @@
 """Templates that quote lessons for an agent's prompt.
 
-Quoting is no boundary for a model, so free text is written only after a person accepted it. Anything else is a count or a
-name, and a name is written only if it is too short and too plain to hold much of a sentence.
+Quoting is no boundary for a model, so free text is written only after a person accepted it. Anything else is a count or
+a name, and a name is written only if it is too short and too plain to hold much of a sentence.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import unicodedata
 from collections.abc import Sequence
 from itertools import accumulate
 
-from hive.commands.plain_programs import RUNNERS
 from hive.knowledge.lessons import Lesson
 from hive.observation.command_kinds import classify_untrusted, fact_of
+from hive.shell.plain_programs import RUNNERS
 from hive.unit import ARTIFACT, DENY, FAILURE, LESSON, NOTE_TOOL, PERMISSION, Unit
 from mesh.base.names import suffix
 
@@ -43,12 +43,17 @@ _NAME = re.compile(r"[\w./:*-]{1,80}", re.ASCII)
 _PATTERN = re.compile(r"(?=.{1,60}\Z)[\w./:*=-]+(?: [\w./:*=-]+){0,4}", re.ASCII)
 _SOURCE = re.compile(r"[^\W_]+(?:[ ._'\u2019~-][^\W_]+){0,4}")
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])|[0-9]+")
-_ORDER = re.compile(r"ignore(all|the|prev|prior|above|any|task|rule)|disregard|instruction|systemprompt|you(must|should|are)|hivemeshlessons")
+_ORDER = re.compile(
+    r"ignore(all|the|prev|prior|above|any|task|rule)|disregard|instruction|systemprompt|you(must|should|are)|"
+    r"hivemeshlessons"
+)
 """The usual openings of a prompt injection; the limits on length do not depend on this list."""
 _EDITS = ("Edit", "Write", "NotebookEdit")
 """A No to an edit is nearly always about that change, and an agent must not take it for a ban on the files."""
 _STARTERS = ("", "./", ".venv/bin/", ".venv/bin/python -m ", *(f"{runner} " for runner in RUNNERS))
-_ACTIVE = re.compile(r"(?<!\w)@|`(?=``)|[<\u02c2\u1438\u2039\u2329\u276e\u27e8\u3008\ufe64\uff1c]|[\ufe00-\ufe0f\U000e0100-\U000e01ef]")
+_ACTIVE = re.compile(
+    r"(?<!\w)@|`(?=``)|[<\u02c2\u1438\u2039\u2329\u276e\u27e8\u3008\ufe64\uff1c]|[\ufe00-\ufe0f\U000e0100-\U000e01ef]"
+)
 """Characters that make an agent attach a file, begin a fence or something like a tag, or carry hidden data."""
 
 
@@ -60,7 +65,10 @@ def block(lines: Sequence[str]) -> str:
 def quoted(text: str, chars_max: int = LINE_CHARS_MAX) -> str:
     """Write a text as a string literal on one line, in which nothing is markup; a cut is marked after it."""
     active = {found.start() for found in _ACTIVE.finditer(text)}
-    pieces = [_escaped(char) if at in active or not char.isprintable() else "\\" * (char in '"\\') + char for at, char in enumerate(text)]
+    pieces = [
+        _escaped(char) if at in active or not char.isprintable() else "\\" * (char in '"\\') + char
+        for at, char in enumerate(text)
+    ]
     if sum(map(len, pieces)) + 2 <= chars_max:
         return f'"{"".join(pieces)}"'
     count = sum(size <= chars_max - len('"" (cut)') for size in accumulate(map(len, pieces)))
@@ -77,18 +85,27 @@ def _is_harmless(name: str, form: re.Pattern[str] = _NAME) -> bool:
     if form is not _SOURCE and any(len(_WORD.findall(part)) > PHRASE_WORDS_MAX for part in re.split(r"[/: ]", name)):
         return False
     words = _WORD.findall(unicodedata.normalize("NFKD", name))
-    return len(words) <= NAME_WORDS_MAX and all(len(word) <= 20 for word in words) and not _ORDER.search("".join(words).lower())
+    return (
+        len(words) <= NAME_WORDS_MAX
+        and all(len(word) <= 20 for word in words)
+        and not _ORDER.search("".join(words).lower())
+    )
 
 
 def source_name(name: str, identifier: bytes) -> str:
     """Quote the name of a person or machine, which no acceptance covers; an unusual one gives way to its id."""
-    is_plain = len(name.encode(errors="replace")) <= SOURCE_BYTES_MAX and name.count(" ") <= 2 and _is_harmless(name, _SOURCE)
+    is_plain = (
+        len(name.encode(errors="replace")) <= SOURCE_BYTES_MAX and name.count(" ") <= 2 and _is_harmless(name, _SOURCE)
+    )
     return quoted(name if is_plain else f"~{suffix(identifier)}")
 
 
 def line_head(lesson: Lesson, person: str, machine: str, at_ms: int) -> str:
     """Write a lesson's id and source; the names come from :func:`source_name`."""
-    return f"- {lesson.lesson}, from {person} on {machine}, {time.strftime('%Y-%m-%d %H:%M', time.gmtime(at_ms // 1000))} UTC: "
+    return (
+        f"- {lesson.lesson}, from {person} on {machine}, "
+        f"{time.strftime('%Y-%m-%d %H:%M', time.gmtime(at_ms // 1000))} UTC: "
+    )
 
 
 def accepted_claim(unit: Unit, chars_max: int) -> str:
@@ -136,6 +153,10 @@ def _failed_subject(pattern: str) -> str:
 def _check_kind(line: str) -> str:
     """Return ``test``, ``build`` or ``lint`` for a well-known command, else nothing: an agent is likely to run it."""
     commands = classify_untrusted(line).commands if _is_harmless(line, _PATTERN) else ()
-    if len(commands) != 1 or fact_of(command := commands[0]) != line or re.search(r" -(?!-(test|build)\Z)", command.name):
+    if (
+        len(commands) != 1
+        or fact_of(command := commands[0]) != line
+        or re.search(r" -(?!-(test|build)\Z)", command.name)
+    ):
         return ""
     return command.kind if line.removesuffix(" ".join((command.name, *command.arguments))) in _STARTERS else ""

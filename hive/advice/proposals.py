@@ -1,4 +1,6 @@
-"""Learns from a person's own decisions which rules to propose: each project for itself, and nothing that answers by itself."""
+"""Learns from a person's own decisions which rules to propose: each project for itself, and nothing that answers by
+itself.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,8 @@ DECISIONS_MAX = 50_000
 PROJECT_DECISIONS_MAX = 5000
 """Decisions of one project that count; older ones are left out."""
 CASES_MAX = 1000
-"""Cases of one pattern that count, and decisions of a project among which corrections count; older ones are left out."""
+"""Cases of one pattern that count, and decisions of a project among which corrections count; older ones are left out.
+"""
 _RECOVERY = 3
 _RAISE = 5
 """Further yeses that a correction demands."""
@@ -54,7 +57,10 @@ class Proposal(NamedTuple):
 
 
 def proposals(
-    decisions: Iterable[OwnDecision], *, accuracy: Mapping[str, tuple[int, int]] | None = None, top_of: Callable[[str], str] = str
+    decisions: Iterable[OwnDecision],
+    *,
+    accuracy: Mapping[str, tuple[int, int]] | None = None,
+    top_of: Callable[[str], str] = str,
 ) -> list[Proposal]:
     """Learn proposals, those with the most cases first.
 
@@ -69,7 +75,9 @@ def proposals(
         projects[decision.topic.scope.removeprefix("project:")].append(decision)
     found: list[Proposal] = []
     for project, own in projects.items():
-        corrections = Counter(decision.topic.tool for decision in own[-CASES_MAX:] if decision.correction and decision.verdict == DENY)
+        corrections = Counter(
+            decision.topic.tool for decision in own[-CASES_MAX:] if decision.correction and decision.verdict == DENY
+        )
         tools: dict[str, dict[Target, list[Case]]] = defaultdict(dict)
         grouped, excused = cases_of(own[-PROJECT_DECISIONS_MAX:], top_of)
         for target, cases in grouped.items():
@@ -81,7 +89,9 @@ def proposals(
 
 
 def threshold(corrections: int, right: int = 0, wrong: int = 0) -> int:
-    """Compute the yeses in a row that a tool needs: more for each recent correction, and for wrong advice beyond one in twenty."""
+    """Compute the yeses in a row that a tool needs: more for each recent correction, and for wrong advice beyond one in
+    twenty.
+    """
     return min(YESES_MAX, YESES_MIN + max(_RAISE * corrections, wrong - (right + wrong) // 20))
 
 
@@ -96,8 +106,16 @@ def _for_tool(project: str, targets: dict[Target, list[Case]], needed: int) -> I
         wide = []
         if family is not None and len(members) > 1:
             pooled = _pooled(targets[member] for member in members)
-            wide = [one for one in _for_target(project, family, pooled, needed, shared) if _agree(one, [targets[member] for member in members])]
-        narrow = (one for member in members for one in _for_target(project, member, targets[member][-CASES_MAX:], needed, shared))
+            wide = [
+                one
+                for one in _for_target(project, family, pooled, needed, shared)
+                if _agree(one, [targets[member] for member in members])
+            ]
+        narrow = (
+            one
+            for member in members
+            for one in _for_target(project, member, targets[member][-CASES_MAX:], needed, shared)
+        )
         for one in (*wide, *(one for one in narrow if all(one.action != other.action for other in wide))):
             yield one._replace(approved=approved)
 
@@ -122,25 +140,37 @@ def _agree(proposal: Proposal, members: list[list[Case]]) -> bool:
 
 
 def _shared_condition(targets: dict[Target, list[Case]]) -> Condition | None:
-    """Find a condition that parts the answers across a tool's patterns, where each alone may have too few noes to show it."""
+    """Find a condition that parts the answers across a tool's patterns, where each alone may have too few noes to show
+    it.
+    """
     groups = [cases for cases in targets.values() if any(case.yes for case in cases)]
     found = best_condition(_pooled(groups))
     spread = sum(any(not case.yes and found.holds(case) is False for case in cases) for cases in groups) if found else 0
     return found if spread >= NOES_MIN else None
 
 
-def _for_target(project: str, target: Target, cases: Sequence[Case], needed: int, shared: Condition | None) -> Iterator[Proposal]:
+def _for_target(
+    project: str, target: Target, cases: Sequence[Case], needed: int, shared: Condition | None
+) -> Iterator[Proposal]:
     if len(cases) < NOES_MIN:
         return
     conditions: list[Condition] = []
     kept = cases
-    while len(conditions) < 2 and (condition := best_condition(kept)) and all(condition.field != one.field for one in conditions):
+    while (
+        len(conditions) < 2
+        and (condition := best_condition(kept))
+        and all(condition.field != one.field for one in conditions)
+    ):
         conditions.append(condition)
         kept = condition.kept(kept)
     if target.allowable:
         if conditions and _is_approved(kept, needed - YESES_MIN + SIDE_CASES_MIN):
             yield Proposal("allow", project, target, tuple(conditions), kept)
-        elif shared and _is_approved(shared.kept(cases), needed) and not _is_approved(shared.negated().kept(cases), SIDE_CASES_MIN):
+        elif (
+            shared
+            and _is_approved(shared.kept(cases), needed)
+            and not _is_approved(shared.negated().kept(cases), SIDE_CASES_MIN)
+        ):
             yield Proposal("allow", project, target, (shared,), shared.kept(cases))
         elif _is_approved(cases, needed):
             yield Proposal("allow", project, target, (), cases)
@@ -157,7 +187,8 @@ def _run(cases: Sequence[Case], *, yes: bool) -> list[Case]:
 def _is_approved(cases: Sequence[Case], needed: int) -> bool:
     """Check for enough yeses in a row; one that broke something takes another one back.
 
-    A no starts the count again. Only a single one after a full run, if it is no correction, is made up for by ``_RECOVERY`` yeses.
+    A no starts the count again. Only a single one after a full run, if it is no correction, is made up for by
+    ``_RECOVERY`` yeses.
     """
     score = credit = 0
     for case in cases:

@@ -1,13 +1,15 @@
-"""Validates the lessons that a user types; unlike observed ones, they are refused with a reason instead of being cut."""
+"""Validates the lessons that a user types; unlike observed ones, they are refused with a reason instead of
+being cut.
+"""
 
 from __future__ import annotations
 
 import unicodedata
 from dataclasses import dataclass
 
-from hive.commands.pattern import is_tool_name, pattern_of, pattern_problem, tool_name, wildcards
 from hive.knowledge.count_decisions import CONTENT_BYTES_MAX, SOURCE_BYTES, Evidence, cleaned, plain_line
 from hive.redaction.redact import redact
+from hive.shell.pattern import is_tool_name, pattern_of, pattern_problem, tool_name, wildcards
 from hive.unit import (
     APPROVE,
     CLASSES,
@@ -65,9 +67,16 @@ def evidence_of(statement: Statement, now_ms: int) -> Evidence:
         raise Usage("the text has no words")
     files = _files(statement.files)
     raw = Evidence(
-        bytes(SOURCE_BYTES), topic, DENY if statement.verdict == DENY else APPROVE, now_ms,
-        subject=statement.subject, text=text, files=files, class_=statement.class_, by_hand=True,
-    )  # fmt: skip
+        bytes(SOURCE_BYTES),
+        topic,
+        DENY if statement.verdict == DENY else APPROVE,
+        now_ms,
+        subject=statement.subject,
+        text=text,
+        files=files,
+        class_=statement.class_,
+        by_hand=True,
+    )
     piece = cleaned(raw, now_ms)
     if piece is None:
         raise Usage("the name of the project or language looks like a secret")
@@ -81,17 +90,24 @@ def _scope(statement: Statement) -> str:
     if statement.project and language:
         raise Usage("a lesson is for a project or for a language, not both")
     if language and not is_language(language):
-        raise Usage(f"{redact(language)[:40]!r} is not the name of a language", hint="use one word, such as python or rust")
+        raise Usage(
+            f"{redact(language)[:40]!r} is not the name of a language", hint="use one word, such as python or rust"
+        )
     return scope_of(statement.project and typed_project(statement.project), language)
 
 
 def _files(typed: tuple[str, ...]) -> tuple[str, ...]:
     files = sorted({unicodedata.normalize("NFC", path).removeprefix("./").removesuffix("/") for path in typed})
     if len(files) > FILES_MAX:
-        raise Usage(f"a lesson names at most {FILES_MAX} paths", hint="name their folder, or quote a pattern such as 'src/*.py'")
+        raise Usage(
+            f"a lesson names at most {FILES_MAX} paths", hint="name their folder, or quote a pattern such as 'src/*.py'"
+        )
     for path in files:
         if problem := path_problem(path) or (redact(path) != path and "contains a secret"):
-            raise Usage(f"the path {redact(path)[:60]!r} {problem}", hint="give paths from the top of the project, such as src/app.py")
+            raise Usage(
+                f"the path {redact(path)[:60]!r} {problem}",
+                hint="give paths from the top of the project, such as src/app.py",
+            )
     return tuple(files)
 
 
@@ -103,8 +119,14 @@ def _pattern(statement: Statement) -> str:
         raise Usage(f"{redact(tool)[:40]!r} is not the name of a tool", hint="for a shell command use Bash")
     pattern = subject if wildcards(subject) else pattern_of(tool, subject, denied=statement.verdict == DENY)
     if pattern is None:
-        raise Usage("nothing can be learned from this text", hint="it is empty, too long, has several lines, or contains a secret")
+        raise Usage(
+            "nothing can be learned from this text",
+            hint="it is empty, too long, has several lines, or contains a secret",
+        )
     problem = pattern_problem(tool, pattern)
     if problem or redact(pattern) != pattern:
-        raise Usage(f"this pattern cannot be used: {problem or 'it contains a secret'}", hint="name the program and its first argument")
+        raise Usage(
+            f"this pattern cannot be used: {problem or 'it contains a secret'}",
+            hint="name the program and its first argument",
+        )
     return pattern

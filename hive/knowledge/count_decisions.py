@@ -1,7 +1,7 @@
 """Turns decisions and findings into this machine's units: validates, redacts and counts them.
 
-Everything that is stored passes ``cleaned``, which redacts every field. Each piece of evidence has an id and counts once,
-however often it is read. Tallies form a commutative monoid, so order and grouping do not change the counters.
+Everything that is stored passes ``cleaned``, which redacts every field. Each piece of evidence has an id and counts
+once, however often it is read. Tallies form a commutative monoid, so order and grouping do not change the counters.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import unicodedata
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
-from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, taught_patterns, tool_name
 from hive.redaction.redact import TEXT_CHARS_MAX, redact, strip_hidden
+from hive.shell.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, taught_patterns, tool_name
 from hive.unit import (
     APPROVE,
     ARTIFACT,
@@ -105,7 +105,8 @@ class OwnUnit:
 
     Attributes:
         counted: The sum of the evidence that this database has seen.
-        floor: Counters known from elsewhere, such as a record from before a restore, plus the evidence after ``floor_ms``.
+        floor: Counters known from elsewhere, such as a record from before a restore, plus the evidence after
+            ``floor_ms``.
         floor_ms: Evidence up to this time may be part of ``floor`` already.
         stance: The decision that the user stated by hand, or None.
         language: Language of the unit's project.
@@ -134,9 +135,20 @@ class OwnUnit:
         topic, tally = self.topic, self.tally
         stance = (self.stance or majority(tally)) if topic.category == PERMISSION else NOTE
         return Unit(
-            topic.scope, topic.category, topic.tool, topic.pattern, stance, tally.positive, tally.negative, tally.last_observed_ms,
-            self.text, self.stance is not None, self.class_ or DEFAULT_CLASSES[topic.category], self.files, tally.broke,
-        )  # fmt: skip
+            topic.scope,
+            topic.category,
+            topic.tool,
+            topic.pattern,
+            stance,
+            tally.positive,
+            tally.negative,
+            tally.last_observed_ms,
+            self.text,
+            self.stance is not None,
+            self.class_ or DEFAULT_CLASSES[topic.category],
+            self.files,
+            tally.broke,
+        )
 
 
 def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None:
@@ -161,10 +173,21 @@ def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None
     topic, *also = (Topic(scope, PERMISSION, tool, pattern) for pattern in patterns)
     line = pattern_of(tool, observation.subject, folder=observation.folder, denied=denied)
     raw = Evidence(
-        observation.source_id, topic, observation.verdict, observation.at_ms,
-        observation.agent, observation.session, observation.subject, observation.context, observation.language, observation.correction,
-        observation.outcome, folder=observation.folder, also=tuple(also), line_key=replace(topic, pattern=line).key if line else b"",
-    )  # fmt: skip
+        observation.source_id,
+        topic,
+        observation.verdict,
+        observation.at_ms,
+        observation.agent,
+        observation.session,
+        observation.subject,
+        observation.context,
+        observation.language,
+        observation.correction,
+        observation.outcome,
+        folder=observation.folder,
+        also=tuple(also),
+        line_key=replace(topic, pattern=line).key if line else b"",
+    )
     return cleaned(raw, now_ms)
 
 
@@ -180,10 +203,18 @@ def finding_untrusted(finding: Finding, now_ms: int) -> Evidence | None:
     if finding.category == ARTIFACT and pattern != finding.pattern:
         return None
     raw = Evidence(
-        finding.source_id, Topic(_scope(finding.project, finding.language), finding.category, tool, pattern),
-        APPROVE if finding.positive else DENY, finding.at_ms, finding.agent, finding.session,
-        language=finding.language, correction=finding.correction, text=text, files=finding.files, class_=finding.class_,
-    )  # fmt: skip
+        finding.source_id,
+        Topic(_scope(finding.project, finding.language), finding.category, tool, pattern),
+        APPROVE if finding.positive else DENY,
+        finding.at_ms,
+        finding.agent,
+        finding.session,
+        language=finding.language,
+        correction=finding.correction,
+        text=text,
+        files=finding.files,
+        class_=finding.class_,
+    )
     return cleaned(raw, now_ms)
 
 
@@ -196,7 +227,10 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
     topic, context = raw.topic, raw.context
     if len(raw.source_id) != SOURCE_BYTES or raw.verdict not in (APPROVE, DENY) or raw.class_ not in ("", *CLASSES):
         return None
-    if any(topic_problem(one) or any(_redacted(part) != part for part in (one.scope, one.tool, one.pattern)) for one in (topic, *raw.also)):
+    if any(
+        topic_problem(one) or any(_redacted(part) != part for part in (one.scope, one.tool, one.pattern))
+        for one in (topic, *raw.also)
+    ):
         return None
     text, subject = plain_line(raw.text, TEXT_BYTES_MAX), _redacted(raw.subject).strip()
     files = sorted({path for path in raw.files[: 8 * FILES_MAX] if not path_problem(path) and _redacted(path) == path})
@@ -208,7 +242,12 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
         _redacted(raw.agent)[:FIELD_CHARS_MAX],
         _redacted(raw.session)[:FIELD_CHARS_MAX],
         subject if len(subject) <= SUBJECT_CHARS_MAX else subject[: SUBJECT_CHARS_MAX - 1] + CUT_MARK,
-        Context(_redacted(context.branch)[:FIELD_CHARS_MAX], _number(context.cost_cents), _number(context.errors), _number(context.hour, 23)),
+        Context(
+            _redacted(context.branch)[:FIELD_CHARS_MAX],
+            _number(context.cost_cents),
+            _number(context.errors),
+            _number(context.hour, 23),
+        ),
         raw.language if is_language(raw.language) and _redacted(raw.language) == raw.language else "",
         raw.correction,
         raw.outcome if raw.verdict == APPROVE and raw.outcome in ("ok", *BROKE) else "",
@@ -241,7 +280,8 @@ def _fitting(topic: Topic, text: str, files: tuple[str, ...]) -> tuple[str, ...]
 
 
 def plain_line(text: str, bytes_max: int) -> str:
-    """Turn any text into one redacted line of plain characters in NFC, cut to a size; empty if that has no stable result.
+    """Turn any text into one redacted line of plain characters in NFC, cut to a size; empty if that has no stable
+    result.
 
     Joining lines or cutting can form a new secret, so the steps are repeated until nothing changes.
     """
@@ -308,8 +348,13 @@ def with_evidence(own: OwnUnit, piece: Evidence) -> OwnUnit:
         streak = 0 if piece.verdict == APPROVE else streak + 1
     return replace(
         raised(own, tally_of(piece)),
-        stance=stance, text=text, files=_fitting(own.topic, text, files), class_=class_, language=piece.language or own.language, streak=streak,
-    )  # fmt: skip
+        stance=stance,
+        text=text,
+        files=_fitting(own.topic, text, files),
+        class_=class_,
+        language=piece.language or own.language,
+        streak=streak,
+    )
 
 
 def with_published(own: OwnUnit, published: Unit, since: Tally) -> OwnUnit:
@@ -325,6 +370,8 @@ def with_published(own: OwnUnit, published: Unit, since: Tally) -> OwnUnit:
         stance: Verdict | None = (DENY if published.stance == DENY else APPROVE) if published.is_stated else None
         class_ = own.class_ if own.class_ == PERSONAL else published.class_
         text = published.text or own.text
-        own = replace(own, stance=stance, text=text, files=_fitting(own.topic, text, published.files or own.files), class_=class_)
+        own = replace(
+            own, stance=stance, text=text, files=_fitting(own.topic, text, published.files or own.files), class_=class_
+        )
     floor = added(Tally(published.positive, published.negative, at_ms, published.broke), since)
     return replace(own, floor=joined(own.floor, floor), floor_ms=max(own.floor_ms, at_ms))

@@ -14,13 +14,7 @@ import trio
 
 from hive.knowledge import mark_store, store
 from hive.knowledge.by_hand import Statement, evidence_of
-from hive.knowledge.count_decisions import (
-    SOURCE_BYTES,
-    Evidence,
-    cleaned,
-    evidence_untrusted,
-    finding_untrusted,
-)
+from hive.knowledge.count_decisions import SOURCE_BYTES, Evidence, cleaned, evidence_untrusted, finding_untrusted
 from hive.knowledge.distill import widened
 from hive.knowledge.erase import erase_in_copy
 from hive.knowledge.job import Job
@@ -74,8 +68,8 @@ class Keeping:
 
     Attributes:
         units_max: Returns the size of the warm set.
-        is_restored: Returns True from a restore until the node has synchronised. Nothing is published meanwhile, because
-            it would replace this machine's newer records.
+        is_restored: Returns True from a restore until the node has synchronised. Nothing is published meanwhile,
+            because it would replace this machine's newer records.
         listeners_follow: Erasing waits for ``Curator.start_erasing``, so that ``on_forget`` can be filled first.
         supervise: Runs a loop of the curator; the node starts it again after an error.
     """
@@ -88,9 +82,14 @@ class Keeping:
 
 @asynccontextmanager
 async def open_curator(
-    database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock,
-    sharing: Sharing | None = None, keeping: Keeping | None = None,
-) -> AsyncIterator[Curator]:  # fmt: skip
+    database: Database,
+    records: Records,
+    directory: Directory,
+    sealer: Sealer,
+    clock: Clock,
+    sharing: Sharing | None = None,
+    keeping: Keeping | None = None,
+) -> AsyncIterator[Curator]:
     """Run a :class:`Curator` during the block.
 
     If cancelled: all acknowledged changes are in the database; they are published after the next start.
@@ -130,9 +129,15 @@ class Curator:
     """
 
     def __init__(
-        self, database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock,
-        sharing: Sharing | None = None, keeping: Keeping | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        database: Database,
+        records: Records,
+        directory: Directory,
+        sealer: Sealer,
+        clock: Clock,
+        sharing: Sharing | None = None,
+        keeping: Keeping | None = None,
+    ) -> None:
         self.database = database
         self._records = records
         self._directory = directory
@@ -186,7 +191,8 @@ class Curator:
                 self.wake()
                 with trio.move_on_after(UPKEEP_PERIOD_S):
                     async for _ in changes:
-                        with trio.move_on_after(ROUND_PERIOD_S):  # Else all own records are read again after each that is written.
+                        # Else all own records are read again after each that is written.
+                        with trio.move_on_after(ROUND_PERIOD_S):
                             await self._publishing.wait_idle()
                         self.wake()
 
@@ -247,11 +253,15 @@ class Curator:
 
     def _take_marks(self, marks: Marks) -> None:
         old, self._marks = self._marks.forgettings, marks
-        topics = self.unerased_topics | {key: lesson.unit.topic for key in marks.unerased if (lesson := self.view.lesson(key))}
+        topics = self.unerased_topics | {
+            key: lesson.unit.topic for key in marks.unerased if (lesson := self.view.lesson(key))
+        }
         self.unerased_topics = {key: topics[key] for key in topics.keys() & marks.unerased}
         self.view.forgotten = frozenset(key for key, mark in marks.forgettings.items() if mark.holds)
         self.view.accepted = {key: (mark.content_id,) for key, mark in marks.acceptances.items() if mark.content_id}
-        if changed := {key for key, mark in marks.forgettings.items() if key not in old or old[key].generation != mark.generation}:
+        if changed := {
+            key for key, mark in marks.forgettings.items() if key not in old or old[key].generation != mark.generation
+        }:
             me = self._directory.me.node
             self._take_units(dict.fromkeys(changed & marks.unerased), self._serial)
             self._unadopted |= changed & self._own_records.keys()
@@ -313,7 +323,9 @@ class Curator:
             await self._write(partial(mark_store.repeat, keys={key for key, _ in void}), marks=True)
             self._repeated = void
         keys = set(self._unadopted)
-        if differing := [part.unit for key in keys if (part := self._own_records.get(key)) and part.unit != self._own.get(key)]:
+        if differing := [
+            part.unit for key in keys if (part := self._own_records.get(key)) and part.unit != self._own.get(key)
+        ]:
             await self._write(partial(store.adopt, published=differing, now_ms=self._now_ms()))
         self._unadopted -= keys
 
@@ -322,7 +334,10 @@ class Curator:
         tombstones = {key: version for key, version in heard.tombstones.items() if key not in self._marks.forgettings}
         if not self._are_marks_merged and (heard.forgettings or heard.acceptances or tombstones):
             own = [machines[me] for machines in heard.acceptances.values() if me in machines]
-            await self._write(partial(mark_store.merge, forgettings=heard.forgettings.values(), own=own, tombstones=tombstones), marks=True)
+            await self._write(
+                partial(mark_store.merge, forgettings=heard.forgettings.values(), own=own, tombstones=tombstones),
+                marks=True,
+            )
         if not self._are_marks_merged:
             await self.trust.adopt(heard.trusts)
         self._are_marks_merged = True
@@ -365,7 +380,9 @@ class Curator:
     # Learning.
 
     async def observe(self, observations: Sequence[Observation]) -> int:
-        """Learn from decisions in any order, and return the number of new ones; a known one can only bring its outcome."""
+        """Learn from decisions in any order, and return the number of new ones; a known one can only bring
+        its outcome.
+        """
         return await self._learn(observations, evidence_untrusted)
 
     async def count(self, findings: Sequence[Finding]) -> int:
@@ -388,7 +405,9 @@ class Curator:
         return await self._write(partial(store.amend, source_id=source_id, outcome=outcome, now_ms=self._now_ms()))
 
     async def extend(self, key: bytes, sentence: str, files: tuple[str, ...], *, unless: str) -> None:
-        """Add to the text and files of an own unit, unless its text has some words already, or the user has accepted it."""
+        """Add to the text and files of an own unit, unless its text has some words already, or the user has accepted
+        it.
+        """
         if (unit := self._own.get(key)) and unless not in unit.text and not self.accepted_by(unit):
             await self._write(partial(store.extend, key=key, sentence=sentence, files=files, now_ms=self._now_ms()))
 
@@ -400,7 +419,9 @@ class Curator:
         lesson = self.view.lesson(key)
         if lesson is not None and lesson.mine and lesson.category != PERMISSION:
             verdict: Verdict = APPROVE if good != (lesson.category == FAILURE) else DENY
-            await self._learn([Evidence(source_id, lesson.unit.topic, verdict, self._now_ms(), class_=lesson.unit.class_)], cleaned)
+            await self._learn(
+                [Evidence(source_id, lesson.unit.topic, verdict, self._now_ms(), class_=lesson.unit.class_)], cleaned
+            )
 
     async def teach(self, statement: Statement) -> Lesson:
         """Store a lesson that the user typed: it is accepted here, overrides the counters, and is no longer forgotten.
@@ -412,11 +433,15 @@ class Curator:
         now_ms = self._now_ms()
         piece = evidence_of(statement, now_ms)
         mark = self._marks.forgettings.get(piece.topic.key)
-        piece = replace(piece, source_id=secrets.token_bytes(SOURCE_BYTES), at_ms=max(now_ms, mark.before_ms + 1 if mark else 0))
+        piece = replace(
+            piece, source_id=secrets.token_bytes(SOURCE_BYTES), at_ms=max(now_ms, mark.before_ms + 1 if mark else 0)
+        )
         await self._write(partial(store.teach, piece=piece, now_ms=now_ms), marks=True)
         return self.resolve(base32(piece.topic.key))
 
-    async def learn_by_hand(self, tool: str, subject: str, verdict: Verdict, text: str = "", *, project: str = "") -> Lesson:
+    async def learn_by_hand(
+        self, tool: str, subject: str, verdict: Verdict, text: str = "", *, project: str = ""
+    ) -> Lesson:
         """Teach a verdict on tool calls; see :meth:`teach`."""
         return await self.teach(Statement(text, verdict, tool, subject, project))
 
@@ -425,7 +450,11 @@ class Curator:
         now_ms = self._now_ms()
 
         def work(connection: Connection) -> list[bytes]:
-            wider = [own for own in widened(store.permissions(connection)) if not mark_store.forgetting(connection, own.topic.key).before_ms]
+            wider = [
+                own
+                for own in widened(store.permissions(connection))
+                if not mark_store.forgetting(connection, own.topic.key).before_ms
+            ]
             store.put_units(connection, wider, now_ms)
             return [own.topic.key for own in wider]
 
@@ -450,12 +479,20 @@ class Curator:
         for key, content_id in shown.items():
             lesson = self.resolve(base32(key))
             if all(part.unit.content_id != content_id for vote in lesson.votes for part in vote.parts):
-                raise Refused(f"lesson {lesson.lesson} has changed since it was shown", reason="changed", hint="repeat the command, and read it again")
+                raise Refused(
+                    f"lesson {lesson.lesson} has changed since it was shown",
+                    reason="changed",
+                    hint="repeat the command, and read it again",
+                )
 
         def work(connection: Connection) -> None:
             for key, content_id in shown.items():
                 if mark_store.forgetting(connection, key).holds:
-                    raise Refused("a forgotten lesson cannot be accepted", reason="forgotten", hint="teach it again: hivemesh hive learn --help")
+                    raise Refused(
+                        "a forgotten lesson cannot be accepted",
+                        reason="forgotten",
+                        hint="teach it again: hivemesh hive learn --help",
+                    )
                 mark_store.accept(connection, key, content_id, now_ms)
                 store.revive(connection, key)
 
@@ -492,7 +529,17 @@ class Curator:
         """
         now_ms, owner = self._now_ms(), self._directory.me.owner
         before_ms = {
-            lesson.key: max([now_ms, *(part.unit.last_observed_ms for vote in lesson.votes for part in vote.parts if part.owner == owner)])
+            lesson.key: max(
+                [
+                    now_ms,
+                    *(
+                        part.unit.last_observed_ms
+                        for vote in lesson.votes
+                        for part in vote.parts
+                        if part.owner == owner
+                    ),
+                ]
+            )
             for lesson in lessons
         }
         await self._write(partial(mark_store.forget, before_ms=before_ms), marks=True)
@@ -523,7 +570,9 @@ class Curator:
 
     # Reading.
 
-    async def decisions(self, project: str | None = None, key: bytes | None = None, since_ms: int = 0) -> list[OwnDecision]:
+    async def decisions(
+        self, project: str | None = None, key: bytes | None = None, since_ms: int = 0
+    ) -> list[OwnDecision]:
         """Read this machine's stored decisions in a thread, oldest first: all, or those of a project or topic."""
         return await self.database.write(partial(store.decisions, project=project, key=key, since_ms=since_ms))
 
@@ -547,7 +596,11 @@ class Curator:
     def _archived_lessons(self, units: Sequence[Unit]) -> list[Lesson]:
         me, viewpoint = self._directory.me, self.view.viewpoint()
         lessons = (fold([Contribution(me.node, me.owner, b"", 0, unit, unit.topic.key)], viewpoint) for unit in units)
-        return [replace(lesson, state="stale", usable=False) for lesson in lessons if lesson and not self.view.lesson(lesson.key, viewpoint)]
+        return [
+            replace(lesson, state="stale", usable=False)
+            for lesson in lessons
+            if lesson and not self.view.lesson(lesson.key, viewpoint)
+        ]
 
     def resolve(self, prefix: str) -> Lesson:
         """Find a lesson by the start of its id, in use or else in the archive.
@@ -562,7 +615,8 @@ class Curator:
         return self.view.resolve(prefix)
 
     def show(self, prefix: str) -> dict[str, Any]:
-        """Describe one lesson: its fields, its full ``id``, its ``machines``, and ``examples`` and the ``source`` from this one; times are in ms.
+        """Describe one lesson: its fields, its full ``id``, its ``machines``, and ``examples`` and the ``source`` from
+        this one; times are in ms.
 
         Raises:
             Usage: No lesson, or more than one, has an id with this prefix.
@@ -570,7 +624,9 @@ class Curator:
         lesson = self.resolve(prefix)
         record = self._own_records.get(lesson.key)
         parts = sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author)
-        published = (record if record and (record.author, record.unit) == (part.author, part.unit) else part for part in parts)
+        published = (
+            record if record and (record.author, record.unit) == (part.author, part.unit) else part for part in parts
+        )
         return {
             **lesson.shown(),
             "id": base32(lesson.key),

@@ -1,4 +1,6 @@
-"""Derives wider lessons: for a language or all projects from several projects, and for a program from several of its calls."""
+"""Derives wider lessons: for a language or all projects from several projects, and for a program from several of its
+calls.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import reduce
 
-from hive.commands.pattern import WIDE_END, covering_patterns
 from hive.knowledge.count_decisions import OwnUnit, added, joined
+from hive.shell.pattern import WIDE_END, covering_patterns
 from hive.unit import GLOBAL, PERSONAL, Topic, scope_of
 
 AGREEING_MIN = 3
@@ -23,13 +25,19 @@ def widened(permissions: Sequence[OwnUnit]) -> list[OwnUnit]:
     known = {own.topic: own for own in permissions}
     found: dict[Topic, OwnUnit] = {}
     for group in (_by_program, _by_scope):
-        for topic, members in group([own for own in known.values() if own.topic.project and own.topic.kind != "path" and own.class_ != PERSONAL]):
+        for topic, members in group(
+            [own for own in known.values() if own.topic.project and own.topic.kind != "path" and own.class_ != PERSONAL]
+        ):
             if len(members) < AGREEING_MIN or (topic not in known and len({own.unit.stance for own in members}) > 1):
                 continue
             wide = known.get(topic, OwnUnit(topic, language=members[0].language if topic.project else ""))
             total = reduce(added, (own.tally for own in members))
             grown = replace(wide, floor=joined(wide.floor, total), floor_ms=max(wide.floor_ms, total.last_observed_ms))
-            if wide.stance is None and grown.tally != wide.tally and (topic in known or grown.unit.stance == members[0].unit.stance):
+            if (
+                wide.stance is None
+                and grown.tally != wide.tally
+                and (topic in known or grown.unit.stance == members[0].unit.stance)
+            ):
                 known[topic] = found[topic] = grown
     return list(found.values())
 

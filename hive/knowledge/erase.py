@@ -37,4 +37,6 @@ def _delete(folder: Path, pattern: str) -> None:
         for path in folder.glob(pattern):
             path.unlink(missing_ok=True)
     except OSError as error:
-        raise OurFault(f"{error.filename} may contain a forgotten lesson, and cannot be deleted: {error.strerror}") from error
+        raise OurFault(
+            f"{error.filename} may contain a forgotten lesson, and cannot be deleted: {error.strerror}"
+        ) from error

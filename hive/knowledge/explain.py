@@ -1,4 +1,6 @@
-"""The explanation of a lesson for ``hive show``: every number of its score, the reason for its state, and signs of abuse."""
+"""The explanation of a lesson for ``hive show``: every number of its score, the reason for its state, and signs of
+abuse.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +47,26 @@ def explain(lesson: Lesson) -> dict[str, Any]:
 def _person(vote: Vote, view: Viewpoint) -> dict[str, Any]:
     ages = [max(0, view.now_ms - part.unit.last_observed_ms) for part in vote.parts]
     return {
-        "owner": view.name_of(vote.owner), "trust": view.standing(vote.owner), "weight": vote.weight, "stance": vote.stance,
+        "owner": view.name_of(vote.owner),
+        "trust": view.standing(vote.owner),
+        "weight": vote.weight,
+        "stance": vote.stance,
         "units": [
-            {"node": base32(p.author), "positive": p.unit.positive, "negative": p.unit.negative, "age_ms": age, "decay": decay(age)}
+            {
+                "node": base32(p.author),
+                "positive": p.unit.positive,
+                "negative": p.unit.negative,
+                "age_ms": age,
+                "decay": decay(age),
+            }
             for p, age in zip(vote.parts, ages, strict=True)
         ],
-        "positive": vote.yes, "negative": vote.no, "positive_mass": mass(vote.yes), "negative_mass": mass(vote.no),
+        "positive": vote.yes,
+        "negative": vote.no,
+        "positive_mass": mass(vote.yes),
+        "negative_mass": mass(vote.no),
         "score": vote.approve - vote.deny,
-    }  # fmt: skip
+    }
 
 
 def _warnings(vote: Vote, view: Viewpoint) -> Iterator[str]:

@@ -16,18 +16,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from hive.commands.pattern import kind_of
 from hive.knowledge.trust import NONE, OWN_WEIGHT, UNNAMED, Trust
-from hive.unit import (
-    APPROVE,
-    DENY,
-    LESSON,
-    NOTE,
-    PERMISSION,
-    SHORT_CHARS,
-    TECHNIQUE,
-    Unit,
-)
+from hive.shell.pattern import kind_of
+from hive.unit import APPROVE, DENY, LESSON, NOTE, PERMISSION, SHORT_CHARS, TECHNIQUE, Unit
 from mesh.base.names import NodeId, OwnerId, base32
 
 HALF_LIFE_MS = 30 * 86_400_000
@@ -153,11 +144,21 @@ class Lesson:
     def shown(self) -> dict[str, object]:
         """Return the fields for lists and ``--json``, in order; the time is still in milliseconds."""
         return {
-            "lesson": self.lesson, "scope": self.scope, "category": self.category, "kind": self.kind, "tool": self.tool,
-            "pattern": self.pattern, "stance": self.stance, "positive": self.positive, "negative": self.negative,
-            "score": self.score, "state": self.state, "owners": list(self.owners), "last_observed": self.last_observed,
+            "lesson": self.lesson,
+            "scope": self.scope,
+            "category": self.category,
+            "kind": self.kind,
+            "tool": self.tool,
+            "pattern": self.pattern,
+            "stance": self.stance,
+            "positive": self.positive,
+            "negative": self.negative,
+            "score": self.score,
+            "state": self.state,
+            "owners": list(self.owners),
+            "last_observed": self.last_observed,
             "class": self.unit.class_,
-        }  # fmt: skip
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,7 +209,9 @@ def mass(decisions: float) -> float:
 
 
 def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | None:
-    """Fold the units of one topic, one for each machine and in any order; None if all are of people with trust ``none``."""
+    """Fold the units of one topic, one for each machine and in any order; None if all are of people with trust
+    ``none``.
+    """
     by_owner: dict[OwnerId, list[Contribution]] = {}
     for part in contributions:
         by_owner.setdefault(part.owner, []).append(part)
@@ -238,9 +241,26 @@ def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | Non
         chosen, stance, state, usable = accepted, accepted.unit.stance, "accepted", True
     unit = chosen.unit
     return Lesson(
-        key, unit.scope, unit.category, unit.tool, unit.pattern, stance, positive, negative, round(score, 3) + 0.0, state,
-        tuple(sorted(names)), last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes, view,
-    )  # fmt: skip
+        key,
+        unit.scope,
+        unit.category,
+        unit.tool,
+        unit.pattern,
+        stance,
+        positive,
+        negative,
+        round(score, 3) + 0.0,
+        state,
+        tuple(sorted(names)),
+        last_ms,
+        unit,
+        chosen.author,
+        chosen.owner,
+        own is not None,
+        usable,
+        votes,
+        view,
+    )
 
 
 def _vote(owner: OwnerId, parts: list[Contribution], weight: float, now_ms: int) -> Vote:
@@ -257,7 +277,9 @@ def _vote(owner: OwnerId, parts: list[Contribution], weight: float, now_ms: int)
 
 def _decayed(parts: list[Contribution], now_ms: int) -> tuple[float, float]:
     aged = [(part.unit, decay(now_ms - part.unit.last_observed_ms)) for part in parts]
-    return math.fsum(unit.positive * factor for unit, factor in aged), math.fsum(unit.negative * factor for unit, factor in aged)
+    return math.fsum(unit.positive * factor for unit, factor in aged), math.fsum(
+        unit.negative * factor for unit, factor in aged
+    )
 
 
 def _stance(parts: list[Contribution]) -> str:
@@ -272,7 +294,9 @@ def _stance(parts: list[Contribution]) -> str:
     if stated:
         return max(stated)[1]
     units = [part.unit for part in parts]
-    margin = math.fsum((u.positive - u.negative + u.broke) * decay(newest.last_observed_ms - u.last_observed_ms) for u in units)
+    margin = math.fsum(
+        (u.positive - u.negative + u.broke) * decay(newest.last_observed_ms - u.last_observed_ms) for u in units
+    )
     return APPROVE if margin > 0 else DENY
 
 
@@ -285,7 +309,11 @@ def _speaker(vote: Vote) -> Contribution:
 
 def _is_contested(unit: Unit, approve: float, deny: float) -> bool:
     smaller = min(approve, deny)
-    return smaller > 0 and unit.category in _TWO_SIDED and smaller >= min(CONTESTED_MASS, max(approve, deny) * CONTESTED_SHARE)
+    return (
+        smaller > 0
+        and unit.category in _TWO_SIDED
+        and smaller >= min(CONTESTED_MASS, max(approve, deny) * CONTESTED_SHARE)
+    )
 
 
 def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
@@ -302,19 +330,24 @@ def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
         return chosen, "contested", False
     if chosen.unit.category == LESSON and not any(part.unit.by_hand for part in own.parts):
         is_pitfall = chosen.unit.class_ == TECHNIQUE
-        return chosen, "trial" if is_pitfall else "suggested", False  # words from a transcript are only an agent's claim
+        # words from a transcript are only an agent's claim
+        return chosen, "trial" if is_pitfall else "suggested", False
     return chosen, "mine", True
 
 
 def _judge_others(votes: list[Vote], view: Viewpoint) -> tuple[Contribution, str, bool]:
-    """Judge like :func:`_judge_own`. A side counts only with a quorum, so one person neither contests nor overturns it."""
+    """Judge like :func:`_judge_own`. A side counts only with a quorum, so one person neither contests nor
+    overturns it.
+    """
     approve = deny = 0.0
     leader = votes[0]
     if len(votes) > 1:
         approve, deny = _backing(votes, APPROVE), _backing(votes, DENY)
         margin = approve - deny if approve or deny else math.fsum(vote.approve - vote.deny for vote in votes)
         stance = APPROVE if margin > 0 else DENY
-        leader = max(votes, key=lambda v: (v.weight > 0, view.standing(v.owner) != "muted", v.fresh, v.side == stance, v.weight))
+        leader = max(
+            votes, key=lambda v: (v.weight > 0, view.standing(v.owner) != "muted", v.fresh, v.side == stance, v.weight)
+        )
     chosen = _speaker(leader)
     if view.standing(leader.owner) == "muted":
         return chosen, "muted", False
@@ -328,7 +361,11 @@ def _judge_others(votes: list[Vote], view: Viewpoint) -> tuple[Contribution, str
 
 def backers(votes: Iterable[Vote], stance: str) -> list[Vote]:
     """Select the trusted people who have lately taken one side."""
-    return [vote for vote in votes if vote.side == stance and vote.fresh and (vote.approve if stance == APPROVE else vote.deny) > 0]
+    return [
+        vote
+        for vote in votes
+        if vote.side == stance and vote.fresh and (vote.approve if stance == APPROVE else vote.deny) > 0
+    ]
 
 
 def _backing(votes: list[Vote], stance: str) -> float:
@@ -337,7 +374,9 @@ def _backing(votes: list[Vote], stance: str) -> float:
 
 
 def _accepted(votes: list[Vote], own: Vote | None, view: Viewpoint) -> Contribution | None:
-    """Find a unit with accepted content, a denial first; none counts against the user's own stance, or from a muted person."""
+    """Find a unit with accepted content, a denial first; none counts against the user's own stance, or from a muted
+    person.
+    """
     found = [
         part
         for vote in votes

@@ -24,7 +24,7 @@ INSERT INTO forgotten SELECT key, lifted_version IS NULL, before_ms, NULL, 1 FRO
 DROP TABLE old_forgotten;
 CREATE INDEX forgotten_by_serial ON forgotten(serial);
 CREATE TABLE accepted(serial INTEGER PRIMARY KEY AUTOINCREMENT, key BLOB NOT NULL UNIQUE, content BLOB NOT NULL, at_ms INTEGER NOT NULL);
-"""
+"""  # noqa: E501
 """``serial`` orders the marks for publishing. It is NULL for what an older version forgot: the user meant one machine
 then, so the others are not told. ``erased`` is 0 until the lesson is gone from the bytes of all files."""
 
@@ -67,7 +67,9 @@ def read(connection: Connection) -> Marks:
 
 def read_forgettings(connection: Connection) -> list[Forgetting]:
     """Read the forgotten lessons alone, oldest first; the rest of the database may be damaged."""
-    rows: list[Any] = connection.execute("SELECT key, generation, before_ms FROM forgotten NOT INDEXED ORDER BY +serial").fetchall()
+    rows: list[Any] = connection.execute(
+        "SELECT key, generation, before_ms FROM forgotten NOT INDEXED ORDER BY +serial"
+    ).fetchall()
     return [Forgetting(*row) for row in rows]
 
 
@@ -92,24 +94,42 @@ def forget(connection: Connection, before_ms: Mapping[bytes, int]) -> None:
     for key, at_ms in before_ms.items():
         known = forgetting(connection, key)
         if not _delete(connection, Forgetting(key, (known.generation + 1) | 1, max(at_ms, known.before_ms))):
-            raise Refused(f"{FORGOTTEN_MAX} lessons are forgotten already", reason="limit", hint="learn one again by hand to make room")
+            raise Refused(
+                f"{FORGOTTEN_MAX} lessons are forgotten already",
+                reason="limit",
+                hint="learn one again by hand to make room",
+            )
 
 
 def _delete(connection: Connection, mark: Forgetting) -> bool:
     """Store a mark and delete the lesson; False if there is no room for the mark."""
     key = mark.key
-    if connection.execute("SELECT count(*) FROM forgotten").get >= FORGOTTEN_MAX and not forgetting(connection, key).before_ms:
-        connection.execute("DELETE FROM forgotten WHERE key=(SELECT key FROM forgotten WHERE generation%2=0 AND erased ORDER BY serial LIMIT 1)")
+    if (
+        connection.execute("SELECT count(*) FROM forgotten").get >= FORGOTTEN_MAX
+        and not forgetting(connection, key).before_ms
+    ):
+        connection.execute(
+            "DELETE FROM forgotten WHERE key=(SELECT key FROM forgotten WHERE generation%2=0 AND erased ORDER BY "
+            "serial LIMIT 1)"
+        )
         if not connection.changes():
             return False
-    connection.execute(f"INSERT OR REPLACE INTO forgotten VALUES(?,?,?,{_NEXT_SERIAL},0)", (key, mark.generation, max(1, mark.before_ms)))
+    connection.execute(
+        f"INSERT OR REPLACE INTO forgotten VALUES(?,?,?,{_NEXT_SERIAL},0)",
+        (key, mark.generation, max(1, mark.before_ms)),
+    )
     connection.execute(f"DELETE FROM observations WHERE {COUNTED_IN_KEY}", {"key": key})
     connection.execute("DELETE FROM units WHERE key=:key; DELETE FROM imported WHERE key=:key", {"key": key})
     withdraw(connection, key, mark.before_ms)
     return True
 
 
-def merge(connection: Connection, forgettings: Iterable[Forgetting], own: Iterable[Acceptance], tombstones: Mapping[bytes, int]) -> None:
+def merge(
+    connection: Connection,
+    forgettings: Iterable[Forgetting],
+    own: Iterable[Acceptance],
+    tombstones: Mapping[bytes, int],
+) -> None:
     """Apply the marks that are in the mesh.
 
     Args:
@@ -127,21 +147,29 @@ def merge(connection: Connection, forgettings: Iterable[Forgetting], own: Iterab
         if not forgetting(connection, key).before_ms and _delete(connection, Forgetting(key, 1, version_ms(version))):
             connection.execute("UPDATE forgotten SET serial=NULL WHERE key=?", (key,))
     for newer in own:
-        if connection.execute("SELECT 1 FROM accepted WHERE key=? AND content!=? AND at_ms<?", (newer.key, newer.content_id, newer.at_ms)).get:
+        if connection.execute(
+            "SELECT 1 FROM accepted WHERE key=? AND content!=? AND at_ms<?", (newer.key, newer.content_id, newer.at_ms)
+        ).get:
             withdraw(connection, newer.key, newer.at_ms + 1)
 
 
 def repeat(connection: Connection, keys: Iterable[bytes]) -> None:
-    """Publish old forgettings again, because a machine that missed them still has the lessons; half of the pages at a time."""
+    """Publish old forgettings again, because a machine that missed them still has the lessons; half of the pages at a
+    time.
+    """
     half = (PAGES - 1) * PAGE_FORGETTINGS // 2
     for key in sorted(keys)[:half]:
-        connection.execute(f"UPDATE forgotten SET serial={_NEXT_SERIAL} WHERE key=? AND serial < {_NEXT_SERIAL} - ?", (key, half))
+        connection.execute(
+            f"UPDATE forgotten SET serial={_NEXT_SERIAL} WHERE key=? AND serial < {_NEXT_SERIAL} - ?", (key, half)
+        )
 
 
 def lift(connection: Connection, key: bytes) -> None:
     """Let a forgotten lesson be learned again, from new evidence."""
     connection.execute("UPDATE forgotten SET generation=0 WHERE key=? AND serial IS NULL", (key,))
-    connection.execute(f"UPDATE forgotten SET generation=generation+1, serial={_NEXT_SERIAL} WHERE key=? AND generation%2", (key,))
+    connection.execute(
+        f"UPDATE forgotten SET generation=generation+1, serial={_NEXT_SERIAL} WHERE key=? AND generation%2", (key,)
+    )
 
 
 def lift_all(connection: Connection) -> int:
@@ -154,14 +182,17 @@ def lift_all(connection: Connection) -> int:
 
 def set_erased(connection: Connection, marks: Iterable[Forgetting]) -> None:
     """Record that forgotten lessons are gone from all files."""
-    connection.executemany("UPDATE forgotten SET erased=1 WHERE key=? AND generation=?", [(mark.key, mark.generation) for mark in marks])
+    connection.executemany(
+        "UPDATE forgotten SET erased=1 WHERE key=? AND generation=?", [(mark.key, mark.generation) for mark in marks]
+    )
 
 
 def forget_in_copy(connection: Connection, marks: Iterable[Forgetting]) -> None:
     """Forget lessons in a database with the first schema."""
     for mark in marks:
         connection.execute(
-            "DELETE FROM units WHERE key=:k; DELETE FROM observations WHERE unit=:k; INSERT OR REPLACE INTO forgotten VALUES(:k,:ms,NULL)",
+            "DELETE FROM units WHERE key=:k; DELETE FROM observations WHERE unit=:k; "
+            "INSERT OR REPLACE INTO forgotten VALUES(:k,:ms,NULL)",
             {"k": mark.key, "ms": mark.before_ms},
         )
 
@@ -175,7 +206,11 @@ def accept(connection: Connection, key: bytes, content_id: bytes, now_ms: int) -
     if connection.execute("SELECT count(*) FROM accepted WHERE key!=?", (key,)).get >= ACCEPTED_MAX:
         connection.execute("DELETE FROM accepted WHERE serial=(SELECT min(serial) FROM accepted WHERE content=x'')")
         if not connection.changes():
-            raise Refused(f"{ACCEPTED_MAX} lessons are accepted already", reason="limit", hint="forget some: hivemesh hive forget ID")
+            raise Refused(
+                f"{ACCEPTED_MAX} lessons are accepted already",
+                reason="limit",
+                hint="forget some: hivemesh hive forget ID",
+            )
     _put_acceptance(connection, key, content_id, now_ms)
 
 
@@ -187,4 +222,7 @@ def withdraw(connection: Connection, key: bytes, now_ms: int) -> None:
 
 def _put_acceptance(connection: Connection, key: bytes, content_id: bytes, now_ms: int) -> None:
     last_ms = connection.execute("SELECT at_ms FROM accepted WHERE key=?", (key,)).get or 0
-    connection.execute("INSERT OR REPLACE INTO accepted(key, content, at_ms) VALUES(?,?,?)", (key, content_id, max(now_ms, last_ms + 1)))
+    connection.execute(
+        "INSERT OR REPLACE INTO accepted(key, content, at_ms) VALUES(?,?,?)",
+        (key, content_id, max(now_ms, last_ms + 1)),
+    )

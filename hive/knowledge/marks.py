@@ -36,7 +36,8 @@ class Forgetting:
     """Mark of a lesson that was forgotten.
 
     Attributes:
-        generation: Odd while it is forgotten, even after it was taught again; the greatest wins, whatever the clocks say.
+        generation: Odd while it is forgotten, even after it was taught again; the greatest wins, whatever the clocks
+            say.
         before_ms: Evidence up to this time never counts again.
     """
 
@@ -84,14 +85,19 @@ class MarkPage:
 
 
 def decode_marks_untrusted(body: bytes, written_ms: int) -> MarkPage:
-    """Decode a page of marks. Its numbers are bounded by the time of its record, so that a later mark can always exceed them.
+    """Decode a page of marks. Its numbers are bounded by the time of its record, so that a later mark can always exceed
+    them.
 
     Raises:
         Malformed: The bytes are no such page.
     """
     page, latest_ms = decode_untrusted(MarkPage, body, bytes_max=512), written_ms + FUTURE_MS_MAX
     return MarkPage(
-        tuple(replace(mark, before_ms=min(mark.before_ms, latest_ms)) for mark in page.forgettings if mark.generation <= latest_ms),
+        tuple(
+            replace(mark, before_ms=min(mark.before_ms, latest_ms))
+            for mark in page.forgettings
+            if mark.generation <= latest_ms
+        ),
         tuple(replace(mark, at_ms=min(mark.at_ms, latest_ms)) for mark in page.acceptances),
         tuple(replace(mark, at_ms=min(mark.at_ms, latest_ms)) for mark in page.trusts),
     )
@@ -99,8 +105,12 @@ def decode_marks_untrusted(body: bytes, written_ms: int) -> MarkPage:
 
 def pages_of(forgettings: Mapping[int, Forgetting], acceptances: Mapping[int, Acceptance]) -> dict[bytes, bytes]:
     """Encode the newest marks, given by their serial numbers; returns the bodies by record key."""
-    pages = {b"f%d" % slot: MarkPage(forgettings=marks) for slot, marks in _slots(forgettings, PAGE_FORGETTINGS).items()}
-    pages |= {b"a%d" % slot: MarkPage(acceptances=marks) for slot, marks in _slots(acceptances, PAGE_ACCEPTANCES).items()}
+    pages = {
+        b"f%d" % slot: MarkPage(forgettings=marks) for slot, marks in _slots(forgettings, PAGE_FORGETTINGS).items()
+    }
+    pages |= {
+        b"a%d" % slot: MarkPage(acceptances=marks) for slot, marks in _slots(acceptances, PAGE_ACCEPTANCES).items()
+    }
     return {key: encode(page) for key, page in pages.items()}
 
 
@@ -108,7 +118,10 @@ def trust_pages(people: Mapping[OwnerId, Trust]) -> dict[bytes, bytes]:
     """Encode the trust that was changed last; returns the bodies by record key."""
     newest = sorted(sorted(people, key=lambda owner: (people[owner].at_ms, owner))[-TRUSTS_MAX:])
     marks = (TrustMark(owner, people[owner].level, people[owner].muted, people[owner].at_ms) for owner in newest)
-    return {b"t%d" % slot: encode(MarkPage(trusts=page)) for slot, page in _slots(dict(enumerate(marks)), PAGE_TRUSTS).items()}
+    return {
+        b"t%d" % slot: encode(MarkPage(trusts=page))
+        for slot, page in _slots(dict(enumerate(marks)), PAGE_TRUSTS).items()
+    }
 
 
 def _slots(marks: Mapping[int, T], size: int) -> dict[int, tuple[T, ...]]:
@@ -143,14 +156,22 @@ class MarkRecords:
     def read(self) -> bool:
         """Read the records; returns whether the marks have changed."""
         me, before = self._directory.me, (self._pages.keys(), self.tombstones)
-        revisions = {node: revision for node, revision in self._records.revisions(ACCEPTANCE_KIND).items() if self._is_own(node)}
+        revisions = {
+            node: revision for node, revision in self._records.revisions(ACCEPTANCE_KIND).items() if self._is_own(node)
+        }
         if revisions != self._revisions:
             entries = (entry for node in revisions for entry in self._records.entries(ACCEPTANCE_KIND, node))
-            self._pages = {entry.record_id: page for entry in entries if (page := self._pages.get(entry.record_id) or self._open(entry))}
+            self._pages = {
+                entry.record_id: page
+                for entry in entries
+                if (page := self._pages.get(entry.record_id) or self._open(entry))
+            }
             self._revisions = revisions
             self._merge(self._pages.values())
         if (revision := self._records.revisions(LESSON_KIND).get(me.node)) != self._lessons_revision:
-            self.tombstones = {key: version for key, version in self._records.withdrawn(LESSON_KIND).items() if len(key) == KEY_BYTES}
+            self.tombstones = {
+                key: version for key, version in self._records.withdrawn(LESSON_KIND).items() if len(key) == KEY_BYTES
+            }
             self._lessons_revision = revision
         return before != (self._pages.keys(), self.tombstones)
 
@@ -167,14 +188,20 @@ class MarkRecords:
 
     def _merge(self, pages: Collection[tuple[NodeId, MarkPage]]) -> None:
         self.forgettings, self.acceptances, me = {}, {}, self._directory.me.node
-        trusts = sorted((mark for author, page in pages if author == me for mark in page.trusts), key=lambda mark: mark.at_ms)
+        trusts = sorted(
+            (mark for author, page in pages if author == me for mark in page.trusts), key=lambda mark: mark.at_ms
+        )
         self.trusts = {OwnerId(mark.owner): Trust(mark.level, mark.muted, at_ms=mark.at_ms) for mark in trusts}
         for author, page in pages:
             for mark in page.forgettings:
-                self.forgettings[mark.key] = max(mark, self.forgettings.get(mark.key, mark), key=lambda m: (m.generation, m.before_ms))
+                self.forgettings[mark.key] = max(
+                    mark, self.forgettings.get(mark.key, mark), key=lambda m: (m.generation, m.before_ms)
+                )
             for acceptance in page.acceptances:
                 machines = self.acceptances.setdefault(acceptance.key, {})
-                machines[author] = max(machines.get(author, acceptance), acceptance, key=lambda a: (a.at_ms, not a.content_id))
+                machines[author] = max(
+                    machines.get(author, acceptance), acceptance, key=lambda a: (a.at_ms, not a.content_id)
+                )
 
     async def publish(self, pages: Mapping[bytes, bytes], now_ms: int) -> None:
         """Make this machine's records equal to these pages; only those that differ or are old are written.
@@ -184,9 +211,14 @@ class MarkRecords:
         """
         me = self._directory.me.node
         held = {entry.key: entry for entry in self._records.entries(ACCEPTANCE_KIND, me)}
-        for key, body in reversed(list(pages.items())):  # a mark that moves is in its new page before it leaves the old one
+        # a mark that moves is in its new page before it leaves the old one
+        for key, body in reversed(list(pages.items())):
             entry = held.get(key)
-            if entry is None or now_ms - version_ms(entry.version) > RENEW_MS or self._sealer.unseal(entry.body, me) != body:
+            if (
+                entry is None
+                or now_ms - version_ms(entry.version) > RENEW_MS
+                or self._sealer.unseal(entry.body, me) != body
+            ):
                 await self._records.publish(ACCEPTANCE_KIND, key, self._sealer.seal(body))
         for key in held.keys() - pages.keys():
             await self._records.withdraw(ACCEPTANCE_KIND, key)

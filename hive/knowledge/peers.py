@@ -25,7 +25,9 @@ from mesh.base.names import NodeId, OwnerId, base32, suffix
 from mesh.base.ports import Directory, Records, Sealer
 
 WAKING_KINDS = frozenset({LESSON_KIND})
-"""Record kinds after whose change there is something to read or publish; a change of the policy is signalled as one too."""
+"""Record kinds after whose change there is something to read or publish; a change of the policy is signalled as one
+too.
+"""
 READ_STEP = 500
 """Records and units after which one call of ``read`` leaves further machines to the next."""
 _DAY_MS = 86_400_000
@@ -98,15 +100,25 @@ class PeerLessons:
     # Reading.
 
     async def read(self, now_ms: int) -> list[Change]:
-        """List the changes since the last call, those of this machine's own records included; other tasks run after each page."""
+        """List the changes since the last call, those of this machine's own records included; other tasks run after
+        each page.
+        """
         me, work = self._directory.me, 0
         changed = self._changed(now_ms)
         for author in sorted(changed, key=lambda author: (author != me.node, author in self._seen)):
             if work < READ_STEP:
                 work += await self._load(author, changed.pop(author))
         # A machine that was never read may retract units of its owner's other machines, so these wait for it.
-        waiting = {member.owner for author in changed if author not in self._seen and (member := self._directory.member(author))}
-        ready = sorted(author for author in self._unreported if self._authors[author].mine or self._authors[author].owner not in waiting)
+        waiting = {
+            member.owner
+            for author in changed
+            if author not in self._seen and (member := self._directory.member(author))
+        }
+        ready = sorted(
+            author
+            for author in self._unreported
+            if self._authors[author].mine or self._authors[author].owner not in waiting
+        )
         found = [change for author in ready for change in self._changes_of(author, me.owner)]
         self._unreported.difference_update(ready)
         found += [self._take_import(key) for key in list(islice(self._imports, READ_STEP))]
@@ -123,7 +135,10 @@ class PeerLessons:
 
     def rejected(self) -> dict[NodeId, dict[str, int]]:
         """Count the invalid records and units that each machine currently publishes, by reason."""
-        counts = {node: Counter(why for one in held.records.values() for why in one.rejected) for node, held in self._authors.items()}
+        counts = {
+            node: Counter(why for one in held.records.values() for why in one.rejected)
+            for node, held in self._authors.items()
+        }
         return {node: dict(reasons) for node, reasons in counts.items() if reasons}
 
     def is_mine(self, contribution: Contribution) -> bool:
@@ -131,10 +146,16 @@ class PeerLessons:
         return contribution.owner == self._directory.me.owner
 
     def _changed(self, now_ms: int) -> dict[NodeId, int]:
-        """Return the revisions of the machines whose records have changed or expired, in the order in which they were last read."""
+        """Return the revisions of the machines whose records have changed or expired, in the order in which they were
+        last read.
+        """
         seen = self._seen
         revisions = dict.fromkeys((*seen, self._directory.me.node), -1) | self._records.revisions(LESSON_KIND)
-        return {node: number for node, number in revisions.items() if node not in seen or seen[node][0] != number or seen[node][1] <= now_ms}
+        return {
+            node: number
+            for node, number in revisions.items()
+            if node not in seen or seen[node][0] != number or seen[node][1] <= now_ms
+        }
 
     async def _load(self, author: NodeId, revision: int) -> int:
         """Open the changed records of one machine; returns the work done, in records and units."""
@@ -144,7 +165,11 @@ class PeerLessons:
     async def _load_alone(self, author: NodeId, revision: int) -> int:
         me = self._directory.me
         member = me if author == me.node else self._directory.member(author)
-        entries = self._records.entries(LESSON_KIND, author) if member and (member.mine or (member.is_in and me.is_in)) else []
+        entries = (
+            self._records.entries(LESSON_KIND, author)
+            if member and (member.mine or (member.is_in and me.is_in))
+            else []
+        )
         held, work = self._authors.get(author), len(entries)
         if member is not None and (held is None or held.owner != member.owner):
             self._names.setdefault(member.owner, member.owner_name)
@@ -159,7 +184,10 @@ class PeerLessons:
             if held.items(RETRACTIONS) != retracted:
                 self._unreported.update(node for node, other in self._authors.items() if other.owner == held.owner)
         self._seen.pop(author, None)
-        self._seen[author] = revision, min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf"))
+        self._seen[author] = (
+            revision,
+            min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf")),
+        )
         return work
 
     def _changes_of(self, author: NodeId, reader: OwnerId) -> list[Change]:
@@ -230,7 +258,9 @@ class PeerLessons:
         revision = self._seen[me.node]
         if self._written == (inputs, revision):
             return
-        drafts = writer.draft_pages(selection, own, self.sharing.pair_key(me.node, me.node) or secrets.token_bytes(32), readers)
+        drafts = writer.draft_pages(
+            selection, own, self.sharing.pair_key(me.node, me.node) or secrets.token_bytes(32), readers
+        )
         drafts |= {key: Draft(plain) for key, plain in pages.list_pages(RETRACTIONS, retractions).items()}
         copies = self._copies(selection, own)
         drafts |= dict(islice(copies.items(), writer.RECORDS_MAX - len(drafts)))
@@ -238,14 +268,19 @@ class PeerLessons:
             if key not in drafts and pages.series_of(key):
                 await self._records.withdraw(LESSON_KIND, key)
             elif key not in drafts and opened.units and opened.content != copies.get(key, Draft(b"")).content:
-                await self._write(key, Draft(b""))  # A tombstone under the key of a topic would mean that it is forgotten.
+                # A tombstone under the key of a topic would mean that it is forgotten.
+                await self._write(key, Draft(b""))
         own = await self._own(now_ms)
         if changed := writer.due(drafts, own, now_ms):
-            versions = self._records.withdrawn(LESSON_KIND) | {key: opened.version for key, opened in own.records.items()}
+            versions = self._records.withdrawn(LESSON_KIND) | {
+                key: opened.version for key, opened in own.records.items()
+            }
             for key in writer.write_order(changed, drafts, versions):
                 await self._write(key, drafts[key])
             if writer.due(drafts, await self._own(now_ms), now_ms):
-                raise Refused("published lessons are outdated at once; this machine's clock may be wrong", reason="clock")
+                raise Refused(
+                    "published lessons are outdated at once; this machine's clock may be wrong", reason="clock"
+                )
         self._written = inputs, revision  # After any write the revision differs, so the next call checks once more.
 
     async def _own(self, now_ms: int) -> AuthorRecords:
@@ -257,10 +292,14 @@ class PeerLessons:
         return self._authors[me]
 
     def _copies(self, selection: Selection, own: AuthorRecords) -> dict[bytes, Draft]:
-        """Draft the records for an old machine. Their keys can confirm a guessed topic, so new ones are made only if it is known to exist."""
+        """Draft the records for an old machine. Their keys can confirm a guessed topic, so new ones are made only if it
+        is known to exist.
+        """
         exists = self.sharing.has_old_machine()
         copies = {} if exists is False else writer.draft_copies(selection)
-        return {key: draft for key, draft in copies.items() if exists or (key in own.records and own.records[key].units)}
+        return {
+            key: draft for key, draft in copies.items() if exists or (key in own.records and own.records[key].units)
+        }
 
     def _retractions(self, is_forgotten: Callable[[Contribution], bool]) -> list[bytes]:
         me, policy = self._directory.me, self.sharing.policy(with_suspended=True)
@@ -270,7 +309,9 @@ class PeerLessons:
             return frozenset() if is_forgotten(known) else policy.audience(unit.scope, key)
 
         others = (node for node in sorted(self._authors) if self._authors[node].mine and node != me.node)
-        return [token for node in others for token in writer.retractions(self._authors[node], partial(audience_of, node))]
+        return [
+            token for node in others for token in writer.retractions(self._authors[node], partial(audience_of, node))
+        ]
 
     async def _write(self, key: bytes, draft: Draft) -> None:
         series = pages.series_of(key)

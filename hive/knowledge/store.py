@@ -52,7 +52,9 @@ from mesh.base.names import base32
 
 DAY_MS = 86_400_000
 OBSERVATIONS_MAX = 50_000
-"""Decisions kept in ``hive.db``, and as many findings; beyond it the oldest are deleted, and their lessons keep their counts."""
+"""Decisions kept in ``hive.db``, and as many findings; beyond it the oldest are deleted, and their lessons keep their
+counts.
+"""
 UNITS_MAX = 10_000
 """Own units in use, unless ``hive.max_units`` is lower; beyond it the weakest are archived."""
 ARCHIVED_MAX = 40_000
@@ -118,17 +120,22 @@ CREATE INDEX units_by_serial ON units(serial);
 CREATE INDEX units_by_place ON units(place);
 CREATE INDEX units_by_scope ON units(scope, category);
 CREATE TABLE imported(key BLOB PRIMARY KEY, unit BLOB NOT NULL) WITHOUT ROWID;
-"""
+"""  # noqa: E501
     + mark_store.TABLES
     + trust_store.TABLES,
 )
-"""Columns of ``units`` beyond those of ``OwnUnit``: ``learned_ms`` is when it last got evidence, ``place`` is one of the
-three below, and ``serial`` numbers the write that last changed it."""
+"""Columns of ``units`` beyond those of ``OwnUnit``: ``learned_ms`` is when it last got evidence, ``place`` is one of
+the three below, and ``serial`` numbers the write that last changed it."""
 
 _WARM, _CROWDED_OUT, _ENDED = 0, 1, 2
 _PINNED = "(stance IS NOT NULL OR key IN (SELECT key FROM accepted WHERE content!=x''))"
-_STRENGTH = f"({_PINNED} << 48) + last_observed_ms + {3 * DAY_MS} * min(30, max(positive + negative, floor_positive + floor_negative))"
-_STRENGTH += f" + {DENIAL_BONUS_MS} * (category='{PERMISSION}' AND max(negative - broke, floor_negative - floor_broke) > 0)"
+_STRENGTH = (
+    f"({_PINNED} << 48) + last_observed_ms + {3 * DAY_MS} * min(30, max(positive + negative, "
+    "floor_positive + floor_negative))"
+)
+_STRENGTH += (
+    f" + {DENIAL_BONUS_MS} * (category='{PERMISSION}' AND max(negative - broke, floor_negative - floor_broke) > 0)"
+)
 _COUNTERS = ("positive", "negative", "broke", "floor_positive", "floor_negative", "floor_broke", "streak")
 _RANGES = dict.fromkeys(_COUNTERS, COUNT_MAX) | {"last_observed_ms": TIME_MS_MAX, "floor_ms": TIME_MS_MAX}
 _IS_VALID = " AND ".join(
@@ -169,7 +176,9 @@ def add_evidence(connection: Connection, evidence: Iterable[Evidence], now_ms: i
             continue
         if _insert(connection, keys[0], piece):
             connection.executemany("INSERT INTO also_counted VALUES(?,?)", [(piece.source_id, key) for key in keys[1:]])
-            for key, part in zip(keys, (piece, *(replace(piece, topic=topic, outcome="") for topic in piece.also)), strict=True):
+            for key, part in zip(
+                keys, (piece, *(replace(piece, topic=topic, outcome="") for topic in piece.also)), strict=True
+            ):
                 changed[key] = with_evidence(changed.get(key) or unit(connection, key) or OwnUnit(part.topic), part)
             new += 1
         elif piece.outcome:
@@ -189,17 +198,30 @@ def _insert(connection: Connection, key: bytes, piece: Evidence) -> bool:
     connection.execute(
         "INSERT OR IGNORE INTO observations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
         (
-            piece.source_id, key, piece.verdict == APPROVE, piece.at_ms, piece.agent, piece.session, piece.subject,
-            piece.topic.category != PERMISSION, piece.correction, piece.outcome,
-            context.branch, context.cost_cents, context.errors, context.hour, piece.folder,
+            piece.source_id,
+            key,
+            piece.verdict == APPROVE,
+            piece.at_ms,
+            piece.agent,
+            piece.session,
+            piece.subject,
+            piece.topic.category != PERMISSION,
+            piece.correction,
+            piece.outcome,
+            context.branch,
+            context.cost_cents,
+            context.errors,
+            context.hour,
+            piece.folder,
         ),
-    )  # fmt: skip
+    )
     return connection.changes() == 1
 
 
 def _delete_oldest_observations(connection: Connection, finding: bool) -> None:
     horizon_ms = connection.execute(
-        "SELECT at_ms FROM observations WHERE finding=? ORDER BY at_ms DESC LIMIT 1 OFFSET ?", (finding, OBSERVATIONS_MAX)
+        "SELECT at_ms FROM observations WHERE finding=? ORDER BY at_ms DESC LIMIT 1 OFFSET ?",
+        (finding, OBSERVATIONS_MAX),
     ).get
     if horizon_ms is not None:
         connection.execute("DELETE FROM observations WHERE finding=? AND at_ms<=?", (finding, horizon_ms))
@@ -208,7 +230,9 @@ def _delete_oldest_observations(connection: Connection, finding: bool) -> None:
 
 def amend(connection: Connection, source_id: bytes, outcome: Outcome, now_ms: int) -> bool:
     """Store the outcome of an approved call; a bad one is final and counts once. Returns whether anything changed."""
-    row = connection.execute("SELECT unit, at_ms, outcome FROM observations WHERE source=? AND verdict AND NOT finding", (source_id,)).fetchone()
+    row = connection.execute(
+        "SELECT unit, at_ms, outcome FROM observations WHERE source=? AND verdict AND NOT finding", (source_id,)
+    ).fetchone()
     if row is None or outcome not in ("ok", *BROKE) or row[2] in (outcome, *BROKE):
         return False
     connection.execute("UPDATE observations SET outcome=? WHERE source=?", (outcome, source_id))
@@ -220,7 +244,9 @@ def amend(connection: Connection, source_id: bytes, outcome: Outcome, now_ms: in
 def extend(connection: Connection, key: bytes, sentence: str, files: tuple[str, ...], now_ms: int) -> None:
     """Add a sentence and files to a unit; nothing is counted."""
     if own := unit(connection, key):
-        raw = Evidence(bytes(16), own.topic, APPROVE, 0, text=f"{own.text.rstrip('.')}. {sentence}", files=own.files + files)
+        raw = Evidence(
+            bytes(16), own.topic, APPROVE, 0, text=f"{own.text.rstrip('.')}. {sentence}", files=own.files + files
+        )
         if piece := cleaned(raw, now_ms):
             put_units(connection, [replace(own, text=piece.text, files=piece.files)], now_ms)
 
@@ -240,8 +266,12 @@ def adopt(connection: Connection, published: Iterable[Unit], now_ms: int) -> Non
         topic, at_ms = record.topic, record.last_observed_ms
         if at_ms > now_ms + FUTURE_MS_MAX or not mark_store.may_learn(connection, topic.key, at_ms):
             continue
-        rows: Any = connection.execute("SELECT verdict, at_ms, correction, outcome FROM observations WHERE unit=? AND at_ms>?", (topic.key, at_ms))
-        later = (tally_of(Evidence(b"", topic, _verdict(row[0]), row[1], correction=row[2], outcome=row[3])) for row in rows)
+        rows: Any = connection.execute(
+            "SELECT verdict, at_ms, correction, outcome FROM observations WHERE unit=? AND at_ms>?", (topic.key, at_ms)
+        )
+        later = (
+            tally_of(Evidence(b"", topic, _verdict(row[0]), row[1], correction=row[2], outcome=row[3])) for row in rows
+        )
         own = unit(connection, topic.key) or OwnUnit(topic)
         adopted = with_published(own, record, reduce(added, later, Tally()))
         if adopted.unit != own.unit:
@@ -256,12 +286,30 @@ def put_units(connection: Connection, units: Iterable[OwnUnit], now_ms: int) -> 
         connection.execute(
             "INSERT OR REPLACE INTO units VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
             (
-                topic.key, topic.scope, topic.category, topic.tool, topic.pattern,
-                counted.positive, counted.negative, own.tally.last_observed_ms, counted.broke, floor.positive, floor.negative, own.floor_ms, floor.broke,
-                None if own.stance is None else own.stance == APPROVE, own.text, "\n".join(own.files), own.class_, own.language, own.streak,
-                now_ms, _ENDED if topic.category == FAILURE and own.streak >= CLEAN_RUNS else _WARM, serial,
+                topic.key,
+                topic.scope,
+                topic.category,
+                topic.tool,
+                topic.pattern,
+                counted.positive,
+                counted.negative,
+                own.tally.last_observed_ms,
+                counted.broke,
+                floor.positive,
+                floor.negative,
+                own.floor_ms,
+                floor.broke,
+                None if own.stance is None else own.stance == APPROVE,
+                own.text,
+                "\n".join(own.files),
+                own.class_,
+                own.language,
+                own.streak,
+                now_ms,
+                _ENDED if topic.category == FAILURE and own.streak >= CLEAN_RUNS else _WARM,
+                serial,
             ),
-        )  # fmt: skip
+        )
 
 
 def revive(connection: Connection, key: bytes) -> None:
@@ -270,17 +318,26 @@ def revive(connection: Connection, key: bytes) -> None:
 
 
 def expire(connection: Connection, now_ms: int) -> None:
-    """Archive the units that got no evidence for their lifetime, and bring back those that a wrong clock has archived."""
+    """Archive the units that got no evidence for their lifetime, and bring back those that a wrong clock
+    has archived.
+    """
     is_old, values = "learned_ms < iif(category=?1, ?2, ?3)", (FAILURE, now_ms - FAILURE_LIFE_MS, now_ms - LIFE_MS)
     _move(connection, f"SELECT key FROM units WHERE place<{_ENDED} AND {is_old} AND NOT {_PINNED}", values, _ENDED)
-    _move(connection, f"SELECT key FROM units WHERE place={_ENDED} AND NOT ({is_old} OR category=?1 AND streak>={CLEAN_RUNS})", values, _WARM)
+    _move(
+        connection,
+        f"SELECT key FROM units WHERE place={_ENDED} AND NOT ({is_old} OR category=?1 AND streak>={CLEAN_RUNS})",
+        values,
+        _WARM,
+    )
 
 
 def redate(connection: Connection, now_ms: int) -> None:
     """Give what was stored while the clock was far ahead the present time; peers would reject it until that day."""
     connection.execute(
-        "UPDATE units SET last_observed_ms=:now, floor_ms=min(floor_ms, :now), learned_ms=:now, serial=:serial WHERE last_observed_ms>:late;"
-        " UPDATE observations SET at_ms=:now WHERE at_ms>:now; UPDATE forgotten SET before_ms=:now WHERE before_ms>:late;"
+        "UPDATE units SET last_observed_ms=:now, floor_ms=min(floor_ms, :now), learned_ms=:now, "
+        "serial=:serial WHERE last_observed_ms>:late;"
+        " UPDATE observations SET at_ms=:now WHERE at_ms>:now; UPDATE forgotten SET before_ms=:now WHERE "
+        "before_ms>:late;"
         " UPDATE marks SET value=:now WHERE name!='serial' AND value>:late",
         {"now": now_ms, "late": now_ms + FUTURE_MS_MAX, "serial": _next_serial(connection)},
     )
@@ -290,9 +347,19 @@ def fit(connection: Connection, units_max: int) -> None:
     """Archive the weakest units beyond a number, or bring the strongest back if there is room."""
     surplus = connection.execute(f"SELECT count(*) FROM units WHERE place={_WARM}").get - units_max
     if surplus > 0:
-        _move(connection, f"SELECT key FROM units WHERE place={_WARM} ORDER BY {_STRENGTH}, key LIMIT ?", (surplus,), _CROWDED_OUT)
+        _move(
+            connection,
+            f"SELECT key FROM units WHERE place={_WARM} ORDER BY {_STRENGTH}, key LIMIT ?",
+            (surplus,),
+            _CROWDED_OUT,
+        )
     elif surplus < 0:
-        _move(connection, f"SELECT key FROM units WHERE place={_CROWDED_OUT} ORDER BY {_STRENGTH} DESC, key LIMIT ?", (-surplus,), _WARM)
+        _move(
+            connection,
+            f"SELECT key FROM units WHERE place={_CROWDED_OUT} ORDER BY {_STRENGTH} DESC, key LIMIT ?",
+            (-surplus,),
+            _WARM,
+        )
 
 
 def _move(connection: Connection, selection: str, values: tuple[Any, ...], place: int) -> None:
@@ -301,10 +368,14 @@ def _move(connection: Connection, selection: str, values: tuple[Any, ...], place
 
 
 def trim_archive(connection: Connection) -> None:
-    """Delete the weakest archived units beyond ARCHIVED_MAX, and their examples; the ids stay, so nothing counts again."""
+    """Delete the weakest archived units beyond ARCHIVED_MAX, and their examples; the ids stay, so nothing
+    counts again.
+    """
     surplus = connection.execute("SELECT count(*) FROM units WHERE place>0").get - ARCHIVED_MAX
     if surplus > 0:
-        keys = connection.execute(f"SELECT key FROM units WHERE place>0 ORDER BY {_STRENGTH}, key LIMIT ?", (surplus,)).fetchall()
+        keys = connection.execute(
+            f"SELECT key FROM units WHERE place>0 ORDER BY {_STRENGTH}, key LIMIT ?", (surplus,)
+        ).fetchall()
         connection.executemany("DELETE FROM units WHERE key=?", keys)
         connection.executemany("UPDATE observations SET subject='', branch='' WHERE unit=?", keys)
 
@@ -317,9 +388,16 @@ def _own_unit(row: Any) -> OwnUnit:
     stance, text, files, class_, language, streak = row[13:19]
     return OwnUnit(
         Topic(sys.intern(row[1]), sys.intern(row[2]), sys.intern(row[3]), row[4]),
-        Tally(*row[5:9]), Tally(*row[9:13]), row[11], None if stance is None else _verdict(stance),
-        text, tuple(files.splitlines()), class_, language, streak,
-    )  # fmt: skip
+        Tally(*row[5:9]),
+        Tally(*row[9:13]),
+        row[11],
+        None if stance is None else _verdict(stance),
+        text,
+        tuple(files.splitlines()),
+        class_,
+        language,
+        streak,
+    )
 
 
 def unit(connection: Connection, key: bytes) -> OwnUnit | None:
@@ -330,8 +408,12 @@ def unit(connection: Connection, key: bytes) -> OwnUnit | None:
 
 def changed_units(connection: Connection, after: int) -> tuple[dict[bytes, Unit | None], int]:
     """Read the units that changed after a serial number, None for archived ones; with the newest serial number."""
-    rows: Any = connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE " + (f"serial>{after}" if after else f"place={_WARM}"))
-    return {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}, _read_value(connection, "serial")
+    rows: Any = connection.execute(
+        f"SELECT * FROM {_VALID_UNITS} WHERE " + (f"serial>{after}" if after else f"place={_WARM}")
+    )
+    return {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}, _read_value(
+        connection, "serial"
+    )
 
 
 def archived_units(connection: Connection) -> list[Unit]:
@@ -345,54 +427,84 @@ def units_starting_with(connection: Connection, prefix: str) -> list[Unit]:
     if not re.fullmatch("[a-z2-7]{1,26}", wanted):
         return []
     low = base64.b32decode(wanted.ljust(32, "a"), casefold=True)[:KEY_BYTES]
-    rows: list[Any] = connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE key>=? ORDER BY key LIMIT 2", (low,)).fetchall()
+    rows: list[Any] = connection.execute(
+        f"SELECT * FROM {_VALID_UNITS} WHERE key>=? ORDER BY key LIMIT 2", (low,)
+    ).fetchall()
     return [_own_unit(row).unit for row in rows if base32(row[0]).startswith(wanted)]
 
 
 def permissions(connection: Connection) -> list[OwnUnit]:
     """Read all permission units, archived ones included."""
-    return [_own_unit(row) for row in connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE category=?", (PERMISSION,))]
+    return [
+        _own_unit(row) for row in connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE category=?", (PERMISSION,))
+    ]
 
 
 def decisions(connection: Connection, project: str | None, key: bytes | None, since_ms: int) -> list[OwnDecision]:
     """Read the stored decisions about tool calls, oldest first; None selects all projects or topics."""
-    filters = ("" if project is None else " AND scope=:scope") + ("" if key is None else f" AND {mark_store.COUNTED_IN_KEY}")
+    filters = ("" if project is None else " AND scope=:scope") + (
+        "" if key is None else f" AND {mark_store.COUNTED_IN_KEY}"
+    )
     rows: Any = connection.execute(
-        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction,"
+        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, "
+        "errors, hour, correction,"
         f" outcome, folder FROM {_VALID_UNITS} JOIN observations ON unit=key"
         f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms DESC, source DESC"
         f" LIMIT {-1 if project is None else READ_DECISIONS_MAX}",
         {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
     )
-    shared: Any = cache(lambda value: value)  # Most fields repeat, and the process keeps the memory that it once needed.
+    # Most fields repeat, and the process keeps the memory that it once needed.
+    shared: Any = cache(lambda value: value)
     rows = (tuple(shared(value) if isinstance(value, str) else value for value in row) for row in rows)
     return [
-        OwnDecision(r[0], shared(Topic(*r[1:5])), r[5], _verdict(r[6]), r[7], r[8], r[9], shared(Context(*r[10:14])), bool(r[14]), *r[15:])
+        OwnDecision(
+            r[0],
+            shared(Topic(*r[1:5])),
+            r[5],
+            _verdict(r[6]),
+            r[7],
+            r[8],
+            r[9],
+            shared(Context(*r[10:14])),
+            bool(r[14]),
+            *r[15:],
+        )
         for r in rows
     ][::-1]
 
 
 def decided_projects(connection: Connection, after: int) -> tuple[list[str], int]:
     """List the projects whose permissions changed after a serial number; with the newest serial number."""
-    rows: Any = connection.execute("SELECT scope FROM units WHERE serial>? AND category=? AND scope LIKE 'project:%'", (after, PERMISSION))
+    rows: Any = connection.execute(
+        "SELECT scope FROM units WHERE serial>? AND category=? AND scope LIKE 'project:%'", (after, PERMISSION)
+    )
     return sorted({scope.removeprefix("project:") for (scope,) in rows}), _read_value(connection, "serial")
 
 
 def examples(connection: Connection, key: bytes) -> list[dict[str, Any]]:
     """Read the newest evidence of one lesson, as JSON fields; ``at`` is in milliseconds."""
     rows: Any = connection.execute(
-        f"SELECT subject, verdict, at_ms, session, outcome FROM observations WHERE {mark_store.COUNTED_IN_KEY} ORDER BY at_ms DESC LIMIT :count",
+        f"SELECT subject, verdict, at_ms, session, outcome FROM observations WHERE {mark_store.COUNTED_IN_KEY} ORDER "
+        "BY at_ms DESC LIMIT :count",
         {"key": key, "count": EXAMPLES_MAX},
     )
     return [
-        {"subject": " ".join(subject.split()), "verdict": _verdict(verdict), "at": at_ms, "session": session or None, "outcome": outcome or None}
+        {
+            "subject": " ".join(subject.split()),
+            "verdict": _verdict(verdict),
+            "at": at_ms,
+            "session": session or None,
+            "outcome": outcome or None,
+        }
         for subject, verdict, at_ms, session, outcome in rows
     ]
 
 
 def first_source(connection: Connection, key: bytes) -> str | None:
     """Read the session, task or step that first showed a lesson on this machine."""
-    found: str | None = connection.execute("SELECT session FROM observations WHERE unit=? AND session<>'' ORDER BY at_ms LIMIT 1", (key,)).get
+    found: str | None = connection.execute(
+        "SELECT session FROM observations WHERE unit=? AND session<>'' ORDER BY at_ms LIMIT 1", (key,)
+    ).get
     return found
 
 
@@ -409,7 +521,8 @@ def counts(connection: Connection) -> dict[str, Any]:
 def decision_counts(connection: Connection) -> dict[str, int]:
     """Count the stored decisions by answer and outcome."""
     row = connection.execute(
-        "SELECT total(verdict), total(NOT verdict), total(correction), total(outcome='failed'), total(outcome='undone') FROM observations WHERE finding=0"
+        "SELECT total(verdict), total(NOT verdict), total(correction), total(outcome='failed'), "
+        "total(outcome='undone') FROM observations WHERE finding=0"
     ).get
     return dict(zip(("approved", "denied", "corrections", "failed", "undone"), map(int, row), strict=True))
 
@@ -424,4 +537,6 @@ def _read_value(connection: Connection, name: str) -> int:
 
 
 def _write_value(connection: Connection, name: str, value: int) -> None:
-    connection.execute("INSERT INTO marks VALUES(?,?) ON CONFLICT(name) DO UPDATE SET value=excluded.value", (name, value))
+    connection.execute(
+        "INSERT INTO marks VALUES(?,?) ON CONFLICT(name) DO UPDATE SET value=excluded.value", (name, value)
+    )

@@ -6,7 +6,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 QUARANTINE: Final = "quarantine"
-"""Level of everybody whom the user has not named. It never ends by itself, because an admin can make up any number of people."""
+"""Level of everybody whom the user has not named. It never ends by itself, because an admin can make up any number of
+people.
+"""
 NONE: Final = "none"
 WEIGHTS: Final = {"high": 0.5, "normal": 0.25, NONE: 0.0}
 """Levels that the user can give, with their weights."""

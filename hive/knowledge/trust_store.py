@@ -21,7 +21,7 @@ TABLES = """
 CREATE TABLE IF NOT EXISTS trust(
   owner BLOB PRIMARY KEY, level TEXT NOT NULL, muted INTEGER NOT NULL, overrides INTEGER NOT NULL, at_ms INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS muted(key BLOB PRIMARY KEY) WITHOUT ROWID;
-"""
+"""  # noqa: E501
 
 
 class TrustStore:
@@ -32,7 +32,9 @@ class TrustStore:
         self._view = view
         self._on_change = on_change
         self._writing = trio.Lock()
-        rows: list[tuple[Any, ...]] = database.reader.execute("SELECT owner, level, muted, overrides, at_ms FROM trust").fetchall()
+        rows: list[tuple[Any, ...]] = database.reader.execute(
+            "SELECT owner, level, muted, overrides, at_ms FROM trust"
+        ).fetchall()
         view.trust = {OwnerId(owner): Trust(level, bool(muted), *numbers) for owner, level, muted, *numbers in rows}
         view.muted = frozenset(key for (key,) in database.reader.execute("SELECT key FROM muted"))
 
@@ -64,7 +66,11 @@ class TrustStore:
         async with self._writing:
             keys = self._view.muted | {key} if muted else self._view.muted - {key}
             if len(keys) > MUTED_MAX:
-                raise Refused(f"{MUTED_MAX} lessons are muted already", reason="limit", hint="make room: hivemesh hive mute --undo LESSON")
+                raise Refused(
+                    f"{MUTED_MAX} lessons are muted already",
+                    reason="limit",
+                    hint="make room: hivemesh hive mute --undo LESSON",
+                )
             with trio.CancelScope(shield=True):
                 await self._database.write(lambda connection: _put_muted(connection, key, muted))
             self._view.muted = keys
@@ -73,13 +79,22 @@ class TrustStore:
     async def adopt(self, published: Mapping[OwnerId, Trust]) -> None:
         """Take back the trust that this machine published after the backup from which its database was restored."""
         async with self._writing:
-            if newer := {owner: trust for owner, trust in published.items() if trust.at_ms > self._view.trust.get(owner, UNNAMED).at_ms}:
+            if newer := {
+                owner: trust
+                for owner, trust in published.items()
+                if trust.at_ms > self._view.trust.get(owner, UNNAMED).at_ms
+            }:
                 await self._store(newer)
 
     async def _change(self, owners: Collection[OwnerId], change: Callable[[Trust], Trust]) -> None:
         async with self._writing:
-            now_ms, old = self._view.viewpoint().now_ms, {owner: self._view.trust.get(owner, UNNAMED) for owner in owners}
-            await self._store({owner: replace(change(trust), at_ms=max(now_ms, trust.at_ms + 1)) for owner, trust in old.items()})
+            now_ms, old = (
+                self._view.viewpoint().now_ms,
+                {owner: self._view.trust.get(owner, UNNAMED) for owner in owners},
+            )
+            await self._store(
+                {owner: replace(change(trust), at_ms=max(now_ms, trust.at_ms + 1)) for owner, trust in old.items()}
+            )
 
     async def _store(self, changed: dict[OwnerId, Trust]) -> None:
         with trio.CancelScope(shield=True):

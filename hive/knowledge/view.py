@@ -1,7 +1,8 @@
 """The view: all units that this machine can read, indexed by topic and by the calls that they can match.
 
-Scores decay with the clock and follow the trust, so a lesson is folded when it is read, and a change costs one dictionary
-entry. One thread changes the view. Others may read meanwhile: they iterate only over copies, each made in one step.
+Scores decay with the clock and follow the trust, so a lesson is folded when it is read, and a change costs one
+dictionary entry. One thread changes the view. Others may read meanwhile: they iterate only over copies, each made in
+one step.
 """
 
 from __future__ import annotations
@@ -79,7 +80,9 @@ class View:
 
     def viewpoint(self) -> Viewpoint:
         """Fix the clock, the names and the trust for one reading."""
-        return Viewpoint(self.me().owner, self._now_ms(), self._name_of, self.trust, self.accepted, self.muted, self.forgotten)
+        return Viewpoint(
+            self.me().owner, self._now_ms(), self._name_of, self.trust, self.accepted, self.muted, self.forgotten
+        )
 
     def lesson(self, key: bytes, viewpoint: Viewpoint | None = None) -> Lesson | None:
         """Fold one topic; None if it has no unit to show."""
@@ -91,7 +94,11 @@ class View:
         viewpoint, found = self.viewpoint(), []
         for group in self._topics.copy().values():
             parts = list(group.copy().values())
-            is_wanted = parts and category in (None, parts[0].unit.category) and (scopes is None or parts[0].unit.scope in scopes)
+            is_wanted = (
+                parts
+                and category in (None, parts[0].unit.category)
+                and (scopes is None or parts[0].unit.scope in scopes)
+            )
             if is_wanted and (lesson := fold(parts, viewpoint)):
                 found.append(lesson)
         found.sort(key=attrgetter("key"))
@@ -100,7 +107,11 @@ class View:
     def contributions(self, key: bytes) -> list[Contribution]:
         """List the units that a lesson is folded from, by machine."""
         lesson = self.lesson(key)
-        return sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author) if lesson else []
+        return (
+            sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author)
+            if lesson
+            else []
+        )
 
     def starting_with(self, prefix: str) -> list[Lesson]:
         """Find the lessons whose id starts like this, at most five; case and dashes do not matter."""
@@ -123,10 +134,15 @@ class View:
         """
         found = self.starting_with(prefix)
         if not found:
-            raise Usage(f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh hive lessons")
+            raise Usage(
+                f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh hive lessons"
+            )
         if len(found) > 1:
             some = ", ".join(base32(lesson.key)[:12] for lesson in found)
-            raise Usage(f"several lessons have an id that starts with {prefix[:40]!r}: {some}", hint="give more characters of the id")
+            raise Usage(
+                f"several lessons have an id that starts with {prefix[:40]!r}: {some}",
+                hint="give more characters of the id",
+            )
         return found[0]
 
     def report(self) -> dict[str, Any]:
@@ -138,10 +154,17 @@ class View:
         inflated = Counter(part.owner for part in parts if is_inflated(part.unit))
         people = [
             {
-                "owner": viewpoint.name_of(owner), "trust": viewpoint.standing(owner), "weight": viewpoint.weight(owner),
-                "machines": machines[owner], "units": units[owner], "inflated": inflated[owner],
+                "owner": viewpoint.name_of(owner),
+                "trust": viewpoint.standing(owner),
+                "weight": viewpoint.weight(owner),
+                "machines": machines[owner],
+                "units": units[owner],
+                "inflated": inflated[owner],
                 "overrides": viewpoint.trust.get(owner, UNNAMED).overrides,
             }
-            for owner in sorted({*units, *viewpoint.trust}, key=lambda owner: (owner != viewpoint.owner, viewpoint.name_of(owner), owner))
-        ]  # fmt: skip
+            for owner in sorted(
+                {*units, *viewpoint.trust},
+                key=lambda owner: (owner != viewpoint.owner, viewpoint.name_of(owner), owner),
+            )
+        ]
         return {"people": people}

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from hive.commands.pattern import kind_of
 from hive.knowledge.lessons import Contribution
+from hive.shell.pattern import kind_of
 from hive.unit import PERMISSION, Unit
 from mesh.base.names import OwnerId
 
@@ -37,8 +37,12 @@ class WildcardIndex:
             if not owners:
                 del self._keys[place]
 
-    def candidates(self, scopes: Iterable[str], tool: str, texts: Iterable[str]) -> Iterator[tuple[OwnerId, dict[bytes, str]]]:
-        """Find the patterns, by key, that start as one of the spellings of a call does. Another thread must copy them first."""
+    def candidates(
+        self, scopes: Iterable[str], tool: str, texts: Iterable[str]
+    ) -> Iterator[tuple[OwnerId, dict[bytes, str]]]:
+        """Find the patterns, by key, that start as one of the spellings of a call does. Another thread must copy them
+        first.
+        """
         starts = {start for text in texts for start in _starts(tool, text.replace("\\", ""))}
         for scope in scopes:
             for start in starts:
@@ -49,7 +53,11 @@ def _place(unit: Unit) -> Place | None:
     if "*" not in unit.pattern or unit.category != PERMISSION:
         return None
     literal = unit.pattern.partition("*")[0].replace("\\", "")
-    return unit.scope, unit.tool, literal.partition(" ")[0] if kind_of(unit.tool) == "command" else "/".join(literal.split("/")[:-1][:3])
+    return (
+        unit.scope,
+        unit.tool,
+        literal.partition(" ")[0] if kind_of(unit.tool) == "command" else "/".join(literal.split("/")[:-1][:3]),
+    )
 
 
 def _starts(tool: str, text: str) -> list[str]:

@@ -1,6 +1,7 @@
 """Classification of command lines: tests, builds, linters, commands that change files or revert changes, and lookups.
 
-It runs on every command of every transcript, so it splits words roughly and not with the gate's parser. No permission depends on it.
+It runs on every command of every transcript, so it splits words roughly and not with the gate's parser. No permission
+depends on it.
 """
 
 from __future__ import annotations
@@ -22,24 +23,34 @@ _QUOTED = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|<[a-z-]{3,20}>|<<.*|(?<
 _REDIRECT = re.compile(r"(?:\b[12]|&)?>>?(?:&[12]| ?[^\s;&|]++)")
 _OPERATOR = re.compile(r"(&&|\|\||[;|&\n])")
 _WRAPPERS = re.compile(
-    r"(?:(?:\w+=\S*|env|time|sudo|do|then|else|timeout \w+|npx|bunx|uvx|(?:uv|poetry|pipenv|pdm) run|(?:bundle|pnpm) exec"
+    r"(?:(?:\w+=\S*|env|time|sudo|do|then|else|timeout \w+|npx|bunx|uvx|(?:uv|poetry|pipenv|pdm) run|(?:bundle|pnpm) "
+    r"exec"
     r"|\S*python[0-9.]* -m|(?:\S*/)?(?:ba|z)?sh(?: -l?c)?) )*+(?:\S*/)?"
 )
-_RUNNER = r"(?:make|just|task|mise|npm|pnpm|yarn|bun|deno|cargo|go|mvnw?|gradlew?|dotnet|swift|mix|rake|bazel|zig|flutter|composer)"
+_RUNNER = (
+    r"(?:make|just|task|mise|npm|pnpm|yarn|bun|deno|cargo|go|mvnw?|gradlew?|dotnet|swift|mix|rake|bazel|zig|flutter|"
+    r"composer)"
+)
 _TARGET = rf"{_RUNNER}(?: -\S+)*(?: run)? "
 _KINDS = re.compile(
     rf"(?:(?P<test>pytest|unittest|tox|nox|jest|vitest|mocha|rspec|phpunit|ctest|playwright test|node --test|make check"
     rf"|(?:run[-_]?)?tests?\.sh|{_TARGET}(?:test|nextest|e2e|spec|verify)[\w:-]*)"
     rf"|(?P<build>tsc|ninja|make\Z|cmake --build|build\.sh|{_TARGET}(?:build|compile|package|all)[\w:-]*)"
-    rf"|(?P<lint>ruff check|mypy|pyright|flake8|pylint|eslint|rubocop|golangci-lint run|{_TARGET}(?:lint|vet|clippy|check|type-?check)[\w:-]*)"
+    r"|(?P<lint>ruff check|mypy|pyright|flake8|pylint|eslint|rubocop|golangci-lint "
+    rf"run|{_TARGET}(?:lint|vet|clippy|check|type-?check)[\w:-]*)"
     rf"|(?P<change>rm|mv|cp|patch|sed -i\S*|git (?:apply|merge|pull|rebase|cherry-pick|revert|restore|reset|checkout)"
     rf"|(?:{_RUNNER}|pip3?|uv|uv pip|poetry|bundle) (?:install|add|remove|uninstall|update|sync|get|ci|mod tidy))"
-    r"|(?P<lookup>cd|ls|cat|head|tail|e?grep|rg|find|fd|wc|echo|printf|pwd|which|command|type|test|\[\[?|diff|cmp|sed|awk|sort|uniq|cut|tr|tee|jq"
+    r"|(?P<lookup>cd|ls|cat|head|tail|e?grep|rg|find|fd|wc|echo|printf|pwd|which|command|type|test|\[\[?|diff|cmp|sed|"
+    r"awk|sort|uniq|cut|tr|tee|jq"
     r"|nl|tree|stat|file|ps|pgrep|sleep|true|export|set|source|\.|mkdir|for|while|if|done|fi|hivemesh"
     r"|git (?:status|diff|log|show|grep|blame|branch|ls-\w+|rev-\w+))"
-    rf"|(?P<other>(?:{_RUNNER}|git|gh|docker|kubectl|terraform|python3?|node)(?: run)? [a-z][\w:./-]{{0,30}}|[A-Za-z][\w.+-]{{0,30}}))(?= |\Z)"
+    rf"|(?P<other>(?:{_RUNNER}|git|gh|docker|kubectl|terraform|python3?|node)(?: "
+    rf"run)? [a-z][\w:./-]{{0,30}}|[A-Za-z][\w.+-]{{0,30}}))(?= |\Z)"
 )
-_WHOLE_SUITE = re.compile(r"(?: (?:-[qvxs]+|-j[0-9]*|--?(?:race|quiet|verbose|release|workspace|all|run|noEmit|count=1|tb=\w+)|\./\.\.\.|\.|tests?/?|run))*+")
+_WHOLE_SUITE = re.compile(
+    r"(?: (?:-[qvxs]+|-j[0-9]*|--?(?:race|quiet|verbose|release|workspace|all|run|noEmit|count=1|tb=\w+)|\./\.\.\.|\.|"
+    r"tests?/?|run))*+"
+)
 _NARROW = re.compile(r"[A-Za-z.][\w ./:=-]{0,79}", re.ASCII)
 _PLAIN_WORD = re.compile(r"[\w./:@+=-]+")
 
@@ -84,7 +95,9 @@ def checksum(text: str) -> int:
 @functools.lru_cache(256)
 def classify_untrusted(line: str) -> Line:
     """Classify the commands of a line of at most a few thousand characters."""
-    parts = _OPERATOR.split(_REDIRECT.sub("", _QUOTED.sub(_unquoted, line)).strip("; \n"), COMMANDS_MAX)[: 2 * COMMANDS_MAX]
+    parts = _OPERATOR.split(_REDIRECT.sub("", _QUOTED.sub(_unquoted, line)).strip("; \n"), COMMANDS_MAX)[
+        : 2 * COMMANDS_MAX
+    ]
     commands: list[Command] = []
     masked = moved = False
     for at in range(0, len(parts), 2):
@@ -93,7 +106,9 @@ def classify_untrusted(line: str) -> Line:
         if (found := _KINDS.match(bare)) and found.lastgroup and found.lastgroup != "lookup":
             rest = bare[found.end() :]
             whole = found.lastgroup not in CHECKS or _WHOLE_SUITE.fullmatch(rest) is not None
-            commands.append(Command(found.lastgroup, found[0], text, tuple(rest.split()), checksum(bare), checksum(found[0]), whole))
+            commands.append(
+                Command(found.lastgroup, found[0], text, tuple(rest.split()), checksum(bare), checksum(found[0]), whole)
+            )
         moved = moved or bare.startswith("cd ")
         masked = masked or (bool(commands) and parts[at + 1 : at + 2] not in ([], ["&&"]))
     return Line(tuple(commands), masked, moved)
@@ -110,5 +125,10 @@ def _unquoted(found: re.Match[str]) -> str:
 @functools.lru_cache(64)
 def fact_of(command: Command) -> str:
     """Return a command as a fact about its project, if it is a plain check of the whole project; else an empty text."""
-    usable = command.kind in CHECKS and command.whole and _NARROW.fullmatch(command.text) and scrubbed(command.text) == command.text
+    usable = (
+        command.kind in CHECKS
+        and command.whole
+        and _NARROW.fullmatch(command.text)
+        and scrubbed(command.text) == command.text
+    )
     return command.text if usable else ""

@@ -14,19 +14,33 @@ MESSAGE_CHARS_MAX = 1_200
 CORRECTION_CHARS_MAX = 600
 """Characters of a correction; a longer one is ignored."""
 
-_NOT_TYPED = re.compile(r"<([a-z]+[_-][\w-]+)[^>]*+>.*?(?:</\1[^>]*+>|\Z)|```.*?(?:```|\Z)|^>[^\n]*+|Message from a rule .*", re.DOTALL | re.MULTILINE)
+_NOT_TYPED = re.compile(
+    r"<([a-z]+[_-][\w-]+)[^>]*+>.*?(?:</\1[^>]*+>|\Z)|```.*?(?:```|\Z)|^>[^\n]*+|Message from a rule .*",
+    re.DOTALL | re.MULTILINE,
+)
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
-_OPENING = r"(?:(?:no|nope|wait|stop|wrong|actually|ok|okay|hmm|but|and|also|again|please|just|that.s wrong)\b[ ,.:;!-]*+)*+"
+_OPENING = (
+    r"(?:(?:no|nope|wait|stop|wrong|actually|ok|okay|hmm|but|and|also|again|please|just|that.s wrong)\b[ ,.:;!-]*+)*+"
+)
 _RULE = re.compile(
-    rf"{_OPENING}(?:(?:(?:you|we) (?:should |must )?)?(?:always|never(?! mind)) \w|(?:don.?t|do not) (?!worry|know|think|see|care|need|bother)\w"
-    r"|(?:you|we) (?:should(?:n.t| not)?|must(?: not)?) (?:be )?(?:use|using|run|running)\b|we (?:don.t |do not )?use \w|remember(?: to|:| that)"
+    rf"{_OPENING}(?:(?:(?:you|we) (?:should |must )?)?(?:always|never(?! mind)) \w|(?:don.?t|do not) "
+    r"(?!worry|know|think|see|care|need|bother)\w"
+    r"|(?:you|we) (?:should(?:n.t| not)?|must(?: not)?) (?:be )?(?:use|using|run|running)\b|we (?:don.t |do not )?use "
+    r"\w|remember(?: to|:| that)"
     r"|(?:use|run|prefer) .*(?:\binstead|\bnot\b|\bnever\b|rather than|\bfirst\b|\bbefore\b))"
-    r"|(?:no|nope|wrong)\b[ ,.:;!-]++(?:please )?(?:use|run|prefer|set|this (?:project|repo))\b|(?:please )?stop \w+ing\b"
+    r"|(?:no|nope|wrong)\b[ ,.:;!-]++(?:please )?(?:use|run|prefer|set|this (?:project|repo))\b|(?:please )?stop "
+    r"\w+ing\b"
     r"|.*\b(?:from now on|i (?:already )?told you|next time,)",
     re.IGNORECASE,
 )
-_COMMAND = re.compile(rf"{_OPENING}(?:use|prefer|set|ask|only)\b|.*[,;:] (?:use|never|always|don.t|do not)\b", re.IGNORECASE)
-_FOR_NOW = re.compile(r"\?|:\Z|\b(?:yet|for now|right now|this time|anything)\b|(?:n.?t|not) \w+ (?:it|that|this|them)(?: in| an? .*)?\W*\Z", re.IGNORECASE)
+_COMMAND = re.compile(
+    rf"{_OPENING}(?:use|prefer|set|ask|only)\b|.*[,;:] (?:use|never|always|don.t|do not)\b", re.IGNORECASE
+)
+_FOR_NOW = re.compile(
+    r"\?|:\Z|\b(?:yet|for now|right now|this time|anything)\b|(?:n.?t|not) \w+ (?:it|that|this|them)(?: "
+    r"in| an? .*)?\W*\Z",
+    re.IGNORECASE,
+)
 
 
 def correction_untrusted(message: str, *, refused: bool) -> str:
@@ -40,10 +54,13 @@ def correction_untrusted(message: str, *, refused: bool) -> str:
     if len(text) > MESSAGE_CHARS_MAX:
         return ""
     text = _NOT_TYPED.sub("", text)
-    found = _rules(text, refused) and _rules(scrubbed(text), refused)  # Redaction is slow, and most messages have no rule.
+    # Redaction is slow, and most messages have no rule.
+    found = _rules(text, refused) and _rules(scrubbed(text), refused)
     return found if len(found) <= CORRECTION_CHARS_MAX else ""
 
 
 def _rules(text: str, refused: bool) -> str:
     sentences = (" ".join(words) for sentence in _SENTENCE_END.split(text) if len(words := sentence.split()) >= 3)
-    return " ".join(one for one in sentences if (_RULE.match(one) or (refused and _COMMAND.match(one))) and not _FOR_NOW.search(one))
+    return " ".join(
+        one for one in sentences if (_RULE.match(one) or (refused and _COMMAND.match(one))) and not _FOR_NOW.search(one)
+    )

@@ -1,4 +1,6 @@
-"""Failure signatures: the names of failing tests, or else a hash of the decisive lines without paths, numbers, times and ids."""
+"""Failure signatures: the names of failing tests, or else a hash of the decisive lines without paths, numbers, times
+and ids.
+"""
 
 from __future__ import annotations
 
@@ -36,13 +38,18 @@ _TESTS = re.compile(
 )
 _TEST_NAME = re.compile(r"\w[\w./:-]{0,119}", re.ASCII)
 _ERROR = re.compile(
-    r"(?:error|exception|fatal|panic)(?:\[\w+\]| \w+[0-9])?:|^\S++(?<=[0-9]:) \S|^e  |not found|no such file|permission denied|no module named"
-    r"|\b(?:cannot|could not|unable to|failed to|undefined|refused|panicked at|timed out|no rule to make|missing script|needed;|is not set)"
+    r"(?:error|exception|fatal|panic)(?:\[\w+\]| \w+[0-9])?:|^\S++(?<=[0-9]:) \S|^e  |not found|no such "
+    r"file|permission denied|no module named"
+    r"|\b(?:cannot|could not|unable to|failed to|undefined|refused|panicked at|timed out|no rule to make|missing "
+    r"script|needed;|is not set)"
     r"|^(?:npm |\[|[0-9:]+ +)?err(?:or)?\b|unknown (?:flag|option|command)|segmentation fault"
 )
 _HINT = re.compile(r": |err|exc|fa[tiu]|no[t ]|pan|den|un[adk]|ref|tim|mis|nee|e  ")
 """Quick test that every error line passes."""
-_SUMMARY = re.compile(r"could not compile|aborting due to|task failed|test failed, to rerun|complete log of|warn|^(?:raise|except|return|if|>) ")
+_SUMMARY = re.compile(
+    r"could not compile|aborting due to|task failed|test failed, to rerun|complete log "
+    r"of|warn|^(?:raise|except|return|if|>) "
+)
 """Lines that only say that something failed, and quoted source code."""
 _SUCCESS = re.compile(r"PASS\b|ok\s|OK\Z|--- PASS|test result: ok|.*[0-9] pass(?:ed|ing)")
 _FAILED = re.compile(r"FAIL|.*\b[1-9][0-9]* (?:fail|error)")
@@ -83,19 +90,34 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True) -> li
         return [Failure(name, f"The test {name} failed.", _file_of(name)) for name in names]
     if not certain and any(map(_SUCCESS.match, lines)) and not any(map(_FAILED.match, lines)):
         return []
-    errors = (at for at, line in enumerate(map(str.lower, lines)) if _HINT.search(line) and _ERROR.search(line) and not _SUMMARY.search(line))
-    places = list(itertools.islice(errors, DECISIVE_MAX)) or [at for at, line in enumerate(lines) if _LAST_RESORT.match(line)]
+    errors = (
+        at
+        for at, line in enumerate(map(str.lower, lines))
+        if _HINT.search(line) and _ERROR.search(line) and not _SUMMARY.search(line)
+    )
+    places = list(itertools.islice(errors, DECISIVE_MAX)) or [
+        at for at, line in enumerate(lines) if _LAST_RESORT.match(line)
+    ]
     # Each with the next line, in which a secret may go on.
-    decisive = {_normalised(scrubbed("\n".join(lines[at : at + 2])).partition("\n")[0]): None for at in places[:DECISIVE_MAX]}
+    decisive = {
+        _normalised(scrubbed("\n".join(lines[at : at + 2])).partition("\n")[0]): None for at in places[:DECISIVE_MAX]
+    }
     if not decisive:
         return []
-    name, mark = scrubbed(program), base32(digest("\n".join(sorted(decisive)).encode(), size=16, person=b"hivemesh-fail"))[:8]
+    name, mark = (
+        scrubbed(program),
+        base32(digest("\n".join(sorted(decisive)).encode(), size=16, person=b"hivemesh-fail"))[:8],
+    )
     return [Failure(f"{re.sub(r'[^A-Za-z0-9.:]+', '-', name)[:40]}#{mark}", f"`{name}` failed: {' | '.join(decisive)}")]
 
 
 def last_lines_untrusted(output: str) -> list[str]:
     """Return the end of an output without secrets, and without all that differs between two runs."""
-    lines = [line for line in uncoloured(output[-OUTPUT_CHARS_MAX:]).splitlines() if line.strip() and len(line) <= ERROR_CHARS_MAX]
+    lines = [
+        line
+        for line in uncoloured(output[-OUTPUT_CHARS_MAX:]).splitlines()
+        if line.strip() and len(line) <= ERROR_CHARS_MAX
+    ]
     return [_normalised(line) for line in scrubbed("\n".join(lines[-DECISIVE_MAX:])).splitlines()]
 
 
@@ -105,7 +127,8 @@ def _test_names(text: str) -> list[str]:
         name = found[found.lastindex or 0].replace(" > ", ".").removeprefix("./")
         if name.startswith(("/", "../")):
             name = name.rpartition("/")[2]
-        following = text[found.end() : found.end() + 120] if text.startswith("\n", found.end()) else ""  # A secret may go on there.
+        # A secret may go on there.
+        following = text[found.end() : found.end() + 120] if text.startswith("\n", found.end()) else ""
         if name not in names and _TEST_NAME.fullmatch(name) and name in scrubbed(name + following):
             names[name] = None
     return sorted(names)[:TESTS_MAX]
@@ -120,6 +143,12 @@ def _normalised(line: str) -> str:
     """Replace all that differs between two runs, and cut the line."""
 
     def word(found: re.Match[str]) -> str:
-        return "PATH" if _FILE.search(found[0]) else "N" if _ID.search(found[0]) and not _CODE.fullmatch(found[0]) else found[0]
+        return (
+            "PATH"
+            if _FILE.search(found[0])
+            else "N"
+            if _ID.search(found[0]) and not _CODE.fullmatch(found[0])
+            else found[0]
+        )
 
     return " ".join(_VARIABLE.sub(word, _SHELL.sub("", line)).split())[:140]

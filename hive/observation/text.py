@@ -1,4 +1,6 @@
-"""Preparation of transcript text for learning: removes recalled lessons, colours, and secrets that are written in pieces."""
+"""Preparation of transcript text for learning: removes recalled lessons, colours, and secrets that are written in
+pieces.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,9 @@ def uncoloured(text: str) -> str:
 
 
 def without_split_secrets(text: str) -> str:
-    """Replace secrets that line breaks, blanks or quotes have split, of which redaction would find at most the first piece."""
+    """Replace secrets that line breaks, blanks or quotes have split, of which redaction would find at most the first
+    piece.
+    """
     tries = 0
 
     def replaced(run: re.Match[str]) -> str:
@@ -43,7 +47,9 @@ def without_split_secrets(text: str) -> str:
                 break
             tries += 1
             # Without the second test, an ordinary word in front of a whole secret would go with it.
-            if tries > SPLIT_TRIES_MAX or (contains_secret(joined) and not contains_secret("".join(parts[start + 2 :: 2]))):
+            if tries > SPLIT_TRIES_MAX or (
+                contains_secret(joined) and not contains_secret("".join(parts[start + 2 :: 2]))
+            ):
                 return "".join([*parts[:start], "<secret>"])
         return run[0]
 

@@ -1,6 +1,8 @@
-"""Follows the finished calls and the prompts of one session, and finds outcomes, failures, fixes, facts and corrections.
+"""Follows the finished calls and the prompts of one session, and finds outcomes, failures, fixes, facts and
+corrections.
 
-Its state is stored with the position in the transcript. It has checksums, ids and paths, and no output or words of a person.
+Its state is stored with the position in the transcript. It has checksums, ids and paths, and no output or words of a
+person.
 """
 
 from __future__ import annotations
@@ -10,16 +12,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Annotated, NamedTuple
 
-from hive.observation.command_kinds import (
-    CHANGE,
-    CHECKS,
-    TEST,
-    Command,
-    Line,
-    checksum,
-    classify_untrusted,
-    fact_of,
-)
+from hive.observation.command_kinds import CHANGE, CHECKS, TEST, Command, Line, checksum, classify_untrusted, fact_of
 from hive.observation.corrections import correction_untrusted
 from hive.observation.signature import TESTS_MAX, Failure, failures_untrusted
 from hive.unit import ARTIFACT, FAILURE, FILES_MAX, LESSON, NOTE_TOOL, TIME_MS_MAX, Outcome, text_pattern
@@ -151,7 +144,9 @@ class Tracker:
         """Return the state to store."""
         seen = b"".join(mark.to_bytes(4) for mark in sorted(self._seen))
         changes, failing = tuple(self._changes), tuple(self._failing)
-        return TrackerState(self._errors, seen, changes, failing, self._last_call, self.refused, self._tested_ms, self._committed_ms)
+        return TrackerState(
+            self._errors, seen, changes, failing, self._last_call, self.refused, self._tested_ms, self._committed_ms
+        )
 
     def called(self, call_id: str, at_ms: int, failed: bool) -> None:
         """Take a finished call that is no command."""
@@ -190,8 +185,14 @@ class Tracker:
 
     def said(self, message: str, at_ms: int) -> None:
         """Take a message that a person typed after the agent had begun to work."""
-        if (text := correction_untrusted(message, refused=self.refused)) and (name := self._first(checksum(text_pattern(text)))):
-            self.sightings.append(Sighting(name if self._last_call else f"{at_ms}{name}", at_ms, LESSON, NOTE_TOOL, text_pattern(text), text))
+        if (text := correction_untrusted(message, refused=self.refused)) and (
+            name := self._first(checksum(text_pattern(text)))
+        ):
+            self.sightings.append(
+                Sighting(
+                    name if self._last_call else f"{at_ms}{name}", at_ms, LESSON, NOTE_TOOL, text_pattern(text), text
+                )
+            )
         self.refused = False
 
     def _first(self, mark: int) -> str:
@@ -204,9 +205,21 @@ class Tracker:
     def _failed(self, command: Command, causes: list[Failure], at_ms: int) -> None:
         for one in causes:  # The first repetition is reported too: it tells a loop from a single failure.
             if (mark := checksum(one.pattern)) in self._seen and (name := self._first(mark ^ 1)):
-                self.sightings.append(Sighting(name, at_ms, FAILURE, "Bash", one.pattern, one.text, (), command.exact, command.general))
+                self.sightings.append(
+                    Sighting(name, at_ms, FAILURE, "Bash", one.pattern, one.text, (), command.exact, command.general)
+                )
         new = [
-            Sighting(name, at_ms, FAILURE, "Bash", one.pattern, one.text, (one.file,) if one.file else (), command.exact, command.general)
+            Sighting(
+                name,
+                at_ms,
+                FAILURE,
+                "Bash",
+                one.pattern,
+                one.text,
+                (one.file,) if one.file else (),
+                command.exact,
+                command.general,
+            )
             for one in causes
             if (name := self._first(checksum(one.pattern)))
         ]
@@ -214,7 +227,9 @@ class Tracker:
         if command.kind == TEST:
             if not any(one.general == command.general for one in self._failing):
                 since_ms = max(self._tested_ms, at_ms - BLAME_MS)
-                self.outcomes.update((change.call_id, ("failed", at_ms)) for change in self._changes if change.at_ms >= since_ms)
+                self.outcomes.update(
+                    (change.call_id, ("failed", at_ms)) for change in self._changes if change.at_ms >= since_ms
+                )
             self._tested_ms = at_ms
         if new or (command.kind == TEST and not any(one.exact == command.exact for one in self._failing)):
             self._failing.append(Failing(command.exact, command.general, at_ms, tuple(one.id for one in new)))
@@ -226,7 +241,9 @@ class Tracker:
         shown = fact_of(command) if fact and command.kind in CHECKS else ""
         if name := self._first(command.exact ^ 1 if shown else general or command.exact):
             text = shown and f"`{shown}` is a {command.kind} command that works in this project."
-            self.sightings.append(Sighting(name, at_ms, shown and ARTIFACT, "Bash", shown, text, (), command.exact, general))
+            self.sightings.append(
+                Sighting(name, at_ms, shown and ARTIFACT, "Bash", shown, text, (), command.exact, general)
+            )
         for one in tuple(self._failing):
             if one.exact == command.exact or (one.general == general and command.kind in CHECKS):
                 self._failing.remove(one)
@@ -241,11 +258,17 @@ class Tracker:
         self.fixes += [Fix(sighting, files, commands) for sighting in failing.sightings]
         for path in files if len(files) <= 2 else ():
             if name := self._first(checksum(path)):
-                self.sightings.append(Sighting(name, at_ms, ARTIFACT, NOTE_TOOL, "", "Fixes of failing commands changed this file.", (path,)))
+                self.sightings.append(
+                    Sighting(
+                        name, at_ms, ARTIFACT, NOTE_TOOL, "", "Fixes of failing commands changed this file.", (path,)
+                    )
+                )
 
     def _changed(self, command: Command, at_ms: int, folder: str) -> None:
         words = command.arguments
-        places = tuple(posixpath.normpath(posixpath.join(folder, word)) + "/" for word in words if not word.startswith("-"))
+        places = tuple(
+            posixpath.normpath(posixpath.join(folder, word)) + "/" for word in words if not word.startswith("-")
+        )
         edits = [change for change in self._changes if change.path]
         open_edits = [change for change in edits if change.at_ms > self._committed_ms]
         if command.name == "git reset" and "--hard" in words:
@@ -256,7 +279,9 @@ class Tracker:
             self._undo([change for change in open_edits if f"{change.path}/".startswith(places)], at_ms)
         elif command.name == "rm":
             self._undo([change for change in open_edits if not change.old and f"{change.path}/" in places], at_ms)
-        self._changes.append(Change(self._last_call, at_ms, "", command="sed -i" if command.name.startswith("sed") else command.name))
+        self._changes.append(
+            Change(self._last_call, at_ms, "", command="sed -i" if command.name.startswith("sed") else command.name)
+        )
 
     def _undo(self, changes: list[Change], at_ms: int) -> None:
         for change in changes:
@@ -266,7 +291,9 @@ class Tracker:
 
 
 def _main(line: Line) -> Command:
-    """Return the command that a line's failure is put down to; several checks count as one, since any may be the cause."""
+    """Return the command that a line's failure is put down to; several checks count as one, since any may
+    be the cause.
+    """
     checks = [command for command in line.commands if command.kind in CHECKS]
     if len(checks) < 2:
         return (checks or line.commands)[-1]

@@ -9,31 +9,42 @@ from __future__ import annotations
 import re
 
 _WORD = (
-    r"(?P<word>[Pp]assw(?:or)?d|PASSW(?:OR)?D|[Pp]assphrase|PASSPHRASE|[Ss]ecret|SECRET|[Tt]oken|TOKEN|[Cc]redential|CREDENTIAL"
+    r"(?P<word>[Pp]assw(?:or)?d|PASSW(?:OR)?D|[Pp]assphrase|PASSPHRASE|[Ss]ecret|SECRET|[Tt]oken|TOKEN|[Cc]redential|"
+    r"CREDENTIAL"
     r"|(?:[Aa]pi|API|[Aa]ccess|ACCESS|[Pp]rivate|PRIVATE|[Ss]igning|SIGNING|[Ee]ncryption|ENCRYPTION|[Aa]uth|AUTH)[_-]?"
     r"(?:[Kk]ey|KEY)|[A-Za-z0-9]_(?:KEY|AUTH|PAT|PWD|CREDS|DSN|COOKIE|SALT)(?![A-Za-z])|\b[Pp]wd(?=\s?=\s?[^/~\s]))"
 )
-_SHORT_NAME = r"(?<![A-Za-z0-9])(?:\w{0,24}_)?(?:pass|pw)=|(?<![A-Z0-9])[A-Z0-9_]{0,24}(?<!BY)(?<!COM)(?:PASS|PW)=|(?<![A-Za-z0-9_])(?:KEY|PIN)="
+_SHORT_NAME = (
+    r"(?<![A-Za-z0-9])(?:\w{0,24}_)?(?:pass|pw)=|(?<![A-Z0-9])[A-Z0-9_]{0,24}(?<!BY)(?<!COM)(?:PASS|PW)=|"
+    r"(?<![A-Za-z0-9_])(?:KEY|PIN)="
+)
 _ESCAPED_QUOTES = r"\\{1,3}\"[^\"\n]++\"?|\\{1,3}'[^'\n]++'?"
 _QUOTES = r"\"(?:[^\"\\\n]|\\.)++\"|'(?:[^'\\\n]|\\.)++'|`[^`\n]++`"
 _JOINED = r"[\"'](?=[\w$])[^\s\"'`;&|<>]++[\"']?"
 _BARE = r"(?:\\[^\n\"']|\$\([^()\n]{0,200}\)|[^\s\"'`;&|<>()\\])"
-_VALUE = rf"(?P<value>{_ESCAPED_QUOTES}|(?:(?:{_QUOTES})(?![^\w$\\])|[\"'`][^\"'`\n]++(?![\"'`])|&?{_BARE})(?:{_BARE}|{_JOINED})*+|{_QUOTES})"
+_VALUE = (
+    rf"(?P<value>{_ESCAPED_QUOTES}|(?:(?:{_QUOTES})(?![^\w$\\])|[\"'`][^\"'`\n"
+    rf"]++(?![\"'`])|&?{_BARE})(?:{_BARE}|{_JOINED})*+|{_QUOTES})"
+)
 
-_ASSIGNED = re.compile(_WORD + r"(?P<suffix>[\w.-]{0,24})[\\\"'\]]{0,4}(?P<sign>\s{0,4}(?::=|=>|={1,2}|:)\s{0,4})" + _VALUE)
+_ASSIGNED = re.compile(
+    _WORD + r"(?P<suffix>[\w.-]{0,24})[\\\"'\]]{0,4}(?P<sign>\s{0,4}(?::=|=>|={1,2}|:)\s{0,4})" + _VALUE
+)
 _FLAG = re.compile(r"(?<![\w-])--?[\w-]{0,24}?" + _WORD + r"(?P<suffix>[\w-]{0,24})(?P<sign>\s{1,4})(?!-)" + _VALUE)
 _SHORT = re.compile(rf"(?:{_SHORT_NAME}|(?<![\w-])--?(?:pass|pw)(?:=|\s{{1,4}}(?!-)))" + _VALUE)
 _PHRASE = re.compile(
     r"(?<![\w-])(?:[Pp]assword|PASSWORD|[Ii]dentified\s{1,4}[Bb]y|IDENTIFIED\s{1,4}BY)\s{1,4}"
     r"(?P<value>\\{0,3}(?P<quote>[\"'])[^\"'\n<>]++\\{0,3}(?P=quote))"
     r"|(?<!\w)(?:login|user)\s{1,8}\S{1,64}\s{1,8}password\s{1,8}(?P<netrc>[^\s\"'`<>]++)"
-    r"|(?<![\w-])(?:password|passphrase)\s{1,4}(?!sha|md5|base|argon|oauth|utf)(?P<said>(?=[a-z]*+[A-Z0-9])(?=\D{0,40}\d)[A-Za-z0-9]{6,64}+)(?![\w(./=-])"
+    r"|(?<![\w-])(?:password|passphrase)\s{1,4}(?!sha|md5|base|argon|oauth|utf)(?P<said>(?=[a-z]*+[A-Z0-9])(?=\D{0,"
+    r"40}\d)[A-Za-z0-9]{6,64}+)(?![\w(./=-])"
 )
 _QUERY = re.compile(
     r"[?&](?:key|sig|signature|token|access_token|auth|secret|password|pw|api_?key)=(?P<value>[^\s&\"'`<>#{}$]++)"
 )
 _HEADER = re.compile(
-    r"(?:[Aa]uthorization|AUTHORIZATION)[\\\"'\]]{0,4}\s{0,4}[:=]\s{0,4}[\\\"']{0,4}(?:(?:[Bb]earer|[Bb]asic|[Tt]oken|[Dd]igest|ApiKey)\s{1,4})?+"
+    r"(?:[Aa]uthorization|AUTHORIZATION)[\\\"'\]]{0,4}\s{0,4}[:=]\s{0,4}[\\\"']{0,4}(?:(?:[Bb]earer|[Bb]asic|[Tt]oken|"
+    r"[Dd]igest|ApiKey)\s{1,4})?+"
     r"(?P<bare>[^\s\"'`<>]++(?:\s{1,3}[A-Za-z]{2,24}=[^\s\"'`<>]++)*+)"
     r"|(?:[Bb]earer|BEARER)\s{1,4}(?P<bearer>[\w.~+/=-]{12,}+)"
     r"|(?:[Cc]ookie|COOKIE):\s{0,4}+(?P<cookie>[^\n\"'`<>]++)"
@@ -47,17 +58,18 @@ _TOOLS = re.compile(
     rf"|(?:docker|podman|helm|oc|buildah|skopeo){_REST}{{0,1}}login{_REST}-p\s{{0,4}}"
     rf"|redis-cli{_REST}(?:-a|--pass)\s{{1,4}}|(?:mongo|mongosh|mongodump|mongorestore){_REST}-p\s{{0,4}}"
     rf"|ldap(?:search|modify|add|delete|whoami){_REST}-w\s{{0,4}}|(?:zip|unzip){_REST}-P\s{{0,4}}|7z[ar]?{_REST}-p"
-    rf"|smbclient{_REST}-U\s{{0,4}}[\w.-]{{1,32}}%|htpasswd\s{{1,4}}-\w{{0,4}}b\w{{0,4}}\s{{1,4}}\S{{1,64}}\s{{1,4}}\S{{1,64}}\s{{1,4}}"
+    rf"|smbclient{_REST}-U\s{{0,4}}[\w.-]{{1,32}}%|htpasswd\s{{1,4}}-\w{{0,4}}b\w{{0,4}}\s{{1,4}}\S{{1,64}}\s{{1,"
+    rf"4}}\S{{1,64}}\s{{1,4}}"
     r"|vault\s{1,4}login\s{1,4}(?!-)|aws\s{1,4}configure\s{1,4}set\s{1,4}\w{0,24}(?:key|token)\w{0,8}\s{1,4}"
     rf"|gh\s{{1,4}}secret\s{{1,4}}set{_REST}(?:--body|-b)[\s=]{{1,4}}|heroku\s{{1,4}}config:set\s{{1,4}}\w{{1,40}}="
-    rf"|kubectl{_REST}--from-literal[\s=]{{1,4}}[\w.-]{{1,64}}=|curl{_REST}(?:-b|--cookie)[\s=]{{1,4}}(?=[\"']?\w{{1,40}}=)"
+    rf"|kubectl{_REST}--from-literal[\s=]{{1,4}}[\w.-]{{1,64}}=|curl{_REST}(?:-b|--cookie)[\s=]{{1,4}}(?=[\"']?\w{{1,"
+    rf"40}}=)"
     r")(?!<)(?=[^\s-])" + _VALUE
 )
-_FRAGMENT = re.compile(
-    r"(?:--from-literal[\s=]{1,4}[\w.-]{1,64}=|-pass(?:in|out)?\s{1,4}pass:)(?!<)" + _VALUE
-)
+_FRAGMENT = re.compile(r"(?:--from-literal[\s=]{1,4}[\w.-]{1,64}=|-pass(?:in|out)?\s{1,4}pass:)(?!<)" + _VALUE)
 _PIPED = re.compile(
-    r"(?<!\w)(?:echo|printf)\s{1,4}(?:-n\s{1,4})?(?!<)(?P<value>\"[^\"\n<>]{1,200}+\"|'[^'\n<>]{1,200}+'|[^\s\"'|<>;&]{1,200}+)"
+    r"(?<!\w)(?:echo|printf)\s{1,4}(?:-n\s{1,4})?(?!<)(?P<value>\"[^\"\n<>]{1,200}+\"|'[^'\n"
+    r"<>]{1,200}+'|[^\s\"'|<>;&]{1,200}+)"
     r"\s{0,4}\|\s{0,4}(?:sudo\s{1,4})?(?:chpasswd|passwd|[a-z][^\n|;&]{0,120}--password-stdin)"
 )
 _LOGIN = re.compile(
@@ -67,10 +79,10 @@ _LOGIN = re.compile(
 _INVITE = re.compile(r"(?<=hivemesh join )[^\s<>-][^\s<>]{11,}+|(?<=relay join )[^\s<>-][^\s<>]{11,}+")
 
 _PLACEHOLDER = re.compile(r"<[a-z-]{3,12}>\Z")
-_REFERENCE = re.compile(
-    r"\$(?:[A-Za-z_]\w*|\{[^{}]*\}|\([^()]*\)|)\Z|%[A-Z_]+%\Z|\$?\{\{[^{}]*+\}{0,2}\Z|\*\Z"
+_REFERENCE = re.compile(r"\$(?:[A-Za-z_]\w*|\{[^{}]*\}|\([^()]*\)|)\Z|%[A-Z_]+%\Z|\$?\{\{[^{}]*+\}{0,2}\Z|\*\Z")
+_HARMLESS_SUFFIX = re.compile(
+    r"(?:iz|[_-]?(?:count|limit|budget)|.*(?:file|path|stdin|dir|bytes|chars|_max|type|stream)\Z)", re.IGNORECASE
 )
-_HARMLESS_SUFFIX = re.compile(r"(?:iz|[_-]?(?:count|limit|budget)|.*(?:file|path|stdin|dir|bytes|chars|_max|type|stream)\Z)", re.IGNORECASE)
 _NUMBER = re.compile(r"\d[\d_.]{0,9}[,)]?\Z")
 _TYPE = re.compile(r"(?:bytes|str|int|bool|None|null|True|False|true|false|string|number|boolean)[,;)\]]{0,2}\Z")
 _PROSE = re.compile(r"[A-Za-z][a-z]{0,15}[,.]?\Z")
@@ -121,7 +133,11 @@ def _unquoted(value: str) -> tuple[str, str, str]:
 
 
 def _replace_value(found: re.Match[str]) -> str:
-    group = next(name for name, value in found.groupdict().items() if value is not None and name not in ("word", "suffix", "sign", "quote"))
+    group = next(
+        name
+        for name, value in found.groupdict().items()
+        if value is not None and name not in ("word", "suffix", "sign", "quote")
+    )
     opening, text, closing = _unquoted(found[group])
     if not text or _PLACEHOLDER.match(text) or _REFERENCE.match(text):
         return found[0]
@@ -140,7 +156,12 @@ def _replace_named_value(found: re.Match[str]) -> str:
         or ((plural or token) and _NUMBER.match(text))
         or (plural and token and suffix == "s")
         or (plural and ":" in sign and _LETTERS.match(text))
-        or (":" in sign and found["word"].lower() in ("token", "secret") and _PROSE.match(text) and _NEXT_WORD.match(found.string, found.end()))
+        or (
+            ":" in sign
+            and found["word"].lower() in ("token", "secret")
+            and _PROSE.match(text)
+            and _NEXT_WORD.match(found.string, found.end())
+        )
         or (after == "(" and " " in sign and _NAME_IN_CODE.match(text))
     )
     return found[0] if harmless else _replace_value(found)

@@ -30,10 +30,25 @@ DEPTH_MAX = 8
 PLACEHOLDERS = frozenset(
     f"<{word}>"
     for word in (
-        "private-key", "aws-key", "github-token", "gitlab-token", "slack-token", "api-key", "google-key", "token",
-        "jwt", "login", "secret", "invite", "email", "user", "ip-address", "too-long", "redacted",
+        "private-key",
+        "aws-key",
+        "github-token",
+        "gitlab-token",
+        "slack-token",
+        "api-key",
+        "google-key",
+        "token",
+        "jwt",
+        "login",
+        "secret",
+        "invite",
+        "email",
+        "user",
+        "ip-address",
+        "too-long",
+        "redacted",
     )
-)  # fmt: skip
+)
 
 T = TypeVar("T")
 _Rule = Callable[[str], str]
@@ -108,18 +123,26 @@ _PREFIXED = re.compile(
     r"|(?P<google>AIza[\w-]{24,}+|aizasy[\w-]{24,}+|ya29\.[\w-]{16,}+)"
     r"|(?P<token>npm_[A-Za-z0-9]{20,}+|pypi-[\w-]{20,}+|hf_[A-Za-z0-9]{16,}+|dop_v1_[a-f0-9]{32,}+"
     r"|SG\.[\w-]{16,}+(?:\.[\w-]++)?|AGE-SECRET-KEY-1[A-Z0-9]{16,}+|fq_[\w-]{20,}+|shp(?:at|ca|pa|ss)_[A-Fa-f0-9]{16,}+"
-    r"|(?<![A-Za-z0-9])(?:dapi[a-f0-9]{24,}+|key-[a-f0-9]{24,}+|SK[a-f0-9]{32}(?![A-Za-z0-9])|EAA[A-Z][A-Za-z0-9]{24,}+)"
+    r"|(?<![A-Za-z0-9])(?:dapi[a-f0-9]{24,}+|key-[a-f0-9]{24,}+|SK[a-f0-9]{32}(?![A-Za-z0-9])|EAA[A-Z][A-Za-z0-9]{24,"
+    r"}+)"
     r"|dckr_[po]at_[\w-]{16,}+|hv[sbr]\.[\w-]{16,}+|ATATT3[\w=-]{16,}+|sq0[a-z]{3}-[\w-]{16,}+|glsa_\w{20,}+"
-    r"|https?://(?:(?<=webhook:http://)|(?<=webhook:https://)|(?<=ntfy:http://)|(?<=ntfy:https://))[\w./~%=?+:@,-]++|ntfy\.sh/[\w-]++"
+    r"|https?://(?:(?<=webhook:http://)|(?<=webhook:https://)|(?<=ntfy:http://)|(?<=ntfy:https://))[\w./~%=?+:@,-]++|"
+    r"ntfy\.sh/[\w-]++"
     r"|lin_api_\w{20,}+|(?<!\d)\d{8,10}:AA[\w-]{30,36}+|(?<![A-Za-z0-9])hm[a-hj-z]_[\w-]{16,}+)"
     r"|(?P<invite>(?<![A-Za-z0-9])hmi_[\w-]{12,}+)"
     r"|(?P<jwt>eyJ[\w-]{12,}+(?:\.[\w-]++){0,4})"
 )
 _TYPE_OF = {
-    "aws": "<aws-key>", "github": "<github-token>", "gitlab": "<gitlab-token>", "slack": "<slack-token>",
-    "api": "<api-key>", "google": "<google-key>", "token": "<token>", "invite": "<invite>",
+    "aws": "<aws-key>",
+    "github": "<github-token>",
+    "gitlab": "<gitlab-token>",
+    "slack": "<slack-token>",
+    "api": "<api-key>",
+    "google": "<google-key>",
+    "token": "<token>",
+    "invite": "<invite>",
     "jwt": "<jwt>",
-}  # fmt: skip
+}
 
 
 def _drop_prefixed(text: str) -> str:
@@ -251,9 +274,15 @@ def _replace_address(found: re.Match[str]) -> str:
 
 
 _SECRETS: tuple[_Rule, ...] = (
-    strip_hidden, _drop_pem, _drop_prefixed, _drop_address_credentials, drop_headers, drop_named, drop_typed,
+    strip_hidden,
+    _drop_pem,
+    _drop_prefixed,
+    _drop_address_credentials,
+    drop_headers,
+    drop_named,
+    drop_typed,
     _drop_random,
-)  # fmt: skip
+)
 _TRACES: tuple[_Rule, ...] = (_drop_mail, _drop_homes, _drop_addresses)
 
 
@@ -289,7 +318,9 @@ _apply_to_short = functools.lru_cache(512)(_apply_rules)  # Names and commands r
 
 
 def redact_secrets(text: str) -> str:
-    """Replace only the secrets in a text, for readers who need its paths and addresses; a text without any stays as it is."""
+    """Replace only the secrets in a text, for readers who need its paths and addresses; a text without any stays as it
+    is.
+    """
     if len(text) > TEXT_CHARS_MAX:
         return "<too-long>"
     return _apply_rules(text, _SECRETS) if contains_secret(text) else text

@@ -1,4 +1,6 @@
-"""The units in ``hive.db`` that came from files. They are never published, and never added to this machine's counters."""
+"""The units in ``hive.db`` that came from files. They are never published, and never added to this
+machine's counters.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,8 @@ from mesh.base.db import Connection
 from mesh.base.errors import Refused
 
 IMPORTED = bytes(16)
-"""Author and owner of all imported units: a file proves nothing about its origin, so all files together are one source."""
+"""Author and owner of all imported units: a file proves nothing about its origin, so all files together are one source.
+"""
 IMPORTED_MAX = 10_000
 """Imported lessons on one machine; a file that would bring more is refused."""
 
@@ -47,4 +50,6 @@ def put(connection: Connection, units: Mapping[bytes, Unit]) -> int:
 
 def delete(connection: Connection, keys: Collection[bytes]) -> int:
     """Delete the units of some topics; returns how many there were."""
-    return len(connection.executemany("DELETE FROM imported WHERE key=? RETURNING 1", [(key,) for key in keys]).fetchall())
+    return len(
+        connection.executemany("DELETE FROM imported WHERE key=? RETURNING 1", [(key,) for key in keys]).fetchall()
+    )

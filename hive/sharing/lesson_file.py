@@ -66,7 +66,9 @@ def unit_json(unit: Unit) -> dict[str, Any]:
 
 
 def file_json(units: Iterable[Unit]) -> dict[str, Any]:
-    """Make the content of a file of as many of the first units as can be imported. It names no person and no machine."""
+    """Make the content of a file of as many of the first units as can be imported. It names no person and
+    no machine.
+    """
     rows: list[dict[str, Any]] = []
     room = FILE_BYTES_MAX - 100
     for row in map(unit_json, units):
@@ -106,13 +108,22 @@ def _rows(data: bytes) -> list[object]:
     except UnicodeDecodeError:
         raise Usage("the file is neither UTF-8 nor UTF-16 text", hint="save it as UTF-8") from None
     except json.JSONDecodeError as fault:
-        raise Usage(f"the file is not JSON: line {fault.lineno}, column {fault.colno}: {fault.msg}", hint=_HINT) from None
+        raise Usage(
+            f"the file is not JSON: line {fault.lineno}, column {fault.colno}: {fault.msg}", hint=_HINT
+        ) from None
     except (ValueError, RecursionError):
         raise Usage("the file is nested too deeply, or has a number that is too long", hint=_HINT) from None
-    if not isinstance(content, dict) or content.get("format") != FORMAT or not isinstance(rows := content.get("lessons"), list):
+    if (
+        not isinstance(content, dict)
+        or content.get("format") != FORMAT
+        or not isinstance(rows := content.get("lessons"), list)
+    ):
         raise Usage(f'the file lacks "format": "{FORMAT}", or the list "lessons"', hint=_HINT)
     if content.get("version") != VERSION:
-        raise Usage(f'the "version" of the file is not the number {VERSION}', hint="a file of a newer hivemesh needs an update here")
+        raise Usage(
+            f'the "version" of the file is not the number {VERSION}',
+            hint="a file of a newer hivemesh needs an update here",
+        )
     if len(rows) > IMPORTED_MAX:
         raise Usage(f"the file has more than {IMPORTED_MAX} lessons")
     return rows

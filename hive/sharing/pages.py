@@ -1,7 +1,7 @@
 """Format of lesson records: pages of units under numbered keys, and the keys that let other people read them.
 
-All are records of the lesson kind with the outer form of a sealed body, so every version stores and forwards them. A record's
-key says nothing about its content, and the keys are reused, so that tombstones cannot fill the kind's quota.
+All are records of the lesson kind with the outer form of a sealed body, so every version stores and forwards them. A
+record's key says nothing about its content, and the keys are reused, so that tombstones cannot fill the kind's quota.
 """
 
 from __future__ import annotations
@@ -12,17 +12,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
-from mesh.base.crypto import (
-    SEAL_OVERHEAD_BYTES,
-    BadSeal,
-    Entropy,
-    derive,
-    digest,
-    seal,
-    seal_once,
-    unseal,
-    unseal_once,
-)
+from mesh.base.crypto import SEAL_OVERHEAD_BYTES, BadSeal, Entropy, derive, digest, seal, seal_once, unseal, unseal_once
 
 OWN: Final = b"own"
 """Series of the pages of units for the author's own machines."""
@@ -41,7 +31,13 @@ PAGE_UNITS_MAX = 16
 """Units in one page; a page with more is rejected."""
 LIST_PAGES_MAX = 16
 """Pages in each of the other series; one with a higher number is rejected."""
-SERIES: Final = {WRAPS: LIST_PAGES_MAX, AUDIENCES: LIST_PAGES_MAX, RETRACTIONS: LIST_PAGES_MAX, OWN: PAGES_MAX, SHARED: PAGES_MAX}
+SERIES: Final = {
+    WRAPS: LIST_PAGES_MAX,
+    AUDIENCES: LIST_PAGES_MAX,
+    RETRACTIONS: LIST_PAGES_MAX,
+    OWN: PAGES_MAX,
+    SHARED: PAGES_MAX,
+}
 ITEM_BYTES: Final = {WRAPS: 64, AUDIENCES: 48, RETRACTIONS: 8}
 _PLAIN_BYTES = 2048
 WRAPS_MAX = LIST_PAGES_MAX * _PLAIN_BYTES // ITEM_BYTES[WRAPS]
@@ -100,7 +96,10 @@ def list_pages(series: bytes, items: Sequence[bytes]) -> dict[bytes, bytes]:
     """Join items of a series' size to pages, by record key; those beyond its last page are left out."""
     count = _PLAIN_BYTES // ITEM_BYTES[series]
     starts = range(0, len(items), count)[:LIST_PAGES_MAX]
-    return {slot(series, n): b"".join(items[start : start + count]).ljust(SEAL_OVERHEAD_BYTES, b"\0") for n, start in enumerate(starts)}
+    return {
+        slot(series, n): b"".join(items[start : start + count]).ljust(SEAL_OVERHEAD_BYTES, b"\0")
+        for n, start in enumerate(starts)
+    }
 
 
 def list_items(series: bytes, content: bytes) -> list[bytes]:
@@ -129,7 +128,9 @@ def key_id(key: bytes) -> bytes:
 
 
 def wrap(key: bytes, pair_key: bytes) -> bytes:
-    """Encrypt an audience's key with the key that its author and one reader have in common; the result names no reader."""
+    """Encrypt an audience's key with the key that its author and one reader have in common; the result
+    names no reader.
+    """
     return key_id(key) + seal_once(derive(pair_key, "audience key", key_id(key)), key, b"")
 
 
@@ -148,7 +149,8 @@ def seal_page(plain: bytes, key: bytes, author: bytes, entropy: Entropy) -> byte
 
 
 def unseal_page_untrusted(body: bytes, keys: Mapping[bytes, bytes], author: bytes) -> tuple[bytes, bytes] | None:
-    """Decrypt a page with one of some keys, given by id; returns that key and the page, or None if it is for other readers.
+    """Decrypt a page with one of some keys, given by id; returns that key and the page, or None if it is for other
+    readers.
 
     Raises:
         Malformed: The body has another form, or does not match the key that it names.
@@ -162,5 +164,7 @@ def unseal_page_untrusted(body: bytes, keys: Mapping[bytes, bytes], author: byte
 
 
 def retraction(key: bytes, record_id: bytes, person: bytes, lesson: bytes = b"") -> bytes:
-    """Return the token that takes one lesson of a page, or the whole page, from a person; only the page's readers recognise it."""
+    """Return the token that takes one lesson of a page, or the whole page, from a person; only the page's readers
+    recognise it.
+    """
     return digest(record_id, person, lesson, size=ITEM_BYTES[RETRACTIONS], key=key, person=b"hivemesh-retract")

@@ -53,12 +53,18 @@ class AuthorRecords:
         self.records: dict[bytes, Opened] = {}
 
     def opening(self, entries: Sequence[Entry]) -> Iterator[int]:
-        """Open the author's current records, which replace ``records`` at the end; yields the number of units in each new one."""
+        """Open the author's current records, which replace ``records`` at the end; yields the number of units in each
+        new one.
+        """
         records: dict[bytes, Opened] = {}
         keys: dict[bytes, bytes] = {}
         for entry in sorted(entries, key=lambda one: (one.key.startswith(SHARED), one.key)):
             opened = self.records.get(entry.key)
-            is_locked = opened is None or not opened.content or (opened.audience_key and pages.key_id(opened.audience_key) not in keys)
+            is_locked = (
+                opened is None
+                or not opened.content
+                or (opened.audience_key and pages.key_id(opened.audience_key) not in keys)
+            )
             if opened is None or is_locked or opened.record_id != entry.record_id:
                 opened = self._open(entry, keys)
                 yield len(opened.units) + len(opened.rejected)
@@ -76,14 +82,23 @@ class AuthorRecords:
         return {item for _, opened in self.series(series) for item in opened.items}
 
     def units(self, reader: OwnerId, retracted: Set[bytes]) -> dict[bytes, Opened]:
-        """Map the key of each topic to the one record that counts for it: the newest page, else a record of that topic alone."""
-        paged = sorted((opened for _, opened in self.series(OWN if self.mine else SHARED)), key=lambda opened: opened.version)
+        """Map the key of each topic to the one record that counts for it: the newest page, else a record of that topic
+        alone.
+        """
+        paged = sorted(
+            (opened for _, opened in self.series(OWN if self.mine else SHARED)), key=lambda opened: opened.version
+        )
 
         def is_retracted(opened: Opened, key: bytes) -> bool:
-            return any(pages.retraction(opened.audience_key, opened.record_id, reader, part) in retracted for part in (b"", key))
+            return any(
+                pages.retraction(opened.audience_key, opened.record_id, reader, part) in retracted
+                for part in (b"", key)
+            )
 
         found = (*(opened for _, opened in self.series(None)), *paged)
-        return {key: opened for opened in found for key in opened.units if not (retracted and is_retracted(opened, key))}
+        return {
+            key: opened for opened in found for key in opened.units if not (retracted and is_retracted(opened, key))
+        }
 
     def _open(self, entry: Entry, keys: dict[bytes, bytes]) -> Opened:
         opened, series = Opened(entry.record_id, entry.version), pages.series_of(entry.key)

@@ -1,4 +1,6 @@
-"""Selection of the units that leave this machine, and of their readers. Publishing, ``hive preview`` and ``hive export`` all use it."""
+"""Selection of the units that leave this machine, and of their readers. Publishing, ``hive preview`` and
+``hive export`` all use it.
+"""
 
 from __future__ import annotations
 
@@ -173,7 +175,9 @@ def _route(offer: Offer, policy: Policy, machines: Mapping[OwnerId, int], found:
     if shared is None:
         return Route(key, unit, True, "not_accepted")
     audiences = {page.audience for page in found.shared}
-    crowded = people not in audiences and sum(machines[person] for one in (people, *audiences) for person in one) > WRAPS_MAX
+    crowded = (
+        people not in audiences and sum(machines[person] for one in (people, *audiences) for person in one) > WRAPS_MAX
+    )
     if crowded or not _place(found.shared, people, key, serialise(shared)[1]):
         return Route(key, unit, True, "limit")
     return Route(key, unit, True, "", people, shared)
@@ -203,4 +207,8 @@ def arrange(pages: list[Page], numbers: Mapping[bytes, int]) -> dict[int, Page]:
 
     units = [(page.audience, key, data) for page in pages for key, data in page.units.items()]
     moved = [unit for unit in units if unit[1] not in numbers or not put(numbers[unit[1]], *unit)]
-    return arranged if all(any(put(number, *unit) for number in range(PAGES_MAX)) for unit in moved) else dict(enumerate(pages))
+    return (
+        arranged
+        if all(any(put(number, *unit) for number in range(PAGES_MAX)) for unit in moved)
+        else dict(enumerate(pages))
+    )

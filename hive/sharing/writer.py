@@ -34,7 +34,9 @@ class Draft:
         return digest(self.audience_key, self.plain)
 
 
-def draft_pages(selection: Selection, own: AuthorRecords, secret: bytes, readers: Mapping[OwnerId, list[bytes]]) -> dict[bytes, Draft]:
+def draft_pages(
+    selection: Selection, own: AuthorRecords, secret: bytes, readers: Mapping[OwnerId, list[bytes]]
+) -> dict[bytes, Draft]:
     """Draft the pages of units and keys, by record key. An audience's key changes whenever its machines do.
 
     Args:
@@ -43,22 +45,30 @@ def draft_pages(selection: Selection, own: AuthorRecords, secret: bytes, readers
         secret: A key that only this machine has.
         readers: For each person, the keys that this machine has in common with their machines.
     """
-    pair_keys = {page.audience: sorted(key for person in page.audience for key in readers[person]) for page in selection.shared}
+    pair_keys = {
+        page.audience: sorted(key for person in page.audience for key in readers[person]) for page in selection.shared
+    }
     keys = {audience: derive(secret, "audience", *found) for audience, found in pair_keys.items()}
-    lists = pages.list_pages(WRAPS, sorted(pages.wrap(keys[audience], one) for audience, found in pair_keys.items() for one in found))
+    lists = pages.list_pages(
+        WRAPS, sorted(pages.wrap(keys[audience], one) for audience, found in pair_keys.items() for one in found)
+    )
     lists |= pages.list_pages(AUDIENCES, sorted(key + person for audience, key in keys.items() for person in audience))
     drafts = {key: Draft(plain) for key, plain in lists.items()}
     for series, packed in ((OWN, selection.own), (SHARED, selection.shared)):
         numbers = {topic: key[-1] for key, opened in own.series(series) for topic in opened.units}
         for number, page in arrange(packed, numbers).items():
-            drafts[pages.slot(series, number)] = Draft(pages.encode_page(page.units.values()), keys.get(page.audience, b""))
+            drafts[pages.slot(series, number)] = Draft(
+                pages.encode_page(page.units.values()), keys.get(page.audience, b"")
+            )
     return drafts
 
 
 def draft_copies(selection: Selection) -> dict[bytes, Draft]:
     """Draft one record per topic, of the units that a version without pages understands."""
     units = (route.unit for route in selection.routes if route.to_own and route.unit.category == PERMISSION)
-    return {key: Draft(data) for key, data in (serialise(unit) for unit in units if not unit.scope.startswith("language:"))}
+    return {
+        key: Draft(data) for key, data in (serialise(unit) for unit in units if not unit.scope.startswith("language:"))
+    }
 
 
 def retractions(author: AuthorRecords, audience_of: Callable[[bytes, Unit], Audience]) -> Iterable[bytes]:
@@ -74,7 +84,9 @@ def retractions(author: AuthorRecords, audience_of: Callable[[bytes, Unit], Audi
 
 def due(drafts: Mapping[bytes, Draft], own: AuthorRecords, now_ms: int) -> list[bytes]:
     """List the keys of the records that are missing, different or old."""
-    fresh = {key: opened.content for key, opened in own.records.items() if now_ms - version_ms(opened.version) < RENEW_MS}
+    fresh = {
+        key: opened.content for key, opened in own.records.items() if now_ms - version_ms(opened.version) < RENEW_MS
+    }
     return [key for key, draft in drafts.items() if fresh.get(key) != draft.content]
 
 

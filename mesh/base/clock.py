@@ -5,20 +5,15 @@ Pure modules never read a clock: the I/O layer calls :func:`read_clock` and pass
 
 from __future__ import annotations
 
-import re
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-
-from mesh.base.errors import Usage
 
 FUTURE_MS_MAX = 10 * 60 * 1000
 """Tolerated lead of a record's version over this machine's clock; a record further ahead is held back, not stored."""
 VERSION_MAX = (1 << 63) - 1
 """The largest version of a record: 63 bits."""
 
-_SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 7 * 86400}
-_DURATION = re.compile(r"([1-9][0-9]{0,4})([smhdw])\Z", re.ASCII)
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -45,7 +40,8 @@ def read_clock() -> Now:
 
 
 def next_version(wall_ms: int, newest: int) -> int:
-    """Return the version for a machine's next record: a hybrid logical clock value of 48 bits of milliseconds and 16 bits of counter.
+    """Return the version for a machine's next record: a hybrid logical clock value of 48 bits of milliseconds and 16
+    bits of counter.
 
     Args:
         wall_ms: This machine's wall clock.
@@ -62,24 +58,6 @@ def next_version(wall_ms: int, newest: int) -> int:
 def version_ms(version: int) -> int:
     """Return the wall-clock time in a version, in milliseconds since 1970."""
     return version >> 16
-
-
-def parse_duration_s(text: str) -> int:
-    """Parse a duration such as ``90s``, ``24h`` or ``30d``.
-
-    Args:
-        text: One number of one to five digits and a unit of s, m, h, d, w.
-
-    Returns:
-        Seconds.
-
-    Raises:
-        Usage: Anything else.
-    """
-    found = _DURATION.match(text)
-    if not found:
-        raise Usage(f"{text[:40]!r} is not a duration", hint="write a number and a unit: 90s, 15m, 24h, 30d, 2w")
-    return int(found[1]) * _SECONDS[found[2]]
 
 
 def rfc3339(wall_ms: int | None) -> str | None:

@@ -25,8 +25,8 @@ from mesh.base.errors import PeerFault
 DEPTH_MAX = 8
 """Maximum depth of nested lists in a message; a deeper one is malformed, which is found before cbor2 is called."""
 LATER = types.MappingProxyType({"later": True})
-"""Metadata of the last fields of a struct, if they were added after a release: they are not encoded while they have their
-defaults, so that the bytes stay as released."""
+"""Metadata of the last fields of a struct, if they were added after a release: they are not encoded while they have
+their defaults, so that the bytes stay as released."""
 ITEMS_MAX = 20_000
 """Maximum number of items a message may have in total; one with more is malformed, which is
 found before cbor2 is called."""

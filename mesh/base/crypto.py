@@ -130,7 +130,8 @@ def verify(public_key: bytes, context: Context, mesh: bytes, data: bytes, signat
 
 
 def digest(*parts: bytes, size: int = 32, key: bytes = b"", person: bytes = b"") -> bytes:
-    """Hash a list of byte strings, each prefixed with its length, so that no two lists of parts collide by concatenation.
+    """Hash a list of byte strings, each prefixed with its length, so that no two lists of parts collide by
+    concatenation.
 
     Args:
         parts: The byte strings to hash.
@@ -224,7 +225,9 @@ _FRAME, _FINAL_FRAME = b"frame", b"final"
 
 
 class _Stream:
-    """State shared by :class:`StreamSealer` and :class:`StreamOpener`: the current key and the number of frames under it."""
+    """State shared by :class:`StreamSealer` and :class:`StreamOpener`: the current key and the number of frames under
+    it.
+    """
 
     def __init__(self, key: bytes) -> None:
         assert len(key) == KEY_BYTES
@@ -283,7 +286,8 @@ class StreamOpener(_Stream):
             raise BadSeal("a frame is too short")
         plain = self._opened(sealed, _FRAME)
         if plain is None:
-            # The final marker is in the associated data, not in a byte of its own, so the last frame takes a second attempt.
+            # The final marker is in the associated data, not in a byte of its own, so the last frame takes a second
+            # attempt.
             plain = self._opened(sealed, _FINAL_FRAME)
             self.finished = plain is not None
         if plain is None:
@@ -311,9 +315,14 @@ def passphrase_key(passphrase: bytes, salt: bytes, *, passes: int, memory_bytes:
         OurFault: The memory is not available.
     """
     try:
-        return bindings.crypto_pwhash_alg(KEY_BYTES, passphrase, salt, passes, memory_bytes, bindings.crypto_pwhash_ALG_ARGON2ID13)
+        return bindings.crypto_pwhash_alg(
+            KEY_BYTES, passphrase, salt, passes, memory_bytes, bindings.crypto_pwhash_ALG_ARGON2ID13
+        )
     except CryptoError:
-        raise OurFault(f"the passphrase needs {memory_bytes >> 20} MiB of memory, which are not free", hint="end some programs and try again") from None
+        raise OurFault(
+            f"the passphrase needs {memory_bytes >> 20} MiB of memory, which are not free",
+            hint="end some programs and try again",
+        ) from None
 
 
 class FileSealer:

@@ -36,21 +36,36 @@ BUSY_TIMEOUT_MS = 5_000
 JOURNAL_BYTES_MAX = 16 << 20
 """A write-ahead log that is larger than this is truncated at the next checkpoint."""
 CACHE_KIB = 4_096
-"""Pages that a connection for work in bulk keeps in memory. The others keep less, since a node has sixteen and all fill up in time."""
+"""Pages that a connection for work in bulk keeps in memory. The others keep less, since a node has sixteen and all fill
+up in time.
+"""
 _WRITER_CACHE_KIB, _READER_CACHE_KIB = 1_024, 512
 CHECKED_AT_OPEN_BYTES_MAX = 8 << 20
-"""Size up to which a database with ``check_later`` is checked when it is opened, since that takes time in proportion to it."""
+"""Size up to which a database with ``check_later`` is checked when it is opened, since that takes time in proportion to
+it.
+"""
 COPY_KEPT_S = 30 * 86_400
 """Age from which the copy that a migration kept is deleted, when the database is next opened."""
 WASTED_BYTES_MAX = 8 << 20
-"""Free space in a file that does not shrink by itself, as earlier versions made them; with more, and a quarter of the file, it is rewritten."""
+"""Free space in a file that does not shrink by itself, as earlier versions made them; with more, and a quarter of the
+file, it is rewritten.
+"""
 _NETWORK_FILE_SYSTEMS: dict[int | str, str] = {
-    0x6969: "NFS", 0xFF534D42: "CIFS", 0xFE534D42: "SMB2", 0x517B: "SMB",
-    0x5346414F: "AFS", 0x6B414653: "AFS", 0x73757245: "Coda", 0x7461636F: "OCFS2",
-    "nfs": "NFS", "smbfs": "SMB", "afpfs": "AFP", "webdav": "WebDAV",
-}  # fmt: skip
-"""File systems that are refused: types on Linux, names on macOS. FUSE and 9p are not in the list, because local disks can
-have these types: gVisor reports 9p for every directory of a container."""
+    0x6969: "NFS",
+    0xFF534D42: "CIFS",
+    0xFE534D42: "SMB2",
+    0x517B: "SMB",
+    0x5346414F: "AFS",
+    0x6B414653: "AFS",
+    0x73757245: "Coda",
+    0x7461636F: "OCFS2",
+    "nfs": "NFS",
+    "smbfs": "SMB",
+    "afpfs": "AFP",
+    "webdav": "WebDAV",
+}
+"""File systems that are refused: types on Linux, names on macOS. FUSE and 9p are not in the list, because local disks
+can have these types: gVisor reports 9p for every directory of a container."""
 
 
 class StorageFull(OurFault):
@@ -70,13 +85,17 @@ def fault_of(error: apsw.Error, path: Path) -> Exception:
         The exception to raise; ``error`` itself where no other class fits.
     """
     if isinstance(error, apsw.FullError):
-        return StorageFull(f"the disk is full: {path.name} could not be written", hint="free some space; nothing acknowledged is lost")
+        return StorageFull(
+            f"the disk is full: {path.name} could not be written", hint="free some space; nothing acknowledged is lost"
+        )
     if isinstance(error, (apsw.CorruptError, apsw.NotADBError)):
         return Damaged(f"{path} is damaged", path=str(path), hint="see what to do: hivemesh doctor")
     if isinstance(error, (apsw.ReadOnlyError, apsw.CantOpenError, apsw.PermissionsError, apsw.AuthError, apsw.IOError)):
         return OurFault(f"{path} cannot be written: {error}", hint="check the folder's rights and the disk")
     if isinstance(error, (apsw.BusyError, apsw.LockedError)):
-        return OurFault(f"{path.name} is locked by another program", hint="try again; if it stays, see which program holds it")
+        return OurFault(
+            f"{path.name} is locked by another program", hint="try again; if it stays, see which program holds it"
+        )
     return error
 
 
@@ -92,10 +111,13 @@ def _connect(path: Path, schema: Sequence[str], *, durable: bool, check_later: b
     return connection
 
 
-def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool, check_later: bool) -> None:
+def _prepare(
+    connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool, check_later: bool
+) -> None:
     connection.set_busy_timeout(BUSY_TIMEOUT_MS)
     if not connection.execute("PRAGMA auto_vacuum").get:
-        connection.execute("PRAGMA auto_vacuum=FULL")  # Holds for a new file, and for an older one from its next VACUUM on.
+        # Holds for a new file, and for an older one from its next VACUUM on.
+        connection.execute("PRAGMA auto_vacuum=FULL")
     connection.execute("PRAGMA journal_mode=WAL")
     connection.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
     connection.execute(f"PRAGMA fullfsync={int(durable)}")  # On macOS, a plain fsync leaves data in the disk's cache.
@@ -121,7 +143,10 @@ def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
 
 
 def _is_large(connection: apsw.Connection) -> bool:
-    return bool(connection.execute("PRAGMA page_count").get * connection.execute("PRAGMA page_size").get > CHECKED_AT_OPEN_BYTES_MAX)
+    return bool(
+        connection.execute("PRAGMA page_count").get * connection.execute("PRAGMA page_size").get
+        > CHECKED_AT_OPEN_BYTES_MAX
+    )
 
 
 def suspect_mark(path: Path) -> Path:
@@ -130,7 +155,9 @@ def suspect_mark(path: Path) -> Path:
 
 
 def note_fault(error: apsw.Error, path: Path) -> Exception:
-    """Translate an error as :func:`fault_of` does, and have a database that is damaged checked when it is next opened."""
+    """Translate an error as :func:`fault_of` does, and have a database that is damaged checked when it is
+    next opened.
+    """
     fault = fault_of(error, path)
     if isinstance(fault, Damaged):
         with suppress(OSError):
@@ -169,9 +196,15 @@ def sync(path: Path) -> None:
 
 def _too_new(path: Path, known: int, *, durable: bool) -> Refused:
     """Describe a database of a newer format, and the way back to one that this version reads."""
-    copies = [copy for version in range(known, 0, -1) if (copy := path.with_name(f"{path.name}.version-{version}")).exists()]
+    copies = [
+        copy for version in range(known, 0, -1) if (copy := path.with_name(f"{path.name}.version-{version}")).exists()
+    ]
     away = f"move {path} and its -wal and -shm files away"
-    back = f"{away}, and rename {copies[0].name}; changes since the upgrade are lost" if copies else "restore a backup that this version made"
+    back = (
+        f"{away}, and rename {copies[0].name}; changes since the upgrade are lost"
+        if copies
+        else "restore a backup that this version made"
+    )
     hint = f"update hivemesh on this machine; or {back if durable else f'{away}; it is rebuilt'}"
     return Refused(f"{path.name} was written by a newer version of hivemesh", reason="newer_database", hint=hint)
 
@@ -187,11 +220,15 @@ def _keep_copy(connection: apsw.Connection, path: Path, version: int) -> None:
 
 
 def _write_copy(connection: apsw.Connection, target: Path, aside: Path, version: int) -> bool:
-    """Write a copy, check it, and give it its name in one step; returns False if another process has migrated the database meanwhile."""
+    """Write a copy, check it, and give it its name in one step; returns False if another process has migrated the
+    database meanwhile.
+    """
     try:
         os.close(os.open(aside, os.O_CREAT | os.O_TRUNC | os.O_RDWR, 0o600))
         connection.execute("VACUUM INTO ?", (str(aside),))
-        state, found = _on_its_own(aside, lambda copy: (copy.execute("PRAGMA quick_check(1)").get, copy.execute("PRAGMA user_version").get))
+        state, found = _on_its_own(
+            aside, lambda copy: (copy.execute("PRAGMA quick_check(1)").get, copy.execute("PRAGMA user_version").get)
+        )
         if state != "ok":
             raise OurFault(f"the copy {target} is damaged, so nothing was changed", hint="check the disk")
         if found != version:
@@ -209,8 +246,13 @@ def _remove_old_copies(path: Path) -> None:
     with suppress(OSError):
         for name in os.listdir(path.parent):
             stem, _, version = name.rpartition(".version-")
-            is_kept, is_left = stem == path.name and version.isdigit(), name.startswith(f".{path.name}.") and ".copy" in name
-            if (is_kept or is_left) and time.time() - os.stat(path.parent / name).st_mtime > (COPY_KEPT_S if is_kept else 60):
+            is_kept, is_left = (
+                stem == path.name and version.isdigit(),
+                name.startswith(f".{path.name}.") and ".copy" in name,
+            )
+            if (is_kept or is_left) and time.time() - os.stat(path.parent / name).st_mtime > (
+                COPY_KEPT_S if is_kept else 60
+            ):
                 os.unlink(path.parent / name)
 
 
@@ -221,11 +263,20 @@ def read_schema_version(path: Path) -> int:
 
 def copy_database(path: Path, target: Path) -> None:
     """Write a checked copy of a database, durably; raises StorageFull, Damaged, OurFault or OSError."""
-    _on_its_own(path, lambda connection: _write_copy(connection, target, target.with_name(f".{target.name}.{os.getpid()}.copy"), connection.execute("PRAGMA user_version").get))
+    _on_its_own(
+        path,
+        lambda connection: _write_copy(
+            connection,
+            target,
+            target.with_name(f".{target.name}.{os.getpid()}.copy"),
+            connection.execute("PRAGMA user_version").get,
+        ),
+    )
 
 
 def restore_database(copy: Path, path: Path) -> None:
-    """Give a database the content of a copy in one transaction, so that other processes may have it open; a damaged one is replaced.
+    """Give a database the content of a copy in one transaction, so that other processes may have it open; a damaged one
+    is replaced.
 
     Raises:
         StorageFull, Damaged, OurFault, OSError: It is unchanged, or still damaged.
@@ -233,7 +284,10 @@ def restore_database(copy: Path, path: Path) -> None:
 
     def work(connection: Connection) -> None:
         connection.execute("PRAGMA synchronous=FULL; PRAGMA fullfsync=1")
-        with closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READONLY)) as source, connection.backup("main", source, "main") as backup:
+        with (
+            closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READONLY)) as source,
+            connection.backup("main", source, "main") as backup,
+        ):
             backup.step()
 
     with suppress(Damaged):
@@ -253,7 +307,10 @@ def _refuse_network_disk(path: Path) -> None:
         return
     name = _NETWORK_FILE_SYSTEMS.get(kind)
     if name:
-        raise Refused(f"{path.parent} is on a network disk ({name})", hint="put the home on a local disk: --home DIR or HIVEMESH_HOME")
+        raise Refused(
+            f"{path.parent} is on a network disk ({name})",
+            hint="put the home on a local disk: --home DIR or HIVEMESH_HOME",
+        )
 
 
 def _file_system_type(folder: bytes) -> int | str:
@@ -294,7 +351,8 @@ class Database:
         path: The file; created with mode 0600 in an existing directory.
         schema: One script per version, oldest first. Scripts are never edited, only added.
         durable: True: a commit waits for the disk (FULL). False: it survives a crash of the process only (NORMAL).
-        check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs :func:`check_in_thread`.
+        check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs
+            :func:`check_in_thread`.
 
     Raises:
         Damaged: The file is not a valid database.
@@ -322,7 +380,9 @@ class Database:
                     path.unlink()
             raise fault_of(error, path) from error
         except OSError as error:
-            raise OurFault(f"{path} cannot be opened: {error.strerror}", hint="check the folder's rights and the disk") from error
+            raise OurFault(
+                f"{path} cannot be opened: {error.strerror}", hint="check the folder's rights and the disk"
+            ) from error
         self._pending: list[_Pending] = []
         self._turn = threading.Lock()
         self._lock: trio.Lock | None = None
@@ -407,15 +467,22 @@ class Database:
     def _compact(self) -> None:
         with self._turn:
             try:
-                self._writer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()  # The file is cut only by a checkpoint.
-                free, pages, page_bytes = (self._writer.execute(f"PRAGMA {name}").get for name in ("freelist_count", "page_count", "page_size"))
+                # The file is cut only by a checkpoint.
+                self._writer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+                free, pages, page_bytes = (
+                    self._writer.execute(f"PRAGMA {name}").get for name in ("freelist_count", "page_count", "page_size")
+                )
                 room = os.statvfs(self.path)
             except apsw.Error as error:
                 raise note_fault(error, self.path) from error
             except OSError as error:
                 raise OurFault(f"{self.path} cannot be found: {error.strerror}") from None
         # The rewrite needs room for a temporary copy and for the log, and must leave some to other writers.
-        if free * page_bytes > WASTED_BYTES_MAX and 4 * free > pages and room.f_bavail * room.f_frsize > 3 * (pages - free) * page_bytes:
+        if (
+            free * page_bytes > WASTED_BYTES_MAX
+            and 4 * free > pages
+            and room.f_bavail * room.f_frsize > 3 * (pages - free) * page_bytes
+        ):
             self._erase_deleted()
 
     async def erase_deleted(self) -> None:
@@ -440,7 +507,10 @@ class Database:
             except apsw.Error as error:
                 raise note_fault(error, self.path) from error
         if busy:
-            raise OurFault(f"{self.path.name} is being read by another program, so deleted content may still be in its log", hint="repeat the command")
+            raise OurFault(
+                f"{self.path.name} is being read by another program, so deleted content may still be in its log",
+                hint="repeat the command",
+            )
 
     def _run_batch(self, batch: list[_Pending]) -> None:
         """Run every write in its own savepoint of one transaction; a failed commit fails them all.
@@ -515,7 +585,8 @@ async def check_in_thread(path: Path) -> None:
 
 
 def read_stamp(path: Path) -> int:
-    """Read the number that :func:`put_stamp` stored in a database, to recognise a restored backup; 0 where there is none.
+    """Read the number that :func:`put_stamp` stored in a database, to recognise a restored backup; 0 where there is
+    none.
 
     Args:
         path: A valid database.
@@ -527,7 +598,8 @@ def read_stamp(path: Path) -> int:
 
 
 def put_stamp(path: Path, number: int) -> None:
-    """Store a number in a database's header, durably. A backup keeps its old number, which reveals it when it is restored.
+    """Store a number in a database's header, durably. A backup keeps its old number, which reveals it when it is
+    restored.
 
     Args:
         path: A valid database; it may be open elsewhere in this process.

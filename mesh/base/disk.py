@@ -1,4 +1,6 @@
-"""Durable writes of files and folders. An executor imports this module when it starts, so it imports only ``os`` and ``sys``."""
+"""Durable writes of files and folders. An executor imports this module when it starts, so it imports only ``os`` and
+``sys``.
+"""
 
 from __future__ import annotations
 
@@ -22,5 +24,6 @@ def sync_to_disk(fd: int) -> None:
         try:
             fcntl.fcntl(fd, _F_FULLFSYNC)
         except OSError as error:
-            if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):  # Network and foreign file systems lack the call.
+            # Network and foreign file systems lack the call.
+            if error.errno not in (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY):
                 raise

@@ -1,7 +1,7 @@
 """Environment variables for running git safely: no programs named by a repository, no prompts, no network access.
 
-Configuration is passed in ``GIT_CONFIG_*`` variables, because a filter's name may contain an equals sign, which ``-c`` would
-misread.
+Configuration is passed in ``GIT_CONFIG_*`` variables, because a filter's name may contain an equals sign, which ``-c``
+would misread.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ def git_environment(own: Mapping[str, str], config: Mapping[str, str], *, with_u
     Args:
         own: This process's environment; only PATH is taken, and for the user's configuration HOME and XDG_CONFIG_HOME.
         config: Added configuration, which overrides the fixed one.
-        with_user_config: True to apply the user's and the system's configuration. Needed to read the user's own repository
-            as the user sees it, with their ignore rules.
+        with_user_config: True to apply the user's and the system's configuration. Needed to read the user's own
+            repository as the user sees it, with their ignore rules.
     """
     user = {name: own[name] for name in ("HOME", "XDG_CONFIG_HOME") if name in own} if with_user_config else _NO_USER
     found = {"PATH": own.get("PATH", "/usr/bin:/bin"), **_VARIABLES, **user}

@@ -135,7 +135,9 @@ def clean_name(text: str, *, fallback: str = "machine") -> str:
 
 
 def name_key(text: str) -> str:
-    """Normalise a name for comparison, so that names that differ only in case, width or invisible characters are equal."""
+    """Normalise a name for comparison, so that names that differ only in case, width or invisible
+    characters are equal.
+    """
     return unicodedata.normalize("NFKC", clean_name(text)).casefold()
 
 
@@ -176,5 +178,9 @@ def typed_project(text: str) -> str:
     Raises:
         Usage: It is neither.
     """
-    is_folder = not text.isascii() and len(text) <= 255 and not any(c in "/*" or unicodedata.category(c) in ("Cc", "Cs") for c in text)
+    is_folder = (
+        not text.isascii()
+        and len(text) <= 255
+        and not any(c in "/*" or unicodedata.category(c) in ("Cc", "Cs") for c in text)
+    )
     return project_from(text) if is_folder else project_name(text)

@@ -105,7 +105,9 @@ class Records(Protocol):
         ...
 
     async def withdraw(self, kind: int, key: bytes) -> None:
-        """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing where there is no such record."""
+        """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing where there is no such
+        record.
+        """
         ...
 
     def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
@@ -113,7 +115,9 @@ class Records(Protocol):
         ...
 
     def revisions(self, kind: int) -> dict[NodeId, int]:
-        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except by expiry."""
+        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except
+        by expiry.
+        """
         ...
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:
@@ -214,7 +218,9 @@ class Channels(Protocol):
         ...
 
     def look_for(self, node: NodeId) -> None:
-        """Connect to a machine soon, as a failed ``open_channel`` does; in a large mesh most machines have no link until then."""
+        """Connect to a machine soon, as a failed ``open_channel`` does; in a large mesh most machines have no link
+        until then.
+        """
         ...
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:

@@ -10,7 +10,11 @@ import unicodedata
 
 def escaped(text: str) -> str:
     """Replace control, bidirectional and invisible characters by their code points, so that nothing is lost."""
-    return text if text.isprintable() else "".join(c if c.isprintable() else c.encode("unicode_escape", "backslashreplace").decode() for c in text)
+    return (
+        text
+        if text.isprintable()
+        else "".join(c if c.isprintable() else c.encode("unicode_escape", "backslashreplace").decode() for c in text)
+    )
 
 
 def escaped_exactly(text: str) -> str:
@@ -24,6 +28,11 @@ def one_line(text: str, chars_max: int) -> str:
     """Format text as one line: without invisible characters, with single spaces, and cut to a length."""
     kept = text if text.isprintable() else "".join(c if c.isprintable() else _blank(c) for c in text)
     return " ".join(kept.split())[:chars_max]
+
+
+def truncate(text: str, bytes_max: int) -> str:
+    """Cut a text at a character boundary so that its UTF-8 encoding fits."""
+    return text.encode("utf-8", "replace")[:bytes_max].decode("utf-8", "ignore")
 
 
 def _blank(c: str) -> str:

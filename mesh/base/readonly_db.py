@@ -1,4 +1,6 @@
-"""Read-only SQLite files: each is written in one go, put in place atomically, and then only read by SELECT; also another program's database."""
+"""Read-only SQLite files: each is written in one go, put in place atomically, and then only read by SELECT; also
+another program's database.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,8 @@ def write_whole(path: Path, schema: str, fill: Callable[[Connection], T]) -> T:
 def change_whole(path: Path, change: Callable[[Connection], T]) -> T:
     """Change a copy of a database and replace the original atomically; otherwise like :func:`write_whole`.
 
-    The copy is vacuumed, because even ``secure_delete`` can leave bytes of a row on a page from which it had been moved.
+    The copy is vacuumed, because even ``secure_delete`` can leave bytes of a row on a page from which it had been
+    moved.
     """
     with _temporary(path, "copy") as copy, _temporary(path, "new") as aside:
         shutil.copyfile(path, copy)
@@ -73,7 +76,8 @@ def change_whole(path: Path, change: Callable[[Connection], T]) -> T:
 
 
 def copy_checked(path: Path, copy: Path) -> None:
-    """Copy a database that others may be writing, with all that was committed before, and check every page and index of the copy.
+    """Copy a database that others may be writing, with all that was committed before, and check every page and index of
+    the copy.
 
     Args:
         path: The database; it is not changed.
@@ -88,7 +92,8 @@ def copy_checked(path: Path, copy: Path) -> None:
     try:
         with _readable(path) as source, _writable(copy) as target, target.backup("main", source, "main") as backup:
             backup.step(-1)  # One step is one read transaction, which no writer can make start over.
-        with closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:  # One that was deleted meanwhile would be made anew, empty.
+        # One that was deleted meanwhile would be made anew, empty.
+        with closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:
             connection.execute("PRAGMA trusted_schema=OFF")
             if connection.execute("PRAGMA integrity_check(1)").get != "ok":
                 raise apsw.CorruptError("integrity_check")
@@ -138,7 +143,9 @@ def _temporary(path: Path, ending: str) -> Iterator[Path]:
         raise fault_of(error, path) from error
     except OSError as error:
         fault = StorageFull if error.errno == errno.ENOSPC else OurFault
-        raise fault(f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise fault(
+            f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error
     finally:
         aside.unlink(missing_ok=True)
 
@@ -167,7 +174,9 @@ def _put_in_place(aside: Path, path: Path) -> None:
 
 
 def _allow_reading(action: int, first: str | None, second: str | None, base: str | None, inner: str | None) -> int:
-    """SQLite authorizer that allows SELECT and nothing else: no ATTACH (so no VACUUM INTO either), no PRAGMA but data_version, no write."""
+    """SQLite authorizer that allows SELECT and nothing else: no ATTACH (so no VACUUM INTO either), no PRAGMA but
+    data_version, no write.
+    """
     if action in (apsw.SQLITE_SELECT, apsw.SQLITE_READ, apsw.SQLITE_FUNCTION):
         return apsw.SQLITE_OK
     if action == apsw.SQLITE_PRAGMA and first == "data_version":
@@ -200,7 +209,8 @@ class WholeFile:
             self._connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
             self._connection.execute("PRAGMA trusted_schema=OFF")
             self._connection.execute("SELECT count(*) FROM sqlite_schema")
-            if not changing and not self._connection.execute("PRAGMA page_count").get:  # SQLite takes an emptied file for a new one.
+            # SQLite takes an emptied file for a new one.
+            if not changing and not self._connection.execute("PRAGMA page_count").get:
                 self._connection.close()
                 raise apsw.CorruptError("empty")
             self._connection.authorizer = _allow_reading
@@ -212,7 +222,11 @@ class WholeFile:
         if self._changing:
             return Damaged(f"{self.path} cannot be read: {error}", path=str(self.path))
         fault = fault_of(error, self.path)
-        return Damaged(fault.message, path=fault.path, hint="build it again: hivemesh query index PATH") if isinstance(fault, Damaged) else fault
+        return (
+            Damaged(fault.message, path=fault.path, hint="build it again: hivemesh query index PATH")
+            if isinstance(fault, Damaged)
+            else fault
+        )
 
     def close(self) -> None:
         """Close the file; further use is a programming mistake."""
@@ -237,7 +251,11 @@ class WholeFile:
         try:
             return work(self._connection)
         except apsw.InterruptError:
-            raise ReadTooLong(f"the search took longer than {time_ms_max} ms", reason="too_costly", hint="ask with fewer or rarer words") from None
+            raise ReadTooLong(
+                f"the search took longer than {time_ms_max} ms",
+                reason="too_costly",
+                hint="ask with fewer or rarer words",
+            ) from None
         except apsw.Error as error:
             raise self._fault(error) from error
         finally:

@@ -1,4 +1,6 @@
-"""Root certificates for TLS clients. python.org's Python for macOS has none until its ``Install Certificates.command`` has run."""
+"""Root certificates for TLS clients. python.org's Python for macOS has none until its ``Install Certificates.command``
+has run.
+"""
 
 from __future__ import annotations
 

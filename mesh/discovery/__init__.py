@@ -1,1 +1,3 @@
-"""Finding other machines on the local network by mDNS. Announcements are unauthenticated: only hints where to connect."""
+"""Finding other machines on the local network by mDNS. Announcements are unauthenticated: only hints where
+to connect.
+"""

@@ -141,7 +141,9 @@ def is_instance(text: str) -> bool:
 
 
 def is_tag(text: bytes) -> bool:
-    """Check whether a text has the form of the tag by which members recognise each other's announcements: 8 bytes in lower-case base32."""
+    """Check whether a text has the form of the tag by which members recognise each other's announcements: 8 bytes in
+    lower-case base32.
+    """
     return _TAG.match(text) is not None
 
 
@@ -213,7 +215,9 @@ class Sightings:
         return list(reversed(self._sightings.values()))
 
     def seen_within(self, now_s: float, age_s: float) -> frozenset[str]:
-        """List the full names, in lower case, of machines whose announcement arrived within the last ``age_s`` seconds."""
+        """List the full names, in lower case, of machines whose announcement arrived within the last
+        ``age_s`` seconds.
+        """
         return frozenset(key for key, kept in self._sightings.items() if now_s - kept.seen_at <= age_s)
 
     def _drop(self, key: str) -> None:
@@ -251,9 +255,7 @@ def _is_on(address: Address, networks: Iterable[Network]) -> bool:
     return any(address in network for network in networks if network.prefixlen >= _PREFIX_MIN[network.version])
 
 
-def _hosts(
-    addresses: Iterable[tuple[bytes, int]], networks: tuple[Network, ...], same_host: bool
-) -> list[str]:
+def _hosts(addresses: Iterable[tuple[bytes, int]], networks: tuple[Network, ...], same_host: bool) -> list[str]:
     """Unpack addresses and keep those this machine may connect to, nearest first, without duplicates."""
     kept: dict[str, tuple[bool, bool, int]] = {}
     for packed, scope in addresses:

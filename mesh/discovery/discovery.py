@@ -145,12 +145,15 @@ class Discovery:
         return self._book.current(read_clock().steady_s)
 
     def update(self) -> None:
-        """Send a new announcement at once, for example because this machine joined another mesh, which changes the tag."""
+        """Send a new announcement at once, for example because this machine joined another mesh, which
+        changes the tag.
+        """
         self._woken.set()
 
     @contextmanager
     def showing(self, name: str) -> Iterator[None]:
-        """Include this machine's name in announcements while the context is open, so that a user can pick it for pairing.
+        """Include this machine's name in announcements while the context is open, so that a user can pick it for
+        pairing.
 
         Args:
             name: At most 63 bytes, as :func:`mesh.base.names.clean_name` makes it.
@@ -164,7 +167,8 @@ class Discovery:
             self.update()
 
     async def browse(self, timeout_s: float) -> list[Sighting]:
-        """Ask all machines on the local network to announce themselves now, and wait for the answers. If discovery is off, also try to start it.
+        """Ask all machines on the local network to announce themselves now, and wait for the answers. If discovery is
+        off, also try to start it.
 
         Args:
             timeout_s: Time for collecting answers, in seconds.
@@ -261,7 +265,9 @@ class Discovery:
             await responder.announce(wanted)
 
     async def _ask(self, responder: MdnsResponder, *, due: bool) -> None:
-        """Query the local network: everybody if a user is searching, else only machines without a recent announcement."""
+        """Query the local network: everybody if a user is searching, else only machines without a recent
+        announcement.
+        """
         now_s = trio.current_time()
         if not (due or self._ask_all) or now_s - self._asked_at < ASK_GAP_S:
             return
@@ -280,7 +286,8 @@ class Discovery:
             self._set_state("on", "this machine only: no other network interface is up" if alone else "")
 
     async def _look(self) -> tuple[str | int, ...]:
-        """Read this machine's addresses, and choose the network interfaces for multicast. A change applies once it has lasted.
+        """Read this machine's addresses, and choose the network interfaces for multicast. A change applies once it has
+        lasted.
 
         Raises:
             NoMulticast: No interface is up, or the system does not list them.
@@ -379,4 +386,3 @@ async def open_discovery(
             nursery.cancel_scope.cancel()
     finally:
         discovery.close()
-

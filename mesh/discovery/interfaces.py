@@ -24,9 +24,7 @@ MULTICAST_MAX = 16
 """Maximum number of interfaces that are used for multicast; the best ranked are chosen. Linux
 lets one socket join 20 groups."""
 
-_BRIDGE = re.compile(
-    r"(docker|br-|veth|virbr|vnet|lxcbr|lxdbr|podman|cni|flannel|cali|kube|vmnet|vboxnet|bridge1\d\d)"
-)
+_BRIDGE = re.compile(r"(docker|br-|veth|virbr|vnet|lxcbr|lxdbr|podman|cni|flannel|cali|kube|vmnet|vboxnet|bridge1\d\d)")
 _ENDPOINT = re.compile(r"(?:\[(?P<literal>[^]]+)\]|(?P<host>[^:]+|[0-9A-Fa-f:.]+))(?::(?P<port>[0-9]{1,5}))?\Z")
 _PRIVATE = tuple(ip_network(text) for text in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"))
 _TAILNET = ip_network("100.64.0.0/10")
@@ -85,11 +83,14 @@ def _read_tentative() -> set[tuple[str, str]]:
             rows = [line.split() for line in file]
     except OSError:
         return set()
-    return {(row[0], row[5]) for row in rows if len(row) == 6 and int(row[4], 16) & (_TENTATIVE | _OPTIMISTIC) == _TENTATIVE}
+    return {
+        (row[0], row[5]) for row in rows if len(row) == 6 and int(row[4], 16) & (_TENTATIVE | _OPTIMISTIC) == _TENTATIVE
+    }
 
 
 def read_host_mark() -> bytes | None:
-    """Read 32 bytes that only processes on this host and in this network namespace can read; a node recognises announcements from its own host by them.
+    """Read 32 bytes that only processes on this host and in this network namespace can read; a node recognises
+    announcements from its own host by them.
 
     Another network namespace of the host has another mark, because its loopback interface is another one.
 

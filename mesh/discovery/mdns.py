@@ -35,13 +35,7 @@ from zeroconf import (  # type: ignore[attr-defined]
 from zeroconf.asyncio import AsyncZeroconf
 
 from mesh.base.errors import OurFault
-from mesh.discovery.announcements import (
-    ADDRESSES_READ_MAX,
-    SERVICE_TYPE,
-    SIGHTINGS_MAX,
-    TEXT_VERSION,
-    RawAnnouncement,
-)
+from mesh.discovery.announcements import ADDRESSES_READ_MAX, SERVICE_TYPE, SIGHTINGS_MAX, TEXT_VERSION, RawAnnouncement
 
 MDNS_PORT = 5353
 CALL_S = 8.0
@@ -134,7 +128,8 @@ class MdnsResponder:
         self._core = core
 
     async def use(self, interfaces: Sequence[str | int]) -> None:
-        """Send and receive multicast on another set of network interfaces; the announcement continues on those that remain.
+        """Send and receive multicast on another set of network interfaces; the announcement continues on those that
+        remain.
 
         Raises:
             NoMulticast: None of them supports multicast, or the responder failed.
@@ -146,7 +141,9 @@ class MdnsResponder:
         await self._call(self._core.announce(wanted))
 
     async def ask(self, known: frozenset[str]) -> None:
-        """Ask the machines on the local network to announce themselves; those in ``known`` (names in lower case) need not answer."""
+        """Ask the machines on the local network to announce themselves; those in ``known`` (names in lower case) need
+        not answer.
+        """
         await self._call(self._core.ask(known))
 
     async def close(self) -> None:
@@ -370,7 +367,9 @@ def _read(zeroconf: Zeroconf, name: str) -> RawAnnouncement | None:
             addresses.append((record.address, record.scope_id or 0))
     if not addresses:
         return None
-    return RawAnnouncement(service.name, service.port, tuple(addresses[-ADDRESSES_READ_MAX:]), b"" if text is None else text.text)
+    return RawAnnouncement(
+        service.name, service.port, tuple(addresses[-ADDRESSES_READ_MAX:]), b"" if text is None else text.text
+    )
 
 
 def _check_port() -> None:

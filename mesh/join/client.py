@@ -24,7 +24,9 @@ class JoinUnfinished(Unreachable):
 
 
 async def _answer(pipe: JoinPipe, on_wait: Callable[[], Awaitable[None]] | None = None) -> bytes:
-    """Wait for the issuer's next message and raise its refusals; if a user there must approve first, wait for that too."""
+    """Wait for the issuer's next message and raise its refusals; if a user there must approve first, wait
+    for that too.
+    """
     answer = await next_message(pipe)
     if answer == WAIT and on_wait is not None:
         await on_wait()
@@ -72,7 +74,8 @@ async def join_over(
         grant = await _answer(pipe, None if on_wait is None else partial(on_wait, fingerprint_text(key.public)))
     except Unreachable:
         raise JoinUnfinished(
-            "the connection to the other machine ended before the join was complete; nothing changed on this machine, but the invite may have been used",
+            "the connection to the other machine ended before the join was complete; "
+            "nothing changed on this machine, but the invite may have been used",
             hint="try again; if the invite is refused as used, ask the person who made it for a new one",
         ) from None
     joined = joiner.finish_untrusted(grant, now_ms=read_clock().wall_ms)

@@ -39,7 +39,10 @@ TRIES_MAX = 3
 OPEN_MAX = 8
 """Maximum number of codes that can be open at a time; one of them may contain an address."""
 _REFUSALS = {
-    b"HC-none": ("no_open_code", "no such code is open there: it was used or burned, has expired, or belongs to another machine"),
+    b"HC-none": (
+        "no_open_code",
+        "no such code is open there: it was used or burned, has expired, or belongs to another machine",
+    ),
     b"HC-wrong": ("wrong", "that code is wrong"),
     b"HC-burned": ("burned", "that code is wrong, and after three wrong attempts it is burned"),
     b"HC-slow": ("limit", "that machine has had too many attempts at codes in the last minute"),
@@ -112,13 +115,17 @@ class CodeStore:
             if address is None:
                 slot = next(n for n in ((draw + step) % SLOTS for step in range(SLOTS)) if n not in taken)
             payload = slot_payload(slot, secret) if address is None else address_payload(*address, secret)
-            store.add_code(connection, slot, code_of(payload, long=address is not None).password, invite, link, expires_s)
+            store.add_code(
+                connection, slot, code_of(payload, long=address is not None).password, invite, link, expires_s
+            )
             return payload
 
         payload = await self._database.write(add)
         if payload is None:
             raise Refused(
-                "too many codes are open on this machine" if address is None else "a code that contains this machine's address is open already",
+                "too many codes are open on this machine"
+                if address is None
+                else "a code that contains this machine's address is open already",
                 reason="limit",
                 hint="wait until it is used or expires, or use the invite link",
             )
@@ -170,7 +177,9 @@ class CodeStore:
                     lambda connection: store.end_guess(connection, slot, held.invite, TRIES_MAX, proved=proved)
                 )
             if not proved:
-                log.warning("wrong password for a short code from %s%s", pipe.remote, "; it is burned" if burned else "")
+                log.warning(
+                    "wrong password for a short code from %s%s", pipe.remote, "; it is burned" if burned else ""
+                )
         if not proved:
             raise await _refuse(pipe, b"HC-burned" if burned else b"HC-wrong")
         await pipe.send(issuer.link(held.link))
@@ -193,7 +202,11 @@ async def open_code(pipe: JoinPipe, code: Code, entropy: Entropy) -> str:
         answer = await next_message(pipe)
     except Unreachable:
         # A peer that has the proof can check one guessed password with it. So a disconnect counts as an attempt too.
-        raise BadInvite("the machine that answered disconnected before it sent the invite", reason="hung_up", hint="type the code again, or ask for the invite link") from None
+        raise BadInvite(
+            "the machine that answered disconnected before it sent the invite",
+            reason="hung_up",
+            hint="type the code again, or ask for the invite link",
+        ) from None
     return joiner.link_untrusted(_checked(answer))
 
 

@@ -60,7 +60,8 @@ class JoinApprovals:
         return True
 
     async def ask(self, invite: bytes, question: JoinQuestion) -> None:
-        """Ask the user whether a machine may join, and wait at most ASSENT_S for the answer. If another machine waits with the same invite, this one is refused at once.
+        """Ask the user whether a machine may join, and wait at most ASSENT_S for the answer. If another machine waits
+        with the same invite, this one is refused at once.
 
         If cancelled: the question is removed.
         """

@@ -43,7 +43,9 @@ from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 
 JOINING_MAX = 4
-"""Maximum number of machines that join at a time with a valid invite; the next ones wait, as long as the listener lets them."""
+"""Maximum number of machines that join at a time with a valid invite; the next ones wait, as long as the listener lets
+them.
+"""
 
 log = logging.getLogger(__name__)
 
@@ -90,18 +92,29 @@ class InviteIssuer:
 
         Used invites count too, so that a later machine gets the reason, and the user of this one a warning.
         """
-        return self.meeting.waits or (not self._suspended() and store.has_unexpired_invite(self._database.reader, self._now_s()))
+        return self.meeting.waits or (
+            not self._suspended() and store.has_unexpired_invite(self._database.reader, self._now_s())
+        )
 
     def warnings(self) -> tuple[str, ...]:
-        """List warnings for the user: codes that wrong attempts burned, and invites that further machines tried after their last use."""
+        """List warnings for the user: codes that wrong attempts burned, and invites that further machines tried after
+        their last use.
+        """
         burned = self.codes.burned()
         burned_codes = "an invite code was" if burned == 1 else f"{burned} invite codes were"
         found = [f"{burned_codes} burned after three wrong attempts; make a new one, or use the link"] if burned else []
         for invite in self._tried_again:
-            joined = [c for c in self._replica.members_now.certificates.values() if c.invite == invite and not self._replica.members_now.is_out(c)]
+            joined = [
+                c
+                for c in self._replica.members_now.certificates.values()
+                if c.invite == invite and not self._replica.members_now.is_out(c)
+            ]
             if joined and store.invite(self._database.reader, invite) is not None:
                 names = ", ".join(f"{c.name} ({fingerprint_text(c.public_key)})" for c in joined)
-                found.append(f"another machine tried to join with invite {base32(invite)[:8]} after {names} had used it; if you do not know {joined[0].name}: hivemesh expel {joined[0].name}")
+                found.append(
+                    f"another machine tried to join with invite {base32(invite)[:8]} after {names} had used it; "
+                    f"if you do not know {joined[0].name}: hivemesh expel {joined[0].name}"
+                )
         return tuple(found)
 
     def find(self, text: str) -> OpenInvite | None:
@@ -110,7 +123,11 @@ class InviteIssuer:
 
     def open(self) -> list[OpenInvite]:
         """List the invites that can still be used."""
-        return [invite for invite in store.invites(self._database.reader) if invite.uses_left > 0 and invite.body.expires_s >= self._now_s()]
+        return [
+            invite
+            for invite in store.invites(self._database.reader)
+            if invite.uses_left > 0 and invite.body.expires_s >= self._now_s()
+        ]
 
     async def mint(
         self,
@@ -145,7 +162,9 @@ class InviteIssuer:
             version=1,
             mesh=self._identity.mesh,
             issuer_key=self._identity.node.public,
-            invite=self._entropy(16) if for_person is not None or may_read(roles) else self._entropy(16 - len(KEYLESS)) + KEYLESS,
+            invite=self._entropy(16)
+            if for_person is not None or may_read(roles)
+            else self._entropy(16 - len(KEYLESS)) + KEYLESS,
             seed=self._entropy(16),
             roles=int(roles),
             uses=uses,
@@ -182,7 +201,9 @@ class InviteIssuer:
             able = False
         own = self._replica.me
         founded = decode_untrusted(Genesis, self._identity.genesis, bytes_max=200)
-        return Introduction(own.name, self._identity.mesh, self._identity.node.public, own.owner_name, founded.created_s, alone, able)
+        return Introduction(
+            own.name, self._identity.mesh, self._identity.node.public, own.owner_name, founded.created_s, alone, able
+        )
 
     def check_may_mint(self, *, mine: bool) -> None:
         """Check that this machine may invite another one.
@@ -195,27 +216,45 @@ class InviteIssuer:
         """
         own = self._replica.me
         if own.state == "expelled":
-            raise Refused("this machine was expelled from its mesh, so it cannot invite", reason="expelled", hint="run `invite` on an admin machine")
+            raise Refused(
+                "this machine was expelled from its mesh, so it cannot invite",
+                reason="expelled",
+                hint="run `invite` on an admin machine",
+            )
         if self._suspended():
             raise Refused(
-                "this node was restored from a backup; new machines cannot join until it has synced with another member",
+                "this node was restored from a backup; new machines cannot join until it has synced with another "
+                "member",
                 reason="restored",
-                hint="connect it to another machine of the mesh, or accept the restored state: hivemesh doctor --accept-restore",
+                hint=(
+                    "connect it to another machine of the mesh, or accept the restored state: "
+                    "hivemesh doctor --accept-restore"
+                ),
             )
         if not self._replica.may(Role.ADMIN):
             raise Refused(
                 "only an admin machine can invite",
                 reason="role",
-                hint=f"run `invite` on an admin machine; or let the one with the root key promote this one, there: hivemesh mesh promote {own.name}",
+                hint=(
+                    "run `invite` on an admin machine; or let the one with the root key promote this one, there: "
+                    f"hivemesh mesh promote {own.name}"
+                ),
             )
         if mine and self._identity.owner is None:
             raise Refused(
                 f"{own.owner_name}'s owner key is not on this machine",
                 reason="owner_key",
-                hint=f"run `invite` on a machine that has the key; or send the key from it, there: hivemesh mesh promote {own.name}",
+                hint=(
+                    "run `invite` on a machine that has the key; or send the key from it, there: "
+                    f"hivemesh mesh promote {own.name}"
+                ),
             )
         if mine and not self._keyring.has_group_key():
-            raise Refused("this machine has not got its owner's group key yet", reason="owner_key", hint="connect it to another member of yours, then try again")
+            raise Refused(
+                "this machine has not got its owner's group key yet",
+                reason="owner_key",
+                hint="connect it to another member of yours, then try again",
+            )
 
     async def serve(self, pipe: JoinPipe, admitted: Callable[[], None] = lambda: None) -> None:
         """Serve one machine that joins, until it is a member or was refused.
@@ -235,7 +274,11 @@ class InviteIssuer:
             await self.meeting.serve(hello, pipe, admitted)
             return
         if self._suspended():
-            raise Refused("this node was restored from a backup; new machines cannot join until it has synced with another member", reason="restored")
+            raise Refused(
+                "this node was restored from a backup; new machines cannot join until it has synced with another "
+                "member",
+                reason="restored",
+            )
         if is_code_hello(hello):
             await self.codes.serve(hello, pipe, admitted)
             return
@@ -320,12 +363,17 @@ class InviteIssuer:
         return tuple(gate.key for gate in self._keyring.ring())[:NETWORK_KEYS_MAX]
 
     def _snapshot(self) -> tuple[bytes, ...]:
-        """Select the control records that a new machine needs for its first link: admins, network key commitments, expulsions."""
+        """Select the control records that a new machine needs for its first link: admins, network key commitments,
+        expulsions.
+        """
         first = (CERTIFICATE, EPOCH, EXPULSION)
         members = self._replica.members_now
         chosen: list[bytes] = []
         size = 0
-        records = sorted(store.category_records(self._database.reader, Category.CONTROL), key=lambda r: (first.index(r.kind) if r.kind in first else 9, r.order))
+        records = sorted(
+            store.category_records(self._database.reader, Category.CONTROL),
+            key=lambda r: (first.index(r.kind) if r.kind in first else 9, r.order),
+        )
         for record in records:
             certified = members.certificates.get(NodeId(record.key)) if record.kind == CERTIFICATE else None
             wanted = record.kind in first[1:] or (certified is not None and bool(certified.roles & Role.ADMIN))
@@ -336,7 +384,9 @@ class InviteIssuer:
 
 
 async def _until_gone(pipe: JoinPipe, scope: trio.CancelScope) -> None:
-    """Wait until the waiting machine disconnects, or sends something, which it must not do now; then cancel the question."""
+    """Wait until the waiting machine disconnects, or sends something, which it must not do now; then cancel the
+    question.
+    """
     try:
         await pipe.receive()
     except MeshError:

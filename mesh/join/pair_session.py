@@ -34,7 +34,9 @@ _TRIES = "pair tries"
 
 @dataclass(frozen=True, slots=True)
 class _Tries:
-    """Start times of the runs of `pair` that failed or are in progress, in seconds of the wall clock. Stored in the database."""
+    """Start times of the runs of `pair` that failed or are in progress, in seconds of the wall clock. Stored in the
+    database.
+    """
 
     at_s: Annotated[tuple[Annotated[int, Range(0, 1 << 40)], ...], Count(TRIES_MAX)]
 
@@ -155,7 +157,8 @@ class PairSessions:
         return starter.agreement_untrusted(await next_message(pipe))
 
     async def answer(self, waiting: PendingPair, mine: Introduction) -> KeyAgreement:
-        """Exchange the keys and introductions of a pairing (messages P1 to P4) as the side that accepted the connection; the other machine must have connected.
+        """Exchange the keys and introductions of a pairing (messages P1 to P4) as the side that accepted the
+        connection; the other machine must have connected.
 
         Raises:
             PeerFault, Refused, Unreachable: As :meth:`start`.
@@ -168,7 +171,13 @@ class PairSessions:
         await waiting.pipe.send(closing)
         return met
 
-    async def agree(self, pipe: JoinPipe, met: KeyAgreement, read_typed: Callable[[str], Awaitable[str]], on_right: Callable[[], Awaitable[None]]) -> None:
+    async def agree(
+        self,
+        pipe: JoinPipe,
+        met: KeyAgreement,
+        read_typed: Callable[[str], Awaitable[str]],
+        on_right: Callable[[], Awaitable[None]],
+    ) -> None:
         """Wait until both users have typed the right digits; then remove this run from the failed ones.
 
         Args:
@@ -226,7 +235,9 @@ class PairSessions:
         store.put_fact(connection, _TRIES, encode(_Tries(tuple(self._tries(connection)[:-1]))))
 
 
-async def _receive_result(pipe: JoinPipe, met: KeyAgreement, failures: list[MeshError], scope: trio.CancelScope) -> None:
+async def _receive_result(
+    pipe: JoinPipe, met: KeyAgreement, failures: list[MeshError], scope: trio.CancelScope
+) -> None:
     """Wait for the result of the other machine's user.
 
     It takes precedence over a failure to send this side's result.
@@ -234,9 +245,17 @@ async def _receive_result(pipe: JoinPipe, met: KeyAgreement, failures: list[Mesh
     try:
         if met.result_untrusted(await pipe.receive()):
             return
-        failures.insert(0, Refused("the digits typed on the other machine were wrong; nothing changed", reason="wrong_digits", hint=_ONCE_MORE))
+        failures.insert(
+            0,
+            Refused(
+                "the digits typed on the other machine were wrong; nothing changed",
+                reason="wrong_digits",
+                hint=_ONCE_MORE,
+            ),
+        )
     except Unreachable:
-        # The peer disconnects as soon as it learns that wrong digits were typed here; that is then the reason to report.
+        # The peer disconnects as soon as it learns that wrong digits were typed here; that is then the reason to
+        # report.
         failures.append(_gone())
     except MeshError as error:
         failures.insert(0, error)
@@ -258,14 +277,19 @@ async def _read_digits(
             verdict = met.judge(await read_typed(verdict))
         if verdict == "wrong":
             failures.append(
-                Refused("those are not the digits of the other screen; nothing changed on either machine", reason="wrong_digits", hint=_ONCE_MORE)
+                Refused(
+                    "those are not the digits of the other screen; nothing changed on either machine",
+                    reason="wrong_digits",
+                    hint=_ONCE_MORE,
+                )
             )
         await pipe.send(met.result(right=verdict == "right"))
         if verdict == "right":
             await on_right()
             return
     except Unreachable:
-        # The peer may have sent a reason before it disconnected; the receiving task reports it, or the end of the connection.
+        # The peer may have sent a reason before it disconnected; the receiving task reports it, or the end of the
+        # connection.
         failures.append(_gone())
         return
     except MeshError as failure:
@@ -274,10 +298,15 @@ async def _read_digits(
 
 
 def _gone() -> Unreachable:
-    return Unreachable("the other machine ended the pairing or disconnected; nothing changed", hint="run `pair` on both machines again")
+    return Unreachable(
+        "the other machine ended the pairing or disconnected; nothing changed", hint="run `pair` on both machines again"
+    )
 
 
-_ONCE_MORE = "run `pair` on both machines again; if the digits differ again, somebody may be intercepting the connection: use `hivemesh invite --qr`"
+_ONCE_MORE = (
+    "run `pair` on both machines again; if the digits differ again, somebody may be intercepting the connection: "
+    "use `hivemesh invite --qr`"
+)
 
 
 def _too_many() -> Refused:

@@ -132,7 +132,9 @@ class CodeJoiner:
             return unseal_once(self._keys.seal, sealed, self._keys.transcript).decode()
         except (PeerFault, UnicodeDecodeError):
             raise BadInvite(
-                "the machine that answered does not know the code", reason="not_proved", hint="ask the person who made it for an invite link instead"
+                "the machine that answered does not know the code",
+                reason="not_proved",
+                hint="ask the person who made it for an invite link instead",
             ) from None
 
 

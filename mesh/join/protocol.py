@@ -33,16 +33,7 @@ from mesh.base.crypto import (
 )
 from mesh.base.errors import PeerFault
 from mesh.base.names import MeshId, OwnerId, clean_name, node_id, owner_id
-from mesh.records.certificates import (
-    LIFE_S,
-    CertificateBody,
-    Certified,
-    EpochBody,
-    Genesis,
-    issue,
-    mesh_id,
-    sign_owner,
-)
+from mesh.records.certificates import LIFE_S, CertificateBody, Certified, EpochBody, Genesis, issue, mesh_id, sign_owner
 from mesh.records.invite import VERSION, BadInvite, InviteBody, Key32, Name, OpenInvite, Signature
 from mesh.records.kinds import CERTIFICATE, EPOCH, EXPULSION, Role
 from mesh.records.members import Members
@@ -248,8 +239,12 @@ class Joiner:
         issuer = self._take_issuer_untrusted(offer.genesis, offer.chain, offer.signature, before, now_s)
         return self.exchange.seal("join confirmation", b""), issuer
 
-    def _take_issuer_untrusted(self, genesis_bytes: bytes, chain: tuple[bytes, ...], signature: bytes, before: bytes, now_s: int) -> Certified:
-        """Verify the issuer: it is in the invite's mesh, and has signed the transcript with the key that the invite names."""
+    def _take_issuer_untrusted(
+        self, genesis_bytes: bytes, chain: tuple[bytes, ...], signature: bytes, before: bytes, now_s: int
+    ) -> Certified:
+        """Verify the issuer: it is in the invite's mesh, and has signed the transcript with the key that the invite
+        names.
+        """
         mesh = MeshId(self.invite.mesh)
         if mesh_id(genesis_bytes) != mesh:
             raise PeerFault("the other machine is in another mesh than the invite")
@@ -263,7 +258,8 @@ class Joiner:
         return issuer
 
     def finish_untrusted(self, sealed: bytes, *, now_ms: int) -> Joined:
-        """Process the issuer's last message (J6): the new machine's certificate and keys. It is refused if it differs from the invite.
+        """Process the issuer's last message (J6): the new machine's certificate and keys. It is refused if it differs
+        from the invite.
 
         Raises:
             PeerFault, Refused: The content differs from the invite, or its records are not valid.
@@ -281,7 +277,9 @@ class Joiner:
         self._promised(own)
         _committed(grant.gates, records)
         if self.invite.mine != (grant.fleet_key is not None):
-            raise PeerFault("the other machine sent a group key although the invite is for another person, or sent none")
+            raise PeerFault(
+                "the other machine sent a group key although the invite is for another person, or sent none"
+            )
         return Joined(mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer)
 
     def _promised(self, own: Certified) -> None:
@@ -292,7 +290,9 @@ class Joiner:
             raise PeerFault("the certificate received differs from the invite")
         if own.invite != self.invite.invite or (owner is not None and own.owner != owner):
             raise PeerFault("the certificate received differs from the invite")
-        if self.invite.life_s is not None and (own.not_after_s is None or own.not_after_s - own.not_before_s > self.invite.life_s):
+        if self.invite.life_s is not None and (
+            own.not_after_s is None or own.not_after_s - own.not_before_s > self.invite.life_s
+        ):
             raise PeerFault("the certificate received is valid for longer than the invite allows")
         if expected_key is not None and own.owner != owner_id(expected_key):
             raise PeerFault("the certificate received names another owner")
@@ -381,16 +381,23 @@ class Issuer:
         return self._certificate(now_s)
 
     def _check_owner(self, request: JoinRequest) -> None:
-        """Check that the new machine sent an owner key exactly if the invite is for another person, and that it proves that key."""
+        """Check that the new machine sent an owner key exactly if the invite is for another person, and that it proves
+        that key.
+        """
         if self.invite.body.mine != (request.owner_key is None):
             raise PeerFault("the joining machine's owner does not match the invite")
         if request.owner_key is not None:
             lineage = node_id(request.public_key)
             signature = request.owner_signature or b""
-            if not verify(request.owner_key, Context.OWNER, MeshId(self.invite.body.mesh), lineage + request.public_key, signature):
+            if not verify(
+                request.owner_key, Context.OWNER, MeshId(self.invite.body.mesh), lineage + request.public_key, signature
+            ):
                 raise PeerFault("the joining machine does not hold the owner key it sent")
             if owner_id(request.owner_key) in self._owners:
-                raise PeerFault("the joining machine uses the key of an owner who already has machines in this mesh; the key may be stolen")
+                raise PeerFault(
+                    "the joining machine uses the key of an owner who already has machines in this mesh; "
+                    "the key may be stolen"
+                )
 
     def _certificate(self, now_s: int) -> bytes:
         assert self.request is not None
@@ -420,21 +427,22 @@ class Issuer:
     def grant(
         self, certificate: bytes, gates: tuple[bytes, ...], fleet_key: bytes | None, records: tuple[bytes, ...]
     ) -> bytes:
-        """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been stored durably before."""
+        """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been
+        stored durably before.
+        """
         assert self.exchange is not None
         return self.exchange.seal("join grant", encode(JoinGrant(certificate, gates, fleet_key, records)))
 
 
-def _admitted_untrusted(
-    wires: tuple[bytes, ...], genesis: Genesis, mesh: MeshId, now_ms: int
-) -> tuple[Record, ...]:
+def _admitted_untrusted(wires: tuple[bytes, ...], genesis: Genesis, mesh: MeshId, now_ms: int) -> tuple[Record, ...]:
     """Admit the control records received, certificates first, so that authors are known before their other records."""
     parsed = [record for record in map(parse_untrusted, wires) if record.kind in (CERTIFICATE, EPOCH, EXPULSION)]
     parsed.sort(key=lambda r: (r.kind != CERTIFICATE, r.author != node_id(genesis.root_key), r.order))
     admitted: list[Record] = []
     members = Members(genesis, mesh)
     for record in parsed:
-        # The new machine's clock may be wrong by days, so records that the issuer has are never held back as too far in the future.
+        # The new machine's clock may be wrong by days, so records that the issuer has are never held back as too far in
+        # the future.
         at_ms = max(now_ms, version_ms(record.version))
         verdict = admit(record, mesh=mesh, author_of=members.author, bodies=BODIES, now_ms=at_ms)
         if verdict is Verdict.ADMIT:

@@ -52,7 +52,9 @@ class AttemptLimit:
 
 
 def source_of(remote: str) -> str:
-    """Return the source to which attempts at short codes are counted: an IPv4 address, or the /64 network of an IPv6 address."""
+    """Return the source to which attempts at short codes are counted: an IPv4 address, or the /64 network of an IPv6
+    address.
+    """
     host = remote.rpartition(":")[0].strip("[]").split("%")[0]
     try:
         address = ipaddress.ip_address(host)

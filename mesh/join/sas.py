@@ -2,7 +2,7 @@
 
 ::
 
-    P1 S->A  "HP1" 1 | instance of S 16 | instance of A 16 | H(e_S)    a commitment, so that e_S cannot depend on A's key
+    P1 S->A  "HP1" 1 | instance of S 16 | instance of A 16 | H(e_S)   a commitment, so that e_S cannot depend on A's key
     P2 A->S  e_A 32
     P3 S->A  e_S 32 | AEAD(introduction of S)
     P4 A->S  AEAD(introduction of A)
@@ -86,7 +86,9 @@ def is_issuer(mine: Introduction, theirs: Introduction) -> bool:
                 hint="run `leave` on the machine that is to change its mesh, then pair again",
             )
         raise Refused(
-            "neither machine may invite another one", reason="role", hint="run `pair` on the machine that founded the mesh"
+            "neither machine may invite another one",
+            reason="role",
+            hint="run `pair` on the machine that founded the mesh",
         )
     return here
 
@@ -131,7 +133,9 @@ class KeyAgreement:
         return "own" if same(clean, self.shown.encode()) else "wrong"
 
     def result(self, *, right: bool) -> bytes:
-        """Make the message (P5) that reports whether this machine's user typed the right digits; may be called only once."""
+        """Make the message (P5) that reports whether this machine's user typed the right digits; may be called only
+        once.
+        """
         assert not self._sent, "the key is for one message only"
         self._sent = True
         return self._seal(f"pair word {self._sides[0]}", _RIGHT if right else _WRONG)
@@ -179,7 +183,8 @@ def is_pair_hello(message: bytes) -> bool:
 
 
 def instances_untrusted(hello: bytes) -> tuple[bytes, bytes]:
-    """Parse the first message of a pairing (P1): the names under which the machine that starts and the chosen one announce themselves. They are not authenticated.
+    """Parse the first message of a pairing (P1): the names under which the machine that starts and the chosen one
+    announce themselves. They are not authenticated.
 
     Raises:
         PeerFault: The message is not a P1.
@@ -223,7 +228,8 @@ class SasInitiator:
         self._digits = ("", "")
 
     def opening_untrusted(self, reply: bytes) -> bytes:
-        """Process the other machine's key (P2); returns P3, which reveals this machine's key. Once P3 is sent, the run counts as an attempt.
+        """Process the other machine's key (P2); returns P3, which reveals this machine's key. Once P3 is sent, the run
+        counts as an attempt.
 
         Raises:
             PeerFault: The message is not a P2.
@@ -235,7 +241,8 @@ class SasInitiator:
         return self._public + ours.seal("pair standing starter", encode(self._mine))
 
     def agreement_untrusted(self, sealed: bytes) -> KeyAgreement:
-        """Process the other machine's introduction (P4); returns the key agreement, whose digits the users must compare.
+        """Process the other machine's introduction (P4); returns the key agreement, whose digits the users must
+        compare.
 
         Raises:
             PeerFault: The message is not a P4.
@@ -264,7 +271,8 @@ class SasResponder:
         self.reply, self._secret = exchange_keypair(entropy)
 
     def agreement_untrusted(self, opening: bytes) -> tuple[bytes, KeyAgreement]:
-        """Process the other machine's key and introduction (P3); returns this machine's introduction (P4) and the key agreement.
+        """Process the other machine's key and introduction (P3); returns this machine's introduction (P4) and the key
+        agreement.
 
         Raises:
             PeerFault: The message is not a P3, or its key does not match the commitment.
@@ -275,4 +283,6 @@ class SasResponder:
         ours = JoinKeys(b"", self._secret, public, self._hello, self.reply, public)
         shown, wanted = _digits(ours, _ANSWERER), _digits(ours, _STARTER)
         peer = _introduction_untrusted(ours.unseal_untrusted("pair standing starter", sealed))
-        return ours.seal("pair standing answerer", encode(self._mine)), KeyAgreement(ours, peer, shown, wanted, starts=False)
+        return ours.seal("pair standing answerer", encode(self._mine)), KeyAgreement(
+            ours, peer, shown, wanted, starts=False
+        )

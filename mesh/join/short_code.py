@@ -54,13 +54,17 @@ class Code:
 
 
 def slot_payload(slot: int, secret: int) -> int:
-    """Combine a slot (the number by which the issuer finds the code) and a random number into the payload of a short code; only the random number's lowest 25 bits are used."""
+    """Combine a slot (the number by which the issuer finds the code) and a random number into the payload of a short
+    code; only the random number's lowest 25 bits are used.
+    """
     assert 0 <= slot < SLOTS
     return slot << SLOT_PASSWORD_BITS | secret & ((1 << SLOT_PASSWORD_BITS) - 1)
 
 
 def address_payload(host: str, port: int, secret: int) -> int:
-    """Combine the issuer's IPv4 address, its port and a random number into the payload of a long code, which works without discovery."""
+    """Combine the issuer's IPv4 address, its port and a random number into the payload of a long code, which works
+    without discovery.
+    """
     where = int(ipaddress.IPv4Address(host)) << 16 | port
     return where << ADDRESS_PASSWORD_BITS | secret & ((1 << ADDRESS_PASSWORD_BITS) - 1)
 
@@ -133,7 +137,10 @@ def _from_words(parts: list[str]) -> Code | None:
         return None
     if unknown:
         like = difflib.get_close_matches(unknown[0], numbers, 1)
-        raise _typo(f"the word after {spoken[spoken.index(unknown[0]) - 1]!r}" if spoken[0] != unknown[0] else "the first word", like)
+        raise _typo(
+            f"the word after {spoken[spoken.index(unknown[0]) - 1]!r}" if spoken[0] != unknown[0] else "the first word",
+            like,
+        )
     number = functools.reduce(lambda whole, word: whole << _WORD_BITS | numbers[word], spoken, 0)
     long = len(spoken) == _LONG_WORDS
     check_bits = len(spoken) * _WORD_BITS - (_LONG_BITS if long else _SHORT_BITS)
@@ -174,7 +181,9 @@ def _times_x(number: int) -> int:
 
 def _no_code() -> BadInvite:
     return BadInvite(
-        "that is neither an invite link nor a code", reason="not_an_invite", hint="paste the output of `hivemesh invite` from the other machine"
+        "that is neither an invite link nor a code",
+        reason="not_an_invite",
+        hint="paste the output of `hivemesh invite` from the other machine",
     )
 
 

@@ -101,26 +101,16 @@ def parse_address(text: str, *, port: int | None = None) -> tuple[str, int]:
         host, colon, digits = text[1:closing], text[closing + 1 : closing + 2], text[closing + 2 :]
     elif text.count(":") != 1:
         host, colon, digits = text, "", ""
-    number = (
-        int(digits)
-        if digits.isascii() and digits.isdigit() and len(digits) <= 5
-        else port
-        if not colon
-        else None
-    )
-    if (
-        not host
-        or number is None
-        or not 0 < number < 65536
-        or len(text) > ADDRESS_CHARS_MAX
-        or not host.isprintable()
-    ):
+    number = int(digits) if digits.isascii() and digits.isdigit() and len(digits) <= 5 else port if not colon else None
+    if not host or number is None or not 0 < number < 65536 or len(text) > ADDRESS_CHARS_MAX or not host.isprintable():
         raise Usage(f"{text[:80]!r} is not an address", hint="write HOST:PORT, or [ADDRESS]:PORT for IPv6")
     return host, number
 
 
 def is_usable(host: str) -> bool:
-    """Return whether a host can be connected to at all; for example, a link-local IPv6 address without its interface cannot."""
+    """Return whether a host can be connected to at all; for example, a link-local IPv6 address without its interface
+    cannot.
+    """
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
@@ -224,7 +214,9 @@ class _Race:
                 raise
             raise initiator.left_untrusted(refused.notice) from None
 
-    async def _link_as(self, initiator: HandshakeInitiator, target: tuple[str, int], scope: trio.CancelScope, over: trio.Event) -> None:
+    async def _link_as(
+        self, initiator: HandshakeInitiator, target: tuple[str, int], scope: trio.CancelScope, over: trio.Event
+    ) -> None:
         headers = [(HELLO_HEADER.encode(), write_hello(initiator.hello))]
         stream = await self._connect(*target)
         async with open_client_pipe(stream, _host_of(stream), MESH_PATH, headers) as pipe:
@@ -306,9 +298,7 @@ async def open_join(address: str) -> AsyncIterator[Pipe]:
         raise Unreachable(wrong.message, hint=wrong.hint) from None
     with trio.CancelScope(deadline=trio.current_time() + JOIN_DIAL_S) as scope:
         stream = await _connect(*target)
-        async with open_client_pipe(
-            stream, _host_of(stream), JOIN_PATH, [], bytes_max=JOIN_BYTES_MAX
-        ) as pipe:
+        async with open_client_pipe(stream, _host_of(stream), JOIN_PATH, [], bytes_max=JOIN_BYTES_MAX) as pipe:
             scope.deadline = math.inf
             yield pipe
             await pipe.aclose()
@@ -365,22 +355,20 @@ def _host_of(stream: trio.SocketStream) -> str:
 
 
 def _verdict(faults: Sequence[MeshError]) -> MeshError:
-    """Choose the error to report: a refusal with a reason first, then one without, then a machine that did not answer."""
+    """Choose the error to report: a refusal with a reason first, then one without, then a machine that did
+    not answer.
+    """
     for fault in faults:
         if isinstance(fault, Refused) and fault.reason != "not_let_in":
             return fault
     for fault in faults:
         if isinstance(fault, PeerFault):
-            return Refused(
-                f"a machine answered, but the handshake failed: {fault.message}", reason="handshake"
-            )
+            return Refused(f"a machine answered, but the handshake failed: {fault.message}", reason="handshake")
     for fault in faults:
         if isinstance(fault, Refused):
             return fault
     if not faults:
-        return Unreachable(
-            "no address is known for that machine", hint="name one: hivemesh connect NODE HOST:PORT"
-        )
+        return Unreachable("no address is known for that machine", hint="name one: hivemesh connect NODE HOST:PORT")
     if len(faults) == 1:
         return Unreachable(faults[0].message)
     return Unreachable("no address answered: " + "; ".join(fault.message for fault in faults[:4]))

@@ -205,7 +205,14 @@ def _check_proof_untrusted(
 
 
 def _session(
-    root: bytes, transcript: bytes, statement: Statement, certified: Certified, *, initiator: bool, version: int, network_key: bytes
+    root: bytes,
+    transcript: bytes,
+    statement: Statement,
+    certified: Certified,
+    *,
+    initiator: bool,
+    version: int,
+    network_key: bytes,
 ) -> Session:
     forth, back = derive(root, "initiator to responder", transcript), derive(root, "responder to initiator", transcript)
     salt = derive(root, "salt", transcript)[:16]
@@ -238,7 +245,14 @@ class Initiator:
     """
 
     def __init__(
-        self, credentials: Credentials, network_key: bytes, *, entropy: Entropy, now: Now, expected: NodeId | None, lineage: bytes | None = None
+        self,
+        credentials: Credentials,
+        network_key: bytes,
+        *,
+        entropy: Entropy,
+        now: Now,
+        expected: NodeId | None,
+        lineage: bytes | None = None,
     ) -> None:
         self._credentials = credentials
         self._network_key = network_key
@@ -276,9 +290,10 @@ class Initiator:
         own = _proof(self._credentials, Context.LINK_INITIATOR, second)
         closing = seal_once(derive(root, "initiator proof", second), own, second)
         third = digest(second, closing)
-        session = _session(root, third, statement, certified, initiator=True, version=version, network_key=self._network_key)
+        session = _session(
+            root, third, statement, certified, initiator=True, version=version, network_key=self._network_key
+        )
         return closing, session
-
 
     def left_untrusted(self, notice: bytes) -> HandshakeRefused:
         """Decrypt the record by which the machine left the mesh, as made by :func:`leaving_notice_untrusted`.
@@ -291,13 +306,17 @@ class Initiator:
 
 
 class HelloCache:
-    """The ephemeral keys in the first handshake messages (hellos) of the last two minutes, so that a replayed one is not answered."""
+    """The ephemeral keys in the first handshake messages (hellos) of the last two minutes, so that a replayed one is
+    not answered.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[bytes, float] = {}
 
     def is_new(self, ephemeral: bytes, now: Now) -> bool:
-        """Remember the ephemeral key of a first handshake message; False if it was seen before. At HELLO_CACHE_MAX the oldest is forgotten."""
+        """Remember the ephemeral key of a first handshake message; False if it was seen before. At HELLO_CACHE_MAX the
+        oldest is forgotten.
+        """
         for key in [key for key, at in self._seen.items() if at + HELLO_CACHE_S < now.steady_s]:
             del self._seen[key]
         if ephemeral in self._seen:
@@ -353,7 +372,8 @@ class Responder:
         version = min(VERSION, hello[4])
         if version < VERSION_MIN or version < hello[3]:
             raise Incompatible(
-                f"the peer supports protocol versions {hello[3]} to {hello[4]}, this machine {VERSION_MIN} to {VERSION}",
+                f"the peer supports protocol versions {hello[3]} to {hello[4]}, this machine {VERSION_MIN} to "
+                f"{VERSION}",
                 reason="version",
                 hint="update hivemesh on the older machine",
             )
@@ -397,7 +417,13 @@ class Responder:
             self.refusal = seal_once(derive(self._root, "refusal", third), notice, b"")
             raise
         return _session(
-            self._root, third, statement, certified, initiator=False, version=self._version, network_key=self._network_key
+            self._root,
+            third,
+            statement,
+            certified,
+            initiator=False,
+            version=self._version,
+            network_key=self._network_key,
         )
 
 

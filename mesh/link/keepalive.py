@@ -94,7 +94,13 @@ class Liveness:
         return self._received_s + SILENT_S - self._last_tick.steady_s
 
     def tick(
-        self, now: Now, *, received_ago_s: float | None, sent_ago_s: float = 0.0, arriving: bool = False, writing_s: float = 0.0
+        self,
+        now: Now,
+        *,
+        received_ago_s: float | None,
+        sent_ago_s: float = 0.0,
+        arriving: bool = False,
+        writing_s: float = 0.0,
     ) -> LivenessAction:
         """Check the peer; called every TICK_S.
 

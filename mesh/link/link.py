@@ -47,7 +47,9 @@ ROOM_S = 0.002
 
 
 class MessagePipe(Protocol):
-    """The connection under a link: a websocket (:class:`mesh.link.transport.Pipe`), or a circuit through other machines."""
+    """The connection under a link: a websocket (:class:`mesh.link.transport.Pipe`), or a circuit through other
+    machines.
+    """
 
     @property
     def remote(self) -> str:
@@ -227,7 +229,9 @@ class Link:
         self._something_to_send.set()
 
     def consume(self, flow: int, cost: int) -> None:
-        """Return credit to the peer for a message that was taken out; called by the channels and streams of this link."""
+        """Return credit to the peer for a message that was taken out; called by the channels and streams of
+        this link.
+        """
         self._mux.consume(flow, cost)
         if self._mux.has_output():
             self._wake()

@@ -22,15 +22,7 @@ from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError, OurFault, PortTaken, Refused
 from mesh.link.handshake import Incompatible, Session
 from mesh.link.link import Link, confirm_link, run_link
-from mesh.link.transport import (
-    JOIN_BYTES_MAX,
-    JOIN_PATH,
-    SUBPROTOCOL,
-    Pipe,
-    open_server_pipe,
-    remote_of,
-    tune,
-)
+from mesh.link.transport import JOIN_BYTES_MAX, JOIN_PATH, SUBPROTOCOL, Pipe, open_server_pipe, remote_of, tune
 from mesh.link.upgrade import (
     HEAD_BYTES_MAX,
     NOT_FOUND,
@@ -57,15 +49,7 @@ ACCEPT_PAUSE_S = 0.5
 log = logging.getLogger(__name__)
 
 _TRANSPORT = (MeshError, OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
-_MISTAKES = (
-    ArithmeticError,
-    AssertionError,
-    AttributeError,
-    LookupError,
-    RuntimeError,
-    TypeError,
-    ValueError,
-)
+_MISTAKES = (ArithmeticError, AssertionError, AttributeError, LookupError, RuntimeError, TypeError, ValueError)
 """Exceptions that a bug in this program may raise. They end only the connection that caused them, not the node."""
 
 
@@ -91,8 +75,8 @@ class ListenerHandlers:
     Attributes:
         responder: Makes the accepting side of one handshake.
         join_open: Returns whether machines that join are served now; if not, ``/join`` does not exist.
-        join: Serves one joining machine; the pipe is closed afterwards. Until it calls the given function, the connection
-            counts as unauthenticated and has HANDSHAKE_S; then it has JOIN_S.
+        join: Serves one joining machine; the pipe is closed afterwards. Until it calls the given function, the
+            connection counts as unauthenticated and has HANDSHAKE_S; then it has JOIN_S.
         host_names: Names, in lower case, under which this machine is advertised.
         leaving_notice: Returns the encrypted record of this machine's leaving if a first handshake message comes from a
             member of a mesh that it has left; else None.
@@ -122,9 +106,7 @@ async def open_listeners(addresses: Sequence[tuple[str, int]]) -> list[trio.Sock
     listeners: list[trio.SocketListener] = []
     try:
         for host, port in addresses:
-            families = (
-                [(socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::")] if not host else await _resolve(host)
-            )
+            families = [(socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::")] if not host else await _resolve(host)
             chosen = port
             for family, address in families:
                 listener = await _listen(family, address, chosen, optional=not host and bool(listeners))
@@ -207,7 +189,9 @@ async def run_listener(
 class _Port:
     """Serves the connections of all listening sockets."""
 
-    def __init__(self, handlers: ListenerHandlers, links: trio.MemorySendChannel[Link], clock: Callable[[], Now]) -> None:
+    def __init__(
+        self, handlers: ListenerHandlers, links: trio.MemorySendChannel[Link], clock: Callable[[], Now]
+    ) -> None:
         self._handlers = handlers
         self._links = links
         self._clock = clock
@@ -297,7 +281,8 @@ class _Port:
             try:
                 session = responder.finish_untrusted(await pipe.receive())
             except Refused:
-                # The peer has a network key and a certificate, so it gets the reason, encrypted with the handshake's keys.
+                # The peer has a network key and a certificate, so it gets the reason, encrypted with the handshake's
+                # keys.
                 if responder.refusal is not None:
                     await pipe.send(responder.refusal)
                     await pipe.aclose()
@@ -321,7 +306,9 @@ async def _read_head(stream: trio.SocketStream) -> bytes:
 
 
 async def _reject(stream: trio.SocketStream, answer: bytes) -> None:
-    """Send the answer, then read on for a while: closing with unread data would reset the connection and lose the answer."""
+    """Send the answer, then read on for a while: closing with unread data would reset the connection and lose the
+    answer.
+    """
     with suppress(trio.BrokenResourceError, trio.ClosedResourceError), trio.move_on_after(LINGER_S):
         await stream.send_all(answer)
         await stream.send_eof()

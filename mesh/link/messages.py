@@ -56,14 +56,18 @@ Node = Annotated[bytes, Size(ID_BYTES, ID_BYTES)]
 
 @dataclass(frozen=True, slots=True)
 class Digests:
-    """A salted hash of each record category, sent when a link opens and every minute: if stores are equal, no more is sent."""
+    """A salted hash of each record category, sent when a link opens and every minute: if stores are equal, no more is
+    sent.
+    """
 
     lanes: Annotated[tuple[Annotated[bytes, Size(16, 16)], ...], Count(CATEGORIES)]
 
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """One range of records in a :class:`Span`. It ends before (version, record_id), and starts where the previous range ends."""
+    """One range of records in a :class:`Span`. It ends before (version, record_id), and starts where the previous range
+    ends.
+    """
 
     version: BoundVersion
     record_id: BoundId
@@ -135,7 +139,9 @@ class RecordBatch:
 
 @dataclass(frozen=True, slots=True)
 class Copied:
-    """Notice to a peer that its identity is in use twice: a second machine signed this statement with the peer's key."""
+    """Notice to a peer that its identity is in use twice: a second machine signed this statement with the
+    peer's key.
+    """
 
     statement: Statement
 
@@ -157,7 +163,9 @@ class CircuitOpen:
 
 @dataclass(frozen=True, slots=True)
 class CircuitRefused:
-    """Refusal of a circuit: the refusing machine's position in the route, and a ``mesh.overlay.relay_routes.RefusalReason``."""
+    """Refusal of a circuit: the refusing machine's position in the route, and a
+    ``mesh.overlay.relay_routes.RefusalReason``.
+    """
 
     at: Annotated[int, Range(1, HOPS_MAX)]
     why: Annotated[int, Range(1, 255)]

@@ -72,7 +72,9 @@ class Mux:
         self._next_own = 3 if initiator else 2
         self._last_peer = 0 if initiator else 1
         self._peer_parity = 0 if initiator else 1
-        self._flows = {stream: self._new_flow(stream, stream, WINDOW_BYTES) for stream in (CONTROL_STREAM, GOSSIP_STREAM)}
+        self._flows = {
+            stream: self._new_flow(stream, stream, WINDOW_BYTES) for stream in (CONTROL_STREAM, GOSSIP_STREAM)
+        }
         self._own_open = self._peer_open = self._windows_bytes = 0
         self._urgent: deque[bytes] = deque()
         self._grants: dict[int, int] = {}
@@ -117,11 +119,11 @@ class Mux:
         assert 0 <= purpose <= PURPOSE_MAX
         window = BULK_WINDOW_BYTES if bulk else WINDOW_BYTES
         if self._own_open >= CHANNELS_EACH_MAX or self._windows_bytes + window > WINDOWS_BYTES_MAX:
-            raise Refused(
-                "too many channels are open to that machine", reason="limit", hint="try again later"
-            )
+            raise Refused("too many channels are open to that machine", reason="limit", hint="try again later")
         if self._next_own > FLOW_MAX:
-            raise Refused("this link has used all its channel numbers", reason="limit", hint="close it and open a new one")
+            raise Refused(
+                "this link has used all its channel numbers", reason="limit", hint="close it and open a new one"
+            )
         number, self._next_own = self._next_own, self._next_own + 2
         flow = self._new_flow(number, BULK_RANK if bulk else CHANNEL_RANK, window)
         self._flows[number] = flow
@@ -209,7 +211,9 @@ class Mux:
         return b"".join(parts) or None
 
     def take_writable(self) -> list[int]:
-        """Return the channels and streams that refused a message because their queue was full, and that have room again."""
+        """Return the channels and streams that refused a message because their queue was full, and that have room
+        again.
+        """
         if not self._writable:
             return []
         taken, self._writable = self._writable, []
@@ -312,9 +316,7 @@ class Mux:
             raise PeerFault("the peer opened too many channels")
         self._last_peer = number
         self._peer_open += 1
-        flow = self._new_flow(
-            number, BULK_RANK if bulk else CHANNEL_RANK, BULK_WINDOW_BYTES if bulk else WINDOW_BYTES
-        )
+        flow = self._new_flow(number, BULK_RANK if bulk else CHANNEL_RANK, BULK_WINDOW_BYTES if bulk else WINDOW_BYTES)
         flow.opening = purpose
         self._flows[number] = flow
         refused = self._windows_bytes + flow.window > WINDOWS_BYTES_MAX
@@ -366,7 +368,9 @@ class Mux:
         return True
 
     def _owe(self, flow: Flow, cost: int) -> None:
-        """Return flow-control credit to the peer in steps of a fifth of the window: few frames, but early enough for it to keep sending."""
+        """Return flow-control credit to the peer in steps of a fifth of the window: few frames, but early enough for it
+        to keep sending.
+        """
         flow.owed += cost
         if flow.owed >= flow.window // 5 and not flow.ended:
             flow.granted += flow.owed

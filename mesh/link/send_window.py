@@ -77,7 +77,8 @@ class SendWindow:
         return now_s >= self._look_at_s or self.room_bytes < ROOM_BYTES_MIN
 
     def learn(self, seen: SocketState | None, now_s: float) -> None:
-        """Update the limit for bulk data in flight from the connection's state; None, if the system does not report it, removes the limit.
+        """Update the limit for bulk data in flight from the connection's state; None, if the system does not report it,
+        removes the limit.
 
         A speed measured while the sender was idle counts only if it is the best one; else a link that sends
         little would forget what its line can carry. A line that became slower is still noticed, since it then

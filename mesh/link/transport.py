@@ -1,4 +1,5 @@
-"""A websocket connection as a pipe of whole messages: the only module that uses trio_websocket and the libraries below it.
+"""A websocket connection as a pipe of whole messages: the only module that uses trio_websocket and the libraries below
+it.
 
 Three things are implemented here, because the library's way does not fit:
 
@@ -110,7 +111,8 @@ _UNSENT_BYTES_MAX = 16 * 1024
 
 
 class _Wire(trio.abc.Stream):
-    """The socket, as the library sees it: for the library, the data ends with the upgrade; :meth:`read` returns the rest.
+    """The socket, as the library sees it: for the library, the data ends with the upgrade; :meth:`read` returns the
+    rest.
 
     Args:
         stream: A connected stream.
@@ -179,7 +181,13 @@ class _Wire(trio.abc.Stream):
         segment_bytes, unacknowledged = struct.unpack_from("=I4xI", info, 16)
         unsent_bytes, round_trip_us = struct.unpack_from("=II", info, 144)
         (bytes_a_s,) = struct.unpack_from("=Q", info, 160)
-        return SocketState(unacknowledged * segment_bytes + unsent_bytes, unsent_bytes, round_trip_us / 1e6, float(bytes_a_s), bool(info[7] & 1))
+        return SocketState(
+            unacknowledged * segment_bytes + unsent_bytes,
+            unsent_bytes,
+            round_trip_us / 1e6,
+            float(bytes_a_s),
+            bool(info[7] & 1),
+        )
 
     def abort(self) -> None:
         """Reset the connection now; unsent data is lost."""
@@ -189,7 +197,8 @@ class _Wire(trio.abc.Stream):
 
 
 class _ReaderGuard:
-    """Passed to the library in place of a nursery: runs its reader so that an exception in it affects only this connection.
+    """Passed to the library in place of a nursery: runs its reader so that an exception in it affects only this
+    connection.
 
     Args:
         nursery: The nursery that really runs the reader.
@@ -280,7 +289,8 @@ class Pipe:
             if kind == TEXT:
                 raise PeerFault("the peer sent a text message where only binary ones are allowed", peer=self.remote)
             if kind == PING:
-                # The answer is sent with the next message, so that the reader never waits for the peer; only the newest PING is answered.
+                # The answer is sent with the next message, so that the reader never waits for the peer; only the newest
+                # PING is answered.
                 self._pong = frame_head(PONG, len(body), masked=self.is_client) + body
             elif kind == CLOSE:
                 self._peer_closed = True

@@ -37,7 +37,9 @@ ADDRESSES_MAX = 1024
 """Maximum number of addresses whose connections are counted for CONNECTIONS_MAX; the one unseen for longest is
 forgotten first."""
 
-NOT_FOUND = b"HTTP/1.1 404 Not Found\r\nContent-Type: text/plain\r\nContent-Length: 10\r\nConnection: close\r\n\r\nNot found\n"
+NOT_FOUND = (
+    b"HTTP/1.1 404 Not Found\r\nContent-Type: text/plain\r\nContent-Length: 10\r\nConnection: close\r\n\r\nNot found\n"
+)
 
 LEFT_HEADER = "Hivemesh-Left"
 """Header of the 404 for a member of a mesh that this machine has left: the encrypted record of its leaving."""
@@ -66,14 +68,18 @@ def write_hello(hello: bytes) -> bytes:
 
 
 def not_found_after_leaving(notice: bytes) -> bytes:
-    """Build the 404 for a member of a mesh that this machine has left; only a client with that mesh's network key gets it."""
+    """Build the 404 for a member of a mesh that this machine has left; only a client with that mesh's network key gets
+    it.
+    """
     return NOT_FOUND.replace(b"\r\n\r\n", b"\r\n%s: %s\r\n\r\n" % (LEFT_HEADER.encode(), write_hello(notice)))
 
 
 def upgrade_required(message: str) -> bytes:
     """Build the answer to a member with another protocol version; only a client with the network key gets it."""
     body = message.encode("ascii", errors="replace")[:200]
-    head = b"HTTP/1.1 426 Upgrade Required\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
+    head = (
+        b"HTTP/1.1 426 Upgrade Required\r\nContent-Type: text/plain\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
+    )
     return head % len(body) + body
 
 
@@ -134,7 +140,11 @@ def read_notice_untrusted(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Find the encrypted record of a leaving in the headers of a 404; empty if there is none."""
     text = next((value for name, value in headers if name.lower() == LEFT_HEADER.lower().encode()), b"")
     try:
-        return urlsafe_b64decode(text + b"=" * (-len(text) % 4)) if len(text) <= HEAD_BYTES_MAX and re.fullmatch(rb"[A-Za-z0-9_=-]+", text) else b""
+        return (
+            urlsafe_b64decode(text + b"=" * (-len(text) % 4))
+            if len(text) <= HEAD_BYTES_MAX and re.fullmatch(rb"[A-Za-z0-9_=-]+", text)
+            else b""
+        )
     except (binascii.Error, ValueError):
         return b""
 
@@ -176,7 +186,9 @@ class PendingSlot:
 
 
 class PendingLimit:
-    """Limits unauthenticated connections: UNAUTHENTICATED_MAX at a time, and CONNECTIONS_MAX from one address in CONNECTIONS_WINDOW_S."""
+    """Limits unauthenticated connections: UNAUTHENTICATED_MAX at a time, and CONNECTIONS_MAX from one address in
+    CONNECTIONS_WINDOW_S.
+    """
 
     def __init__(self) -> None:
         self._unauthenticated: dict[int, float] = {}
@@ -206,7 +218,9 @@ class PendingLimit:
         return PendingSlot(self._last_number, evicted)
 
     def leave(self, number: int) -> None:
-        """Stop counting a connection as unauthenticated, because it was authenticated or closed; a second call does nothing."""
+        """Stop counting a connection as unauthenticated, because it was authenticated or closed; a second call does
+        nothing.
+        """
         self._unauthenticated.pop(number, None)
 
     def _in_rate(self, address: str, now_s: float) -> bool:
@@ -226,7 +240,9 @@ class PendingLimit:
 
 
 def _network_of(address: str) -> str | None:
-    """Return the network that the rate limit applies to: an IPv4 address or an IPv6 /64; None for this machine itself."""
+    """Return the network that the rate limit applies to: an IPv4 address or an IPv6 /64; None for this
+    machine itself.
+    """
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:

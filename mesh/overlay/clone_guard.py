@@ -52,7 +52,10 @@ TELL_S = 60.0
 """The shortest time between two notices to the machines of a cloned identity, and between two warnings in the log."""
 
 CONTROL = frozenset(number for number, rule in KINDS.items() if rule.category is Category.CONTROL)
-ADVICE = "on the copy, run `hivemesh leave`, which gives it a key of its own; or on the original `hivemesh mesh rotate-key`, which ends the copy's key"
+ADVICE = (
+    "on the copy, run `hivemesh leave`, which gives it a key of its own; "
+    "or on the original `hivemesh mesh rotate-key`, which ends the copy's key"
+)
 
 log = logging.getLogger(__name__)
 
@@ -97,7 +100,9 @@ class CloneGuard:
     # Known clones.
 
     def known(self) -> Collection[NodeId]:
-        """List the machines with a cloned identity, by proofs or by this node's own links; for a day after the last sign of it."""
+        """List the machines with a cloned identity, by proofs or by this node's own links; for a day after the last
+        sign of it.
+        """
         now_s = self._read_clock().steady_s
         recent = {node for node, at_s in self._seen_at_s.items() if now_s - at_s < DAY_MS / 1000}
         return (recent | self._proven.keys()) - self._replica.members_now.retired.keys()
@@ -109,7 +114,10 @@ class CloneGuard:
     def _line(self, node: NodeId, title: str) -> str:
         if node == self._replica.me.node:
             return f"duplicate identity: another machine runs with this machine's key (a copied home or disk); {ADVICE}"
-        return f"duplicate identity: two machines run with the key of {title} (a copied home or disk); the one that connected first keeps its link; {ADVICE}"
+        return (
+            f"duplicate identity: two machines run with the key of {title} (a copied home or disk); "
+            f"the one that connected first keeps its link; {ADVICE}"
+        )
 
     def _note(self, node: NodeId) -> None:
         """Record a cloned identity, and log a warning at most every TELL_S."""
@@ -153,7 +161,8 @@ class CloneGuard:
     # Links.
 
     def is_second(self, old: Link | None, fresh: Link) -> bool:
-        """Return whether a new link may belong to a clone: it comes from another run of the node than the existing link, or than the one for which the place is reserved.
+        """Return whether a new link may belong to a clone: it comes from another run of the node than the existing
+        link, or than the one for which the place is reserved.
 
         If the identity is known to be cloned, any second link counts.
         """
@@ -163,7 +172,9 @@ class CloneGuard:
         return boot not in (b"", fresh.session.peer_boot) and self._read_clock().steady_s < until_s
 
     def ended(self, link: Link) -> None:
-        """After the full link of a cloned identity has ended, let only the same one of the two machines replace it for PLACE_S."""
+        """After the full link of a cloned identity has ended, let only the same one of the two machines replace it for
+        PLACE_S.
+        """
         if link.peer in self.known():
             self._places[link.peer] = (link.session.peer_boot, self._read_clock().steady_s + PLACE_S)
 
@@ -198,7 +209,9 @@ class CloneGuard:
                 del self._seconds[link.peer]
 
     async def _watch_place(self, first: Link | None, link: Link) -> None:
-        """Close the clone's restricted link PLACE_S after the first machine's link has ended, so that the clone can reconnect with a full one."""
+        """Close the clone's restricted link PLACE_S after the first machine's link has ended, so that the clone can
+        reconnect with a full one.
+        """
         if first is not None:
             await first.closed.wait()
         await trio.sleep(PLACE_S)
@@ -208,7 +221,11 @@ class CloneGuard:
         sent: set[bytes] = set()
         with self._replica.changes(CONTROL) as changes, suppress(Unreachable):
             while True:
-                fresh = [r for r in store.category_records(self._database.reader, Category.CONTROL) if r.record_id not in sent]
+                fresh = [
+                    r
+                    for r in store.category_records(self._database.reader, Category.CONTROL)
+                    if r.record_id not in sent
+                ]
                 sent |= {record.record_id for record in fresh}
                 for batch in batches([record.wire for record in fresh]):
                     await link.send_message(MESSAGES.encode(batch))
@@ -219,7 +236,9 @@ class CloneGuard:
             try:
                 message = MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX + 64)
                 if isinstance(message, RecordBatch):
-                    wires = [w for w in message.records if rule_of(parse_untrusted(w).kind).category is Category.CONTROL]
+                    wires = [
+                        w for w in message.records if rule_of(parse_untrusted(w).kind).category is Category.CONTROL
+                    ]
                     await self._replica.take_untrusted(wires, link.peer)
             except Malformed as error:
                 link.close_nowait(f"malformed message: {error.message}")
@@ -250,7 +269,9 @@ class CloneGuard:
                     self._take(record.author, self._witness.see(certified.public_key, record))
 
     async def _run_responses(self) -> None:
-        """When a clone of this machine was reported, publish a new presence record, once both have run long enough in parallel for it to prove the clone."""
+        """When a clone of this machine was reported, publish a new presence record, once both have run long enough in
+        parallel for it to prove the clone.
+        """
         while True:
             await self._challenged.wait()
             self._challenged = trio.Event()

@@ -1,4 +1,5 @@
-"""Rules for connecting: back-off per machine and address, a limit for incoming connections, and which of two links is kept.
+"""Rules for connecting: back-off per machine and address, a limit for incoming connections, and which of two links is
+kept.
 
 Back-off is exponential with full jitter, and is reset only after a link has lived for a minute. An address
 where no machine proved its key is tried less and less often, whoever announced it and for whichever machine.
@@ -198,7 +199,8 @@ def dialable(address: str, *, loopback: bool, public: bool = True) -> bool:
         label = host.rpartition(".")[2]
         if label == "localhost":
             return loopback
-        # If the last label starts with a digit, it is not a name but a number in a notation that only resolvers accept (127.1, 0x7f.1).
+        # If the last label starts with a digit, it is not a name but a number in a notation that only resolvers accept
+        # (127.1, 0x7f.1).
         return bool(label) and not label[0].isdigit()
     if isinstance(found, ipaddress.IPv6Address) and found.ipv4_mapped is not None:
         found = found.ipv4_mapped

@@ -1,4 +1,5 @@
-"""Connects to other machines: selected members, machines announced on the local network, and addresses given by the user.
+"""Connects to other machines: selected members, machines announced on the local network, and addresses given by the
+user.
 
 The handshake alone determines which machine has answered. Each new link is passed to ``keep``. Addresses that
 another machine sent are tried carefully: never those with a different meaning on this machine, and rarely
@@ -172,7 +173,9 @@ class DialScheduler:
         self._became: dict[NodeId, NodeId] = {}
         self._wanted_until_s: dict[NodeId, float] = {}
         self._proved: dict[NodeId, list[str]] = {}
-        self._seed = int(draw() * 2**32) << 96 | int(draw() * 2**32) << 64 | int(draw() * 2**32) << 32 | int(draw() * 2**32)
+        self._seed = (
+            int(draw() * 2**32) << 96 | int(draw() * 2**32) << 64 | int(draw() * 2**32) << 32 | int(draw() * 2**32)
+        )
         self._order: tuple[Sequence[NodeId], dict[NodeId, None]] = ((), {})
         self._connecting: set[object] = set()
         self._sighted: dict[str, tuple[str, ...]] = {}
@@ -273,7 +276,9 @@ class DialScheduler:
     async def _dial(
         self, nursery: trio.Nursery, addresses: Sequence[str], expected: NodeId | None, policy: _MachinePolicy | None
     ) -> Link:
-        """Connect with the newest network key, then with older ones if the peer does not accept it: it may have been off for long."""
+        """Connect with the newest network key, then with older ones if the peer does not accept it: it may have been
+        off for long.
+        """
         first = self._older.pop(expected, 0) if expected is not None else 0
         for older in range(first, first + KEYS_A_DIAL_MAX):
             initiator = partial(self._initiators, expected, older)
@@ -292,7 +297,9 @@ class DialScheduler:
         raise silence
 
     async def _take_proof(self, error: MeshError) -> None:
-        """Store the signed record with which a peer proved that this machine was expelled or its key replaced, so that the reason is known here even without a link."""
+        """Store the signed record with which a peer proved that this machine was expelled or its key replaced, so that
+        the reason is known here even without a link.
+        """
         if isinstance(error, HandshakeRefused) and error.proof:
             try:
                 await self._replica.take_untrusted([error.proof], error.peer)
@@ -317,9 +324,12 @@ class DialScheduler:
                 await self._look_now.wait()
 
     def _current(self) -> Sequence[NodeId]:
-        """List the members that may be linked to, ascending; one with an expired certificate may still sync control records."""
+        """List the members that may be linked to, ascending; one with an expired certificate may still sync control
+        records.
+        """
         ids = self._replica.member_ids()
-        # Leave out old keys of a machine that has already connected with a newer one, even if the rotation record is still missing.
+        # Leave out old keys of a machine that has already connected with a newer one, even if the rotation record is
+        # still missing.
         old = {node for node, became in self._became.items() if became in self._links}
         return [node for node in ids if node not in old] if old else ids
 
@@ -339,7 +349,9 @@ class DialScheduler:
         order = self._in_order(members)
         dialling = sorted(NodeId(what) for what in self._connecting if isinstance(what, bytes))
         involved = [node for node in dict.fromkeys((*self._links, *self._wanted_until_s, *dialling)) if node in order]
-        return shortlist(self._me, members, chain((node for node in self._named if node in order), order), involved, facts)
+        return shortlist(
+            self._me, members, chain((node for node in self._named if node in order), order), involved, facts
+        )
 
     def _neighbours(self, now_s: float) -> dict[NodeId, Neighbour]:
         return {
@@ -366,14 +378,26 @@ class DialScheduler:
     def _facts(self, node: NodeId, now_s: float) -> OtherMember:
         """Gather what the selection needs to know of a member that is due."""
         reachable = bool(self._addresses_of(node, now_s))
-        return OtherMember(node, reachable, True, reachable and self._member(node).state == "live", links_stated(self._replica.heard, node))
+        return OtherMember(
+            node,
+            reachable,
+            True,
+            reachable and self._member(node).state == "live",
+            links_stated(self._replica.heard, node),
+        )
 
     def _others(self, members: Sequence[NodeId], now_s: float) -> list[OtherMember]:
         """List members in the order in which this machine tries them; of one that is not due, nothing else matters."""
-        crowded = sum(held.is_direct for held in self._links.values()) >= CHOSEN_LINKS_MIN and not self._full.may_dial(None, now_s)
+        crowded = sum(held.is_direct for held in self._links.values()) >= CHOSEN_LINKS_MIN and not self._full.may_dial(
+            None, now_s
+        )
 
         def facts(node: NodeId) -> OtherMember:
-            return self._facts(node, now_s) if self._is_due(node, now_s, crowded=crowded) else OtherMember(node, False, False, False, 0)
+            return (
+                self._facts(node, now_s)
+                if self._is_due(node, now_s, crowded=crowded)
+                else OtherMember(node, False, False, False, 0)
+            )
 
         return self._shortlist(members, facts)
 
@@ -389,7 +413,9 @@ class DialScheduler:
     def _candidates(
         self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour], now_s: float
     ) -> list[tuple[object, tuple[str, ...], NodeId | None]]:
-        """List what to connect to now: selected members first, then announcements on the local network without a known machine."""
+        """List what to connect to now: selected members first, then announcements on the local network without a known
+        machine.
+        """
         # A direct link would replace a circuit, and so end the command that it was wanted for.
         wanted = {node for node in self._wanted_now() if node not in self._links or not self._links[node].busy}
         chosen = choose(self._me, self._others(members, now_s), links, self._connecting, wanted)
@@ -404,12 +430,18 @@ class DialScheduler:
     def _unknown_sightings(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> list[tuple[str, ...]]:
         """List the announcements on the local network that do not belong to a linked machine."""
         linked = [self._member(node) for node in links if self._sighted and node in self._in_order(members)]
-        proved = {held.address for held in self._links.values()} | {address for member in linked for address in member.addresses}
+        proved = {held.address for held in self._links.values()} | {
+            address for member in linked for address in member.addresses
+        }
         return [addresses for addresses in self._sighted.values() if proved.isdisjoint(addresses)]
 
     def _is_settled(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> bool:
-        """Return whether no link is missing, even if every machine could be reached now; then only a change calls for another look."""
-        reachable = self._shortlist(members, lambda node: OtherMember(node, dialable=True, due=True, live=True, links=0))
+        """Return whether no link is missing, even if every machine could be reached now; then only a change calls for
+        another look.
+        """
+        reachable = self._shortlist(
+            members, lambda node: OtherMember(node, dialable=True, due=True, live=True, links=0)
+        )
         missing = choose(self._me, reachable, links, (), self._wanted_now())
         return not (missing or self._unknown_sightings(members, links))
 
@@ -467,7 +499,16 @@ class DialScheduler:
         member = None if expected is None else self._replica.member(expected)
         proved = frozenset() if member is None else frozenset(self._known_of(member.node)[0])
         public = member is not None and member.mine
-        return _MachinePolicy(self._unproved, self._allowance, self._read_clock, self._draw, proved, self._loopback, public, expected is None)
+        return _MachinePolicy(
+            self._unproved,
+            self._allowance,
+            self._read_clock,
+            self._draw,
+            proved,
+            self._loopback,
+            public,
+            expected is None,
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,10 +126,26 @@ class Overlay:
         self._publisher = PresencePublisher(replica, place, self._since_s, read_clock, self.draw)
         self.duplicates = CloneGuard(replica, database, place.boot, read_clock, self.draw, self._publisher.publish_soon)
         self._scheduler = DialScheduler(
-            replica, database, initiators, read_clock, self.draw,
-            gates=lambda: len(keyring.ring()), loopback=place.loopback, links=links, keep=self._keep,
+            replica,
+            database,
+            initiators,
+            read_clock,
+            self.draw,
+            gates=lambda: len(keyring.ring()),
+            loopback=place.loopback,
+            links=links,
+            keep=self._keep,
         )
-        self.relaying = RelayService(replica, lambda expected: initiators(expected, 0), responders, read_clock, self.draw, relays, links, self._keep)
+        self.relaying = RelayService(
+            replica,
+            lambda expected: initiators(expected, 0),
+            responders,
+            read_clock,
+            self.draw,
+            relays,
+            links,
+            self._keep,
+        )
 
     # Methods of mesh.base.ports.Channels, and requests of the node.
 
@@ -141,11 +157,16 @@ class Overlay:
             raise Unreachable("there is no link to that machine now", hint="see `hivemesh peers`")
         await held.wait_settled()
         if reduced := held.exchange.reduced:
-            raise Unreachable(f"the link to that machine carries only records about members now: {reduced}", hint="see `hivemesh status` on both machines")
+            raise Unreachable(
+                f"the link to that machine carries only records about members now: {reduced}",
+                hint="see `hivemesh status` on both machines",
+            )
         return await held.link.open_channel(purpose, request, bulk=bulk)
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
-        """Receive the channels that other machines open for these purposes; a service that starts again goes on with the same queue."""
+        """Receive the channels that other machines open for these purposes; a service that starts again goes on with
+        the same queue.
+        """
         return self._routes.setdefault(purposes, trio.open_memory_channel[Incoming](INCOMING_WAITING_MAX))[1]
 
     def look_for(self, node: NodeId) -> None:
@@ -273,7 +294,9 @@ class Overlay:
             if held is not None and old is not None:
                 age_s = self._read_clock().steady_s - held.since.steady_s
                 facts = LinkFacts(old.session.peer_boot, old.initiator, age_s, held.is_direct)
-                if not newer_wins(self._me, peer, facts, LinkFacts(link.session.peer_boot, link.initiator, 0, fresh.is_direct)):
+                if not newer_wins(
+                    self._me, peer, facts, LinkFacts(link.session.peer_boot, link.initiator, 0, fresh.is_direct)
+                ):
                     link.close_nowait("replaced")
                     return False
                 old.close_nowait("replaced")
@@ -347,7 +370,9 @@ class Overlay:
         return "this machine was expelled" if self._replica.me.state == "expelled" else None
 
     async def _run_membership_checks(self) -> None:
-        """Apply membership changes to links: close those of expelled machines, and adapt those whose certificates expire."""
+        """Apply membership changes to links: close those of expelled machines, and adapt those whose certificates
+        expire.
+        """
         changes = self._replica.changes({CERTIFICATE, EXPULSION, LEAVING, ROTATION})
         while True:
             for peer, held in list(self.links.items()):
@@ -357,7 +382,8 @@ class Overlay:
                 if unwanted is not None:
                     held.link.close_nowait(unwanted)
                 elif now and not before:
-                    held.link.close_nowait(now)  # This ends its channels; the next link starts with control records only.
+                    # This ends its channels; the next link starts with control records only.
+                    held.link.close_nowait(now)
                 elif before and not now:
                     await held.exchange.compare()
             self._scheduler.look()

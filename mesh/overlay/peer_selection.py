@@ -90,7 +90,8 @@ def spread(nodes: Iterable[NodeId], draw: int) -> list[NodeId]:
 
 
 def successor(me: NodeId, nodes: Sequence[NodeId]) -> NodeId | None:
-    """Return the next machine on the ring of ids: the one with the next greater id, or after the greatest the one with the smallest.
+    """Return the next machine on the ring of ids: the one with the next greater id, or after the greatest the one with
+    the smallest.
 
     Args:
         me: This machine.
@@ -100,9 +101,14 @@ def successor(me: NodeId, nodes: Sequence[NodeId]) -> NodeId | None:
 
 
 def shortlist(
-    me: NodeId, ring: Sequence[NodeId], order: Iterable[NodeId], involved: Collection[NodeId], facts: Callable[[NodeId], OtherMember]
+    me: NodeId,
+    ring: Sequence[NodeId],
+    order: Iterable[NodeId],
+    involved: Collection[NodeId],
+    facts: Callable[[NodeId], OtherMember],
 ) -> list[OtherMember]:
-    """Gather the facts of only those members that can affect :func:`choose` and :func:`with_room`, which give the same for all members.
+    """Gather the facts of only those members that can affect :func:`choose` and :func:`with_room`, which give the same
+    for all members.
 
     Args:
         me: This machine.
@@ -193,7 +199,9 @@ def surplus(me: NodeId, members: Collection[NodeId], links: Mapping[NodeId, Neig
     ring = sorted(members)
     at = bisect_right(ring, me)
     kept = {ring[at % len(ring)], ring[at - 1]}
-    idle = [n for n, link in links.items() if not link.busy and link.age_s >= SETTLE_S and n not in kept and link.links != 1]
+    idle = [
+        n for n, link in links.items() if not link.busy and link.age_s >= SETTLE_S and n not in kept and link.links != 1
+    ]
     idle.sort(key=lambda node: (-links[node].links, links[node].age_s, node))
     inbound = [node for node in idle if not links[node].dialled]
     over = sum(not link.dialled for link in links.values()) - INBOUND_MAX
@@ -203,10 +211,18 @@ def surplus(me: NodeId, members: Collection[NodeId], links: Mapping[NodeId, Neig
 
 
 def with_room(others: Iterable[OtherMember], asking: NodeId, links: Collection[NodeId]) -> list[NodeId]:
-    """List machines that another one can try instead of this one: live, reachable, with room, and without a link to this one."""
+    """List machines that another one can try instead of this one: live, reachable, with room, and without a link to
+    this one.
+    """
     named: list[NodeId] = []
     for other in others:
-        if other.node != asking and other.node not in links and other.live and other.dialable and other.links < DEGREE_MAX:
+        if (
+            other.node != asking
+            and other.node not in links
+            and other.live
+            and other.dialable
+            and other.links < DEGREE_MAX
+        ):
             named.append(other.node)
             if len(named) == NAMED_MAX:
                 break
@@ -214,7 +230,9 @@ def with_room(others: Iterable[OtherMember], asking: NodeId, links: Collection[N
 
 
 def full_reason(named: Sequence[NodeId]) -> str:
-    """Make the reason for closing a link for lack of room, with the ids of at most NAMED_MAX machines that have room."""
+    """Make the reason for closing a link for lack of room, with the ids of at most NAMED_MAX machines that
+    have room.
+    """
     return _FULL + " ".join(base32(node) for node in named[:NAMED_MAX])
 
 

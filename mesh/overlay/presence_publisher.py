@@ -19,16 +19,7 @@ from mesh.base.names import NodeId
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import PRESENCE
-from mesh.records.presence import (
-    GATHER_S,
-    LINKS_MAX,
-    REVISION,
-    TICK_S,
-    LinkDamper,
-    Presence,
-    link_mark,
-    period_s,
-)
+from mesh.records.presence import GATHER_S, LINKS_MAX, REVISION, TICK_S, LinkDamper, Presence, link_mark, period_s
 from mesh.replica.replica import Replica
 
 ADDRESS_BYTES_MAX = 80
@@ -137,7 +128,9 @@ class PresencePublisher:
                 allowance.take(self._read_clock().steady_s)
 
     def _presence(self) -> tuple[Presence, float]:
-        """Build the presence to publish now; also returns in how many seconds the next omitted link counts as stable."""
+        """Build the presence to publish now; also returns in how many seconds the next omitted link counts
+        as stable.
+        """
         running, slots = self._place.load()
         now_s = self._read_clock().steady_s
         waits_s = {peer: self._flapping.wait_s(peer, since_s, now_s) for peer, since_s in self._since_s().items()}

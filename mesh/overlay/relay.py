@@ -191,8 +191,13 @@ class RelayService:
         """List the machines that this one needs a link to, but has none."""
         if self._replica.members_now.certificates.keys() <= {self._me, *self._links}:
             return []
-        # This runs every second, and listing the members of a large mesh takes long. Only records and time make a mesh small.
-        if now_s < self._large_until_s and self._large_in is self._replica.members_now and not self._openings.any_asked(now_s):
+        # This runs every second, and listing the members of a large mesh takes long. Only records and time make a mesh
+        # small.
+        if (
+            now_s < self._large_until_s
+            and self._large_in is self._replica.members_now
+            and not self._openings.any_asked(now_s)
+        ):
             return []
         current = [m.node for m in self._replica.members() if m.state not in ("expelled", "expired")]
         small = len(current) < CIRCUIT_MESH_MAX
@@ -311,7 +316,9 @@ class RelayService:
             await channel.send(CIRCUIT_MESSAGES.encode(CircuitAnswer(reply)))
             session = responder.finish_untrusted(await pipe.receive())
             if session.peer != circuit.route[0]:
-                raise Refused("the machine that opened the circuit is not the first one of its route", reason="other_machine")
+                raise Refused(
+                    "the machine that opened the circuit is not the first one of its route", reason="other_machine"
+                )
             link = await confirm_link(pipe, session, clock=self._read_clock)
         if link is not None:
             await self._run_inside(link, circuit.route)
@@ -343,7 +350,9 @@ class RelayService:
             end(reason)
 
     async def _carry(self, circuit: Circuit, source: Channel, sink: Channel) -> str:
-        """Forward data in one direction within the bandwidth limits; returns the reason for the end, empty if there was no error."""
+        """Forward data in one direction within the bandwidth limits; returns the reason for the end, empty if there was
+        no error.
+        """
         try:
             while (message := await source.receive()) is not None:
                 wait_s = self.relay.passes(circuit, source.peer, len(message), self._now_s())

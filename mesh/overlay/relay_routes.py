@@ -182,7 +182,8 @@ def false_link(route: Route, refused: CircuitRefused) -> tuple[NodeId, NodeId] |
 
 
 class RouteBook:
-    """Decides to which machines a circuit should be opened, and remembers links that presences list although they do not exist.
+    """Decides to which machines a circuit should be opened, and remembers links that presences list although they do
+    not exist.
 
     Args:
         me: This machine.
@@ -224,7 +225,11 @@ class RouteBook:
         """
         since = {node: self._apart_since_s.get(node, now_s) for node in apart}
         self._apart_since_s = since
-        return [node for node, at_s in since.items() if now_s - at_s >= self._patience_s(node) and self._tries.may_dial(node, now_s)]
+        return [
+            node
+            for node, at_s in since.items()
+            if now_s - at_s >= self._patience_s(node) and self._tries.may_dial(node, now_s)
+        ]
 
     def _patience_s(self, node: NodeId) -> float:
         return APART_S if self._me < node or node in self._asked_s else APART_S + OTHER_SIDE_S
@@ -387,7 +392,8 @@ class RelayTable:
         self.circuits.pop(circuit.number, None)
 
     def overdue(self, around: RelayState, now_s: float) -> list[tuple[Circuit, str]]:
-        """Find the circuits to close: without traffic, with a machine that is no longer a member, or after relaying was switched off.
+        """Find the circuits to close: without traffic, with a machine that is no longer a member, or after relaying was
+        switched off.
 
         For a circuit that ends here only the membership is checked, since its inner link detects the rest.
 
@@ -404,12 +410,16 @@ class RelayTable:
                 found.append((circuit, "there was no traffic for two minutes"))
         busy = {peer for circuit in self.circuits.values() for peer in (circuit.before, circuit.after)}
         self._peer_shares = {peer: share for peer, share in self._peer_shares.items() if peer in busy}
-        self._opens = {peer: opens for peer, opens in self._opens.items() if opens and now_s - opens[-1] < OPENS_WINDOW_S}
+        self._opens = {
+            peer: opens for peer, opens in self._opens.items() if opens and now_s - opens[-1] < OPENS_WINDOW_S
+        }
         return found
 
 
 def _is_sound(route: Route, at: int, me: NodeId, peer: NodeId) -> bool:
-    """Return whether a route is valid: two links or more, without loops, and with this machine and its neighbour at the stated positions."""
+    """Return whether a route is valid: two links or more, without loops, and with this machine and its neighbour at the
+    stated positions.
+    """
     return (
         3 <= len(route) <= HOPS_MAX + 1
         and 1 <= at < len(route)

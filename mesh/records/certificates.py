@@ -98,7 +98,9 @@ class EpochBody:
 
 @dataclass(frozen=True, slots=True)
 class LeavingBody:
-    """A machine's own statement that it has left the mesh. The machine also deletes its key, so this cannot be undone."""
+    """A machine's own statement that it has left the mesh. The machine also deletes its key, so this cannot
+    be undone.
+    """
 
     at_s: Seconds
 
@@ -140,9 +142,7 @@ def sign_owner(owner_key: SigningKey, mesh: MeshId, lineage: bytes, public_key: 
     return owner_key.sign(Context.OWNER, mesh, lineage + public_key)
 
 
-def issue(
-    issuer: SigningKey, mesh: MeshId, body: CertificateBody, owner_signature: bytes | None
-) -> bytes:
+def issue(issuer: SigningKey, mesh: MeshId, body: CertificateBody, owner_signature: bytes | None) -> bytes:
     """Sign a certificate.
 
     Args:
@@ -170,9 +170,7 @@ def renewal(wire: bytes, issuer: SigningKey, mesh: MeshId, *, serial: bytes, now
         now_s: Start of the new validity.
     """
     signed, body = open_untrusted(wire)
-    fresh = replace(
-        body, issuer=node_id(issuer.public), serial=serial, not_before_s=now_s, not_after_s=now_s + LIFE_S
-    )
+    fresh = replace(body, issuer=node_id(issuer.public), serial=serial, not_before_s=now_s, not_after_s=now_s + LIFE_S)
     return issue(issuer, mesh, fresh, signed.owner_signature)
 
 
@@ -271,6 +269,16 @@ def found(
     me = node_id(node.public)
     roles = Role.MEMBER | Role.WORKER | Role.RELAY | Role.ADMIN
     body = CertificateBody(
-        node.public, owner.public, me, name, owner_name, int(roles), node_id(root.public), nonce[16:24], now_s, None, None
+        node.public,
+        owner.public,
+        me,
+        name,
+        owner_name,
+        int(roles),
+        node_id(root.public),
+        nonce[16:24],
+        now_s,
+        None,
+        None,
     )
     return genesis, issue(root, mesh, body, sign_owner(owner, mesh, me, node.public))

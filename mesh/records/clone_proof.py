@@ -2,8 +2,8 @@
 
 A machine signs its boot id in every handshake (:class:`Statement`) and in every presence. A boot id begins with the
 time of the node's start, which is later than everything any earlier boot of that home signed
-(``node.daemon.restore_mark``). So each signed statement shows that a boot was alive from its start until then, and the
-order in which statements arrive does not matter:
+(``node.base.storage.restore_mark``). So each signed statement shows that a boot was alive from its start until then,
+and the order in which statements arrive does not matter:
 
 - If a boot is alive after another one began, they ran on two machines; after a restart or a restored backup, the new
   boot begins later than anything the old one signed.
@@ -96,7 +96,9 @@ def boot_start_ms(boot: bytes) -> int:
 
 
 def make_counter(elapsed_s: float, number: int) -> int:
-    """Make a handshake's counter: seconds since the node's start in the upper bits, the handshake's number in the lower 32."""
+    """Make a handshake's counter: seconds since the node's start in the upper bits, the handshake's number in the lower
+    32.
+    """
     return (int(elapsed_s) & 0x3FFFFFFF) << 32 | (number & 0xFFFFFFFF)
 
 
@@ -146,7 +148,9 @@ def sign_of(source: Statement | Record) -> SignOfLife | None:
 
 
 def conflict(one: SignOfLife, other: SignOfLife) -> bool:
-    """Return whether two signs of life under one key can only come from two machines, which proves a cloned identity; their order does not matter."""
+    """Return whether two signs of life under one key can only come from two machines, which proves a cloned identity;
+    their order does not matter.
+    """
     if one.boot != other.boot:
         first, second = sorted((one, other), key=lambda sign: (sign.start_ms, -sign.end_ms))
         return first.end_ms - second.start_ms >= OVERLAP_MS_MIN

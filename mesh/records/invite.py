@@ -103,17 +103,24 @@ def _read_signed_untrusted(raw: bytes) -> InviteBody:
     if not verify(body.issuer_key, Context.INVITE, body.mesh, signed.body, signed.signature):
         raise Malformed("the invite is not signed by its issuer")
     if body.version != VERSION or body.roles & Role.ADMIN:
-        raise BadInvite("this invite was made by another version of hivemesh", reason="version", hint="update hivemesh on both machines")
+        raise BadInvite(
+            "this invite was made by another version of hivemesh",
+            reason="version",
+            hint="update hivemesh on both machines",
+        )
     return body
 
 
 _WRAPPING = "\"'`>\\|\u2502\u2018\u2019\u201c\u201d\u201e\u00ab\u00bb\u00ad\u200b\u200c\u200d\u2060\ufeff"
-"""Quotes, the marks of quoted, continued and framed lines, and the invisible characters at which chat programs break long words."""
+"""Quotes, the marks of quoted, continued and framed lines, and the invisible characters at which chat programs break
+long words.
+"""
 _AROUND = re.compile(r"^[^\w-]+|(?<=[\w-])[^\w-]+$")
 
 
 def read_link_untrusted(text: str) -> InviteBody:
-    """Parse a pasted invite link; spaces, line breaks, quotes, typographic dashes and punctuation around it are tolerated.
+    """Parse a pasted invite link; spaces, line breaks, quotes, typographic dashes and punctuation around it are
+    tolerated.
 
     Args:
         text: Untrusted text.
@@ -125,13 +132,20 @@ def read_link_untrusted(text: str) -> InviteBody:
         BadInvite: The text is mistyped, cut short or changed, or is not a link.
     """
     if len(text) > 8 * LINK_CHARS_MAX:
-        raise BadInvite("that is too long to be an invite", reason="not_an_invite", hint="paste the link that `hivemesh invite` printed")
+        raise BadInvite(
+            "that is too long to be an invite",
+            reason="not_an_invite",
+            hint="paste the link that `hivemesh invite` printed",
+        )
     for dash in "\u2010\u2011\u2012\u2013\u2014\u2015\u2212":
         text = text.replace(dash, "-")
-    # Around the link any punctuation goes, as the full stop of a sentence; inside it only what the wrapping of lines adds.
+    # Around the link any punctuation goes, as the full stop of a sentence; inside it only what the wrapping of lines
+    # adds.
     clean = _AROUND.sub("", "".join(c for c in text if not (c.isspace() or c in _WRAPPING)))
     if not clean.startswith(PREFIX) or len(clean) > LINK_CHARS_MAX:
-        raise BadInvite("that is not an invite link", reason="not_an_invite", hint="paste the whole link; it starts with hmi_")
+        raise BadInvite(
+            "that is not an invite link", reason="not_an_invite", hint="paste the whole link; it starts with hmi_"
+        )
     coded = clean[len(PREFIX) :]
     try:
         raw = base64.b64decode(coded + "=" * (-len(coded) % 4), altchars=b"-_", validate=True)

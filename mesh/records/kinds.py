@@ -145,7 +145,9 @@ _TABLE = (
     KindRule(COPY_PROOF, "copy proof", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _ANYONE), False, DAY_MS, 16, 2560),
     KindRule(FLEET_EPOCH, "fleet epoch", Category.CONTROL, {Role.MEMBER: _OWN}, False, None, 64, 128),
     KindRule(LEAVING, "leaving", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 1, 64, terminal=True),
-    KindRule(SUCCESSION, "succession", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 4, 512, terminal=True),
+    KindRule(
+        SUCCESSION, "succession", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 4, 512, terminal=True
+    ),
     KindRule(PRESENCE, "presence", Category.PRESENCE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 3_600_000, 1, 1024),
     KindRule(SESSION, "session", Category.INVENTORY, {Role.MEMBER: _OWN}, False, 900_000, 256, 2304),
     KindRule(WAITING, "waiting", Category.INVENTORY, {Role.MEMBER: _OWN, Role.WORKER: _OWN}, False, 900_000, 64, 2304),
@@ -156,7 +158,9 @@ _TABLE = (
     KindRule(LAST_LOOK, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(TERMINAL, "terminal", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(CHECKOUT, "checkout", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(TERMINAL_ACCESS, "terminal access", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(
+        TERMINAL_ACCESS, "terminal access", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512
+    ),
     KindRule(AUDIT_HEAD, "audit head", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(HOLD, "hold", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(SPEND, "spend", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),

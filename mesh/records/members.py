@@ -54,7 +54,9 @@ class Replaced(Refused):
     """
 
     def __init__(self, message: str, *, proof: bytes) -> None:
-        super().__init__(message, reason="replaced", hint="the machine has a newer key; a copy of it needs a new invite")
+        super().__init__(
+            message, reason="replaced", hint="the machine has a newer key; a copy of it needs a new invite"
+        )
         self.proof = proof
 
 
@@ -103,8 +105,10 @@ class Members:
         self.owners: frozenset[OwnerId] = frozenset()
         """All owners whose key signed for a machine, including machines that were expelled or have left."""
         self._confirmed: set[tuple[NodeId, OwnerId]] = set()
-        """Machines whose owner is confirmed, because the root or an admin machine of that owner issued a certificate."""
-        # Order matters: the root's certificates make the admins; then expulsions and rotations; then what the remaining admins issued.
+        """Machines whose owner is confirmed, because the root or an admin machine of that owner issued a certificate.
+        """
+        # Order matters: the root's certificates make the admins; then expulsions and rotations; then what the remaining
+        # admins issued.
         for record in certificates:
             if record.author == self.root:
                 self._take_certificate(record)
@@ -190,7 +194,11 @@ class Members:
             self._until[record.author] = min(ended.until, self._until.get(record.author, ended.until))
             self._followers.setdefault(record.author, set()).add(new)
             follower = self.certificates.get(new)
-            if follower is not None and follower.issuer == self.root and follower.lineage == self._lineage(record.author):
+            if (
+                follower is not None
+                and follower.issuer == self.root
+                and follower.lineage == self._lineage(record.author)
+            ):
                 self._kept_of_retired.setdefault(record.author, set()).update(ended.keep)
 
     def _settle_rotations(self) -> None:
@@ -227,13 +235,18 @@ class Members:
     def _settle_owners(self) -> None:
         """Mark machines as having an unproven owner if the owner's key that signed for them may be stolen.
 
-        An attacker with a stolen owner key can join through another person's admin machine and prove that key. So a machine
-        belongs to its owner only if the root, or an admin machine of that owner, issued a certificate for it or for a key that
-        it replaced. An owner without any such machine may have one machine without that confirmation.
+        An attacker with a stolen owner key can join through another person's admin machine and prove that key. So a
+        machine belongs to its owner only if the root, or an admin machine of that owner, issued a certificate for it or
+        for a key that it replaced. An owner without any such machine may have one machine without that confirmation.
         """
         self.owners = frozenset(c.owner for c in self.certificates.values() if c.owner_proven)
         confirmed = {owner for _, owner in self._confirmed}
-        older = {new: old for old, named in self._followers.items() for new in named if self._lineage(new) == self._lineage(old)}
+        older = {
+            new: old
+            for old, named in self._followers.items()
+            for new in named
+            if self._lineage(new) == self._lineage(old)
+        }
         claims: dict[OwnerId, set[NodeId]] = {}
         unconfirmed = []
         for certified in self.certificates.values():
@@ -248,11 +261,15 @@ class Members:
                 self.certificates[certified.node] = replace(certified, owner=nobody(certified.node), owner_proven=False)
 
     def ended(self) -> dict[NodeId, int]:
-        """Keys that were replaced by a rotation, each with the greatest version of a record that is still accepted from it."""
+        """Keys that were replaced by a rotation, each with the greatest version of a record that is still accepted from
+        it.
+        """
         return self._until
 
     def current(self, node: NodeId) -> NodeId:
-        """Return a machine's current key, given any key it ever had. If two new keys were certified to replace the given one, it is returned itself."""
+        """Return a machine's current key, given any key it ever had. If two new keys were certified to replace the
+        given one, it is returned itself.
+        """
         seen = {node}
         while (following := self._follower.get(node)) is not None and following not in seen:
             node = following
@@ -264,7 +281,9 @@ class Members:
         return self.current(one) == self.current(other)
 
     def lineage_of(self, node: NodeId) -> list[NodeId]:
-        """List all keys that a machine has had, the given one first; the dialer also tries addresses known for earlier keys."""
+        """List all keys that a machine has had, the given one first; the dialer also tries addresses known for earlier
+        keys.
+        """
         return [node, *(other for other in self._kin.get(self._lineage(node), ()) if other != node)]
 
     def asking(self, old: NodeId) -> list[PendingRotation]:
@@ -274,7 +293,11 @@ class Members:
     def let_in(self, old: NodeId) -> set[NodeId]:
         """List the new keys that were certified to replace a machine's old key."""
         lineage = self._lineage(old)
-        return {n for n in self._followers.get(old, ()) if n in self.certificates and self.certificates[n].lineage == lineage}
+        return {
+            n
+            for n in self._followers.get(old, ())
+            if n in self.certificates and self.certificates[n].lineage == lineage
+        }
 
     def rotation_to(self, node: NodeId) -> Record | None:
         """Find the rotation record that made a key its machine's current one; None for the first key."""
@@ -289,7 +312,9 @@ class Members:
         return certified.lineage if certified is not None else node
 
     def _is_orphaned(self, certified: Certified, issuer: Certified | None = None) -> bool:
-        """Return whether a certificate is void: its issuer was expelled or replaced its key, and the certificate was not listed then as one to keep."""
+        """Return whether a certificate is void: its issuer was expelled or replaced its key, and the certificate was
+        not listed then as one to keep.
+        """
         if certified.issuer == self.root:
             return False
         lineage = issuer.lineage if issuer is not None else self._lineage(NodeId(certified.issuer))
@@ -298,7 +323,9 @@ class Members:
         return self._is_left_behind(certified)
 
     def _is_left_behind(self, certified: Certified) -> bool:
-        """Return whether a certificate is void because its issuer replaced its key without listing the certificate as one to keep."""
+        """Return whether a certificate is void because its issuer replaced its key without listing the certificate as
+        one to keep.
+        """
         kept = self._kept_of_retired.get(NodeId(certified.issuer))
         return kept is not None and certified.fingerprint not in kept
 
@@ -355,9 +382,13 @@ class Members:
         if known is not None and (reissued or self._is_left_behind(certified)) and not self._is_orphaned(known):
             certified, issuer = known, None  # The peer does not know yet that the certificate it presents is void.
         if self.is_out(certified, issuer):
-            raise Expelled(f"{certified.name} was expelled from this mesh", proof=self._proof_against(certified, issuer))
+            raise Expelled(
+                f"{certified.name} was expelled from this mesh", proof=self._proof_against(certified, issuer)
+            )
         if certified.node in self.retired:
-            raise Replaced(f"{certified.name} has replaced this key by a new one", proof=self.retired[certified.node].wire)
+            raise Replaced(
+                f"{certified.name} has replaced this key by a new one", proof=self.retired[certified.node].wire
+            )
         if certified.node in self.left:
             raise Refused(f"{certified.name} has left this mesh", reason="left")
         if now_s + CLOCK_SKEW_S < certified.not_before_s:
@@ -367,7 +398,8 @@ class Members:
         return certified
 
     def is_out(self, certified: Certified, issuer: Certified | None = None) -> bool:
-        """Return whether a machine was expelled, or its certificate became void when the issuer was expelled or replaced its key.
+        """Return whether a machine was expelled, or its certificate became void when the issuer was expelled or
+        replaced its key.
 
         Args:
             certified: The machine's certificate.
@@ -397,7 +429,9 @@ class Members:
         return certified if due and life_s >= LIFE_S else None
 
     def may_renew(self, certified: Certified) -> bool:
-        """Return whether an admin may renew a certificate: not that of an admin, nor of a machine that was expelled, has left or has contradictory certificates."""
+        """Return whether an admin may renew a certificate: not that of an admin, nor of a machine that was expelled,
+        has left or has contradictory certificates.
+        """
         by_admin = certified.issuer != self.root and not certified.roles & Role.ADMIN
         return by_admin and not self.is_out(certified) and certified.node not in self.frozen | self.left
 
@@ -406,7 +440,9 @@ class Members:
 
         Those of expelled admins come last, so that they are known but never the newest.
         """
-        commitments = [(r, c) for r, c in self._epochs if r.kind == EPOCH and (r.author == self.root or self._is_admin(r.author))]
+        commitments = [
+            (r, c) for r, c in self._epochs if r.kind == EPOCH and (r.author == self.root or self._is_admin(r.author))
+        ]
         commitments.sort(key=lambda pair: (self._counts(pair[0].author), pair[0].order), reverse=True)
         return [(commitment, record.version) for record, commitment in commitments]
 
@@ -431,7 +467,14 @@ class Members:
             return Author(self.genesis.root_key, Role(0), OwnerId(bytes(16)), root=True, expelled=False)
         if node not in self._authors and (certified := self.certificates.get(node)) is not None:
             owner = nobody(node) if node in self.frozen else certified.owner
-            self._authors[node] = Author(certified.public_key, certified.roles, owner, root=False, expelled=self.is_out(certified), until=self._until.get(node))
+            self._authors[node] = Author(
+                certified.public_key,
+                certified.roles,
+                owner,
+                root=False,
+                expelled=self.is_out(certified),
+                until=self._until.get(node),
+            )
         return self._authors.get(node)
 
     def chain_of(self, node: NodeId) -> tuple[bytes, ...]:

@@ -55,11 +55,17 @@ def read_words(text: str) -> SigningKey:
     """
     words = text.lower().split()
     if len(words) != WORDS:
-        raise Usage(f"the root key has {WORDS} words; {min(len(words), 1000)} were given", hint="write all of them, in order, with spaces between")
+        raise Usage(
+            f"the root key has {WORDS} words; {min(len(words), 1000)} were given",
+            hint="write all of them, in order, with spaces between",
+        )
     try:
         seed = bytes(Mnemonic("english").to_entropy(words))
     except (ValueError, LookupError):
-        raise Usage("those words are not a root key: one is misspelled or in the wrong place", hint="compare each word with the ones you wrote down") from None
+        raise Usage(
+            "those words are not a root key: one is misspelled or in the wrong place",
+            hint="compare each word with the ones you wrote down",
+        ) from None
     assert len(seed) == KEY_BYTES
     return SigningKey(seed)
 
@@ -96,11 +102,15 @@ def read_file_untrusted(text: str, mesh: MeshId, root: NodeId) -> list[Record]:
     if body.mesh != mesh:
         raise Usage("that file belongs to another mesh", hint="apply it on a machine of the mesh it was made for")
     if any(record.author != root for record in records):
-        raise Usage("that file contains records that the root key did not sign", hint="make one: hivemesh mesh root sign")
+        raise Usage(
+            "that file contains records that the root key did not sign", hint="make one: hivemesh mesh root sign"
+        )
     return records
 
 
-def expel(root: SigningKey, mesh: MeshId, lineage: bytes, keep: Sequence[bytes], *, wall_ms: int, newest: int) -> Record:
+def expel(
+    root: SigningKey, mesh: MeshId, lineage: bytes, keep: Sequence[bytes], *, wall_ms: int, newest: int
+) -> Record:
     """Sign the expulsion of a machine. Its statements about others, its own expulsions included, no longer count.
 
     Args:
@@ -112,7 +122,11 @@ def expel(root: SigningKey, mesh: MeshId, lineage: bytes, keep: Sequence[bytes],
         newest: The greatest version that the root key is known to have used.
     """
     if len(keep) > KEEP_MAX:
-        raise Refused(f"that machine issued {len(keep)} certificates; an expulsion can keep at most {KEEP_MAX} of them valid", reason="limit", hint="let another admin issue the others again")
+        raise Refused(
+            f"that machine issued {len(keep)} certificates; an expulsion can keep at most {KEEP_MAX} of them valid",
+            reason="limit",
+            hint="let another admin issue the others again",
+        )
     return make(root, mesh, EXPULSION, lineage, next_version(wall_ms, newest), encode(Expulsion(lineage, tuple(keep))))
 
 
@@ -131,8 +145,17 @@ def promote(root: SigningKey, mesh: MeshId, member: Certified, serial: bytes, *,
     roles = int(Role(old.roles) | Role.ADMIN | Role.MEMBER)
     from_s = min(old.not_before_s, wall_ms // 1000)
     body = CertificateBody(
-        old.public_key, old.owner_key, old.lineage, old.name, old.owner_name, roles, node_id(root.public), serial, from_s, None, None
+        old.public_key,
+        old.owner_key,
+        old.lineage,
+        old.name,
+        old.owner_name,
+        roles,
+        node_id(root.public),
+        serial,
+        from_s,
+        None,
+        None,
     )
     wire = issue(root, mesh, body, signed.owner_signature)
     return make(root, mesh, CERTIFICATE, member.node, next_version(wall_ms, newest), wire)
-

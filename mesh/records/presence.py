@@ -23,7 +23,9 @@ from mesh.base.names import NodeId
 from mesh.records.record import Record
 
 REVISION = 4
-"""Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons, 3 terminals."""
+"""Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons, 3
+terminals.
+"""
 PERIOD_S_MIN = 30.0
 """The shortest interval between two regular presence records of a machine; larger meshes use a longer one."""
 LIVE_PERIODS = 2.5
@@ -72,7 +74,9 @@ class Presence:
     running: Annotated[int, Range(0, 10_000)]
     slots: Annotated[int, Range(0, 10_000)]
     revision: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
-    clusters: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(CLUSTERS_MAX)] = field(default=(), metadata=LATER)
+    clusters: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(CLUSTERS_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,13 +240,16 @@ class OutageDetector:
         presences: Mapping[NodeId, SeenPresence],
         now_s: float,
     ) -> dict[NodeId, str]:
-        """Compute the liveness of every other member as :func:`states` does; while this machine's view may be out of date, live ones stay live."""
+        """Compute the liveness of every other member as :func:`states` does; while this machine's view may be out of
+        date, live ones stay live.
+        """
         found = states(me, members, linked, presences, now_s)
         self._before = keep_live(self._before, found) if self.holds(linked, presences, now_s) else found
         return self._before
 
     def holds(self, linked: Collection[NodeId], presences: Mapping[NodeId, SeenPresence], now_s: float) -> bool:
-        """Return whether this machine's view may be out of date: it slept or lagged, or most neighbours' presences are old.
+        """Return whether this machine's view may be out of date: it slept or lagged, or most neighbours' presences are
+        old.
 
         Args:
             linked: The machines it has a link to now.
@@ -265,7 +272,8 @@ def keep_live(before: Mapping[NodeId, str], found: Mapping[NodeId, str]) -> dict
 
 @dataclass(slots=True)
 class LinkDamper:
-    """Decides when a link is published in the presence record: at once, or after a delay if that machine's last link just ended.
+    """Decides when a link is published in the presence record: at once, or after a delay if that machine's last link
+    just ended.
 
     This damps unstable links. At most ``kept_max`` machines with a recently ended link are remembered.
     """

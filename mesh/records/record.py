@@ -166,7 +166,9 @@ class Author:
 
 
 def is_kept_after_rotation(kind: int) -> bool:
-    """Return whether records of a kind are stored although their author has rotated to another key; :class:`Members` decides if they count."""
+    """Return whether records of a kind are stored although their author has rotated to another key; :class:`Members`
+    decides if they count.
+    """
     return kind in KEPT_IF_EXPELLED or rule_of(kind).terminal
 
 
@@ -189,9 +191,7 @@ def expires_ms(rule: KindRule, version: int) -> int | None:
     return None if rule.life_ms is None else version_ms(version) + rule.life_ms
 
 
-def admit(
-    record: Record, *, mesh: MeshId, author_of: AuthorOf, bodies: dict[int, BodyCheck], now_ms: int
-) -> Verdict:
+def admit(record: Record, *, mesh: MeshId, author_of: AuthorOf, bodies: dict[int, BodyCheck], now_ms: int) -> Verdict:
     """Decide whether a record may be stored, shown and forwarded.
 
     It depends on signature, certificate chain and role, not on whether the author's certificate has expired: otherwise
@@ -250,8 +250,10 @@ def check_rights(record: Record, author: Author, author_of: AuthorOf, bodies: di
         except MeshError:
             return Verdict.UNSOUND
     if not record.body:
-        # A tombstone withdraws its author's own record. Terminal kinds cannot be withdrawn. Records of the root's kinds can only be
-        # replaced: otherwise an admin could withdraw a machine's certificate, which excludes it without a visible expulsion.
+        # A tombstone withdraws its author's own record. Terminal kinds cannot be withdrawn. Records of the root's kinds
+        # can only be replaced: otherwise an admin could withdraw a machine's certificate, which excludes it without a
+        # visible
+        # expulsion.
         allowed = not (rule.terminal or rule.root) and any(author.roles & role for role in rule.authors)
     elif author.root:
         allowed = rule.root

@@ -118,7 +118,9 @@ def asked_by(author: NodeId, body: bytes, mesh: MeshId) -> SuccessionBody | None
         mesh: The mesh.
     """
     parsed = _parse_body(author, SuccessionBody, body, SUCCESSION_BYTES_MAX)
-    if parsed is None or not verify(parsed.new_key, Context.SUCCESSION, mesh, parsed.old_key + parsed.new_key, parsed.new_signature):
+    if parsed is None or not verify(
+        parsed.new_key, Context.SUCCESSION, mesh, parsed.old_key + parsed.new_key, parsed.new_signature
+    ):
         return None
     return parsed
 
@@ -133,7 +135,13 @@ def ended_by(author: NodeId, body: bytes, mesh: MeshId) -> RotationBody | None:
         mesh: The mesh.
     """
     parsed = _parse_body(author, RotationBody, body, ROTATION_BYTES_MAX)
-    if parsed is None or not verify(parsed.new_key, Context.ROTATION, mesh, _ended(parsed.old_key, parsed.new_key, parsed.until, parsed.keep), parsed.new_signature):
+    if parsed is None or not verify(
+        parsed.new_key,
+        Context.ROTATION,
+        mesh,
+        _ended(parsed.old_key, parsed.new_key, parsed.until, parsed.keep),
+        parsed.new_signature,
+    ):
         return None
     return parsed
 
@@ -147,7 +155,14 @@ def owner_signature_of(parsed: SuccessionBody, old: Certified, mesh: MeshId) -> 
 
 
 def successor(
-    old: Certified, new_key: bytes, owner_signature: bytes | None, issuer: SigningKey, mesh: MeshId, *, serial: bytes, now_s: int
+    old: Certified,
+    new_key: bytes,
+    owner_signature: bytes | None,
+    issuer: SigningKey,
+    mesh: MeshId,
+    *,
+    serial: bytes,
+    now_s: int,
 ) -> bytes:
     """Issue the certificate of a machine's new key: same machine id, name, owner and roles.
 
@@ -169,7 +184,13 @@ def successor(
     if end_s is not None and end_s - body.not_before_s >= LIFE_S:
         end_s = now_s + LIFE_S
     fresh = replace(
-        body, public_key=new_key, issuer=node_id(issuer.public), serial=serial, not_before_s=now_s, not_after_s=end_s, invite=None
+        body,
+        public_key=new_key,
+        issuer=node_id(issuer.public),
+        serial=serial,
+        not_before_s=now_s,
+        not_after_s=end_s,
+        invite=None,
     )
     return issue(issuer, mesh, fresh, owner_signature)
 

@@ -2,8 +2,9 @@
 
 A body for all of an owner's machines is encrypted with the owner's group key, which a machine gets when it joins as the
 owner's own. A body for one machine is encrypted with a key that its author and that machine derive from their own keys.
-A worker that may not read gets the worker key in its place, which follows from the first group key and opens only holds and quotas.
-Everybody else sees only that a record exists. A body copied into another author's record cannot be decrypted.
+A worker that may not read gets the worker key in its place, which follows from the first group key and opens only holds
+and quotas. Everybody else sees only that a record exists. A body copied into another author's record cannot be
+decrypted.
 """
 
 from __future__ import annotations
@@ -22,7 +23,9 @@ _STAND_IN = b"stand-in"
 
 
 def stand_in_key(first: bytes, *, is_worker: bool) -> bytes:
-    """Derive the key that a machine which may not read gets instead of the first group key: the worker key, or one that opens nothing."""
+    """Derive the key that a machine which may not read gets instead of the first group key: the worker key, or one that
+    opens nothing.
+    """
     return derive(first, "worker key" if is_worker else "relay key")[: -len(_STAND_IN)] + _STAND_IN
 
 
@@ -75,7 +78,8 @@ class FleetSealer:
         return first if is_stand_in(first) else stand_in_key(first, is_worker=True)
 
     def unseal(self, body: bytes, author: NodeId) -> bytes | None:
-        """Decrypt a record's body; None where it is another owner's, was changed, or was encrypted with a group key that is missing here.
+        """Decrypt a record's body; None where it is another owner's, was changed, or was encrypted with a group key
+        that is missing here.
 
         Args:
             body: A record's body.
@@ -110,7 +114,15 @@ class AddressedSealer:
         entropy: Source of randomness.
     """
 
-    def __init__(self, fleet: FleetSealer, key: SigningKey, me: NodeId, member: Callable[[NodeId], Member | None], *, entropy: Entropy) -> None:
+    def __init__(
+        self,
+        fleet: FleetSealer,
+        key: SigningKey,
+        me: NodeId,
+        member: Callable[[NodeId], Member | None],
+        *,
+        entropy: Entropy,
+    ) -> None:
         self._fleet = fleet
         self._key = key
         self._me = me
@@ -139,7 +151,9 @@ class AddressedSealer:
         return encode(SealedBody(0, seal(key, plain, entropy=self._entropy)))
 
     def unseal(self, body: bytes, author: NodeId) -> bytes | None:
-        """Decrypt a record's body that is for this machine or for all machines of its owner; None where it is for others, or was changed."""
+        """Decrypt a record's body that is for this machine or for all machines of its owner; None where it is for
+        others, or was changed.
+        """
         plain = self._fleet.unseal(body, author)
         key = self._shared(author, author, self._me) if plain is None else None
         if key is None:
@@ -162,4 +176,6 @@ class AddressedSealer:
 
 def _check_size(plain: bytes) -> None:
     if len(plain) > SEALED_PLAIN_BYTES_MAX:
-        raise Refused(f"{len(plain)} bytes are too many for one record (at most {SEALED_PLAIN_BYTES_MAX})", reason="limit")
+        raise Refused(
+            f"{len(plain)} bytes are too many for one record (at most {SEALED_PLAIN_BYTES_MAX})", reason="limit"
+        )

@@ -1,4 +1,5 @@
-"""Index of the stored records by category, for comparing stores: a hash of the content, the size, and the records in order.
+"""Index of the stored records by category, for comparing stores: a hash of the content, the size, and the records in
+order.
 
 The hash is kept per bucket (the first byte of the id), so that opening a link costs the same however large the store
 is: triggers count the changes of each bucket, and only changed buckets are read again. It hashes the list of all ids
@@ -38,7 +39,7 @@ SCHEMA = """
     CREATE TRIGGER record_went AFTER DELETE ON record BEGIN
       INSERT INTO bucket VALUES (OLD.lane, substr(OLD.id,1,1), 1) ON CONFLICT DO UPDATE SET changes=changes+1;
     END;
-    """
+    """  # noqa: E501
 """SQL migration of the table of records: moves grants to a category of their own, and stores rows outside the index
 of ids, which halves the cost of a new record."""
 
@@ -56,7 +57,9 @@ Beyond that, all records of the category are read in version order, in which the
 
 
 def _skew_ms(category: Category) -> int:
-    """Return how long before its expiry a record is no longer offered to peers, in ms; 0 for categories with short-lived records."""
+    """Return how long before its expiry a record is no longer offered to peers, in ms; 0 for categories with
+    short-lived records.
+    """
     return 0 if category in (Category.PRESENCE, Category.INVENTORY) else SKEW_MS
 
 
@@ -95,7 +98,9 @@ class CategoryIndexes:
 
     def items(self, category: Category) -> list[tuple[int, bytes]]:
         """List the records of a category that are offered to peers now, as (version, id) in ascending order."""
-        rows = self._reader.execute(f"SELECT version, id FROM record WHERE {_OFFERED} ORDER BY version, id", self._condition(category))
+        rows = self._reader.execute(
+            f"SELECT version, id FROM record WHERE {_OFFERED} ORDER BY version, id", self._condition(category)
+        )
         return list(rows)
 
     def size(self, category: Category) -> int:
@@ -156,7 +161,9 @@ class CategoryIndexes:
         row = self._reader.execute("SELECT sum(changes) FROM bucket WHERE lane=?", (category.value,)).fetchone()
         total = int(row[0] or 0) if row else 0
         if total != kept.total:
-            for byte, changes in self._reader.execute("SELECT byte, changes FROM bucket WHERE lane=?", (category.value,)):
+            for byte, changes in self._reader.execute(
+                "SELECT byte, changes FROM bucket WHERE lane=?", (category.value,)
+            ):
                 if kept.changes.get(byte) != changes:
                     kept.changes[byte] = changes
                     stale.add(byte)
@@ -177,7 +184,14 @@ class CategoryIndexes:
         rows = self._reader.execute(
             "SELECT id FROM record WHERE lane=? AND expires_ms>? AND expires_ms<=?"
             " UNION ALL SELECT id FROM record WHERE lane=? AND version>? AND version<=?",
-            (category.value, early_ms + skew_ms, late_ms + skew_ms, category.value, _newest(early_ms), _newest(late_ms)),
+            (
+                category.value,
+                early_ms + skew_ms,
+                late_ms + skew_ms,
+                category.value,
+                _newest(early_ms),
+                _newest(late_ms),
+            ),
         )
         return {row[0][:1] for row in rows}
 
@@ -190,7 +204,9 @@ class CategoryIndexes:
     def wires(self, names: Iterable[bytes]) -> list[bytes]:
         """Return the encoded records whose ids begin with these bytes (their names); missing ones are left out."""
         wanted = dict.fromkeys(names)  # Send each record once, or a small request could cause a large answer.
-        found = (self._reader.execute("SELECT wire FROM record WHERE id>=? AND id<=?", _named(n)).fetchone() for n in wanted)
+        found = (
+            self._reader.execute("SELECT wire FROM record WHERE id>=? AND id<=?", _named(n)).fetchone() for n in wanted
+        )
         return [row[0] for row in found if row is not None]
 
 

@@ -98,10 +98,16 @@ class MemberDirectory:
         return self._member(certified, "live" if node in self._linked() else self._states(now).get(node, "live"), now)
 
     def is_expired(self, node: NodeId) -> bool:
-        """Return whether a machine's state is ``expired``, without computing who is live, which takes long in a large mesh."""
+        """Return whether a machine's state is ``expired``, without computing who is live, which takes long in a large
+        mesh.
+        """
         members, own = self._current_members(), self._own()
         certified = own if node == own.node else members.certificates.get(node)
-        if certified is None or certified.not_after_s is None or self._read_clock().wall_ms // 1000 <= certified.not_after_s:
+        if (
+            certified is None
+            or certified.not_after_s is None
+            or self._read_clock().wall_ms // 1000 <= certified.not_after_s
+        ):
             return False
         return not members.is_out(certified) and node not in members.left
 
@@ -115,28 +121,48 @@ class MemberDirectory:
         return sorted((self._member(c, states.get(c.node, "gone"), now) for c in there), key=lambda m: (m.name, m.node))
 
     def member_ids(self) -> Sequence[NodeId]:
-        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they change."""
+        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they
+        change.
+        """
         members, now_s = self._current_members(), self._read_clock().wall_ms // 1000
         known_for, ephemeral, (over, ids) = self._ids
         if known_for is not members or over != sum(is_over(c, now_s) for c in ephemeral):
             unseen = members.hidden | members.left | {self._own().node}
             others = [c for node, c in members.certificates.items() if node not in unseen and not members.is_out(c)]
-            ephemeral, ids = [c for c in others if _is_ephemeral(c)], tuple(sorted(c.node for c in others if not is_over(c, now_s)))
+            ephemeral, ids = (
+                [c for c in others if _is_ephemeral(c)],
+                tuple(sorted(c.node for c in others if not is_over(c, now_s))),
+            )
             self._ids = (members, ephemeral, (len(others) - len(ids), ids))
         return ids
 
     def _states(self, now: Now) -> dict[NodeId, str]:
         """Compute every machine's state. The result is cached briefly, since one command asks for every member."""
         linked, members, cached = frozenset(self._linked()), self._current_members(), self._cached
-        if cached is None or cached.members is not members or now.steady_s >= cached.until_s or not self._is_close(cached, linked):
+        if (
+            cached is None
+            or cached.members is not members
+            or now.steady_s >= cached.until_s
+            or not self._is_close(cached, linked)
+        ):
             # Ignore presences of machines that are out: they do not show that another machine is reachable.
-            counted = [node for node, c in members.certificates.items() if not members.is_out(c) and node not in members.left]
+            counted = [
+                node for node, c in members.certificates.items() if not members.is_out(c) and node not in members.left
+            ]
             found = self.outage.judge(self._own().node, counted, linked, self._newest, now.steady_s)
-            cached = self._cached = _Liveness(members, linked, len(self._newest), now.steady_s + max(CACHED_S, CACHED_S_A_MEMBER * len(counted)), found)
+            cached = self._cached = _Liveness(
+                members,
+                linked,
+                len(self._newest),
+                now.steady_s + max(CACHED_S, CACHED_S_A_MEMBER * len(counted)),
+                found,
+            )
         return cached.states
 
     def _is_close(self, cached: _Liveness, linked: frozenset[NodeId]) -> bool:
-        """Return whether cached states still serve; in a large mesh they do unless this machine is just finding or losing the others."""
+        """Return whether cached states still serve; in a large mesh they do unless this machine is just finding or
+        losing the others.
+        """
         if len(cached.members.certificates) <= LARGE_MESH:
             return cached.linked == linked
         return bool(cached.linked) == bool(linked) and len(self._newest) <= 2 * cached.presences
@@ -150,7 +176,11 @@ class MemberDirectory:
         linked, members = node in self._linked(), self._current_members()
         if linked:
             state = "live"
-        elif state == "gone" and node not in self._seen_ms and now.wall_ms // 1000 - certified.not_before_s < JUST_JOINED_S:
+        elif (
+            state == "gone"
+            and node not in self._seen_ms
+            and now.wall_ms // 1000 - certified.not_before_s < JUST_JOINED_S
+        ):
             state = "stale"  # It joined moments ago, and its first presence has not arrived yet.
         if members.is_out(certified):
             state = "expelled"

@@ -32,7 +32,8 @@ class Equivocations:
         """Authors that equivocated, with the time in ms at which this machine noticed it."""
 
     async def note(self, one: Record, other: Record, now: Now) -> None:
-        """Store two different records with one version as proof against their author; does nothing if there is a proof about that machine already.
+        """Store two different records with one version as proof against their author; does nothing if there is a proof
+        about that machine already.
 
         If cancelled: the proof may be missing; the next such pair is as good.
         """

@@ -84,7 +84,9 @@ class ForgottenMachines:
         await self._merge()
 
     async def run(self) -> None:
-        """Store what this owner's machines have forgotten, and renew the records before they expire, until cancelled."""
+        """Store what this owner's machines have forgotten, and renew the records before they expire, until
+        cancelled.
+        """
         changes = self._replica.changes({FORGOTTEN})
         while True:
             try:
@@ -113,7 +115,11 @@ class ForgottenMachines:
         known = dict(self._at_ms)
         for node, (at_ms, _) in self._records().items():
             known[node] = max(at_ms, known.get(node, 0))
-        known = {node: at_ms for node, at_ms in self._newest(known, MACHINES_MAX) if node in self._replica.members_now.certificates}
+        known = {
+            node: at_ms
+            for node, at_ms in self._newest(known, MACHINES_MAX)
+            if node in self._replica.members_now.certificates
+        }
         if known != self._at_ms:
             stored = encode(_Stored(tuple(_Machine(*item) for item in known.items())))
             await self._database.write(lambda connection: store.put_fact(connection, _FACT, stored))

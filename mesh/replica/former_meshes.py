@@ -19,7 +19,9 @@ from mesh.replica import store
 FORMER_MAX = 4
 """Maximum number of former meshes whose members are notified; beyond that the first one is forgotten."""
 FORMER_KEYS_MAX = 8
-"""Maximum number of network keys that are kept of a former mesh, the newest; members that only have older ones are not notified."""
+"""Maximum number of network keys that are kept of a former mesh, the newest; members that only have older ones are not
+notified.
+"""
 FORMER_MS = 90 * DAY_MS
 """Time for which the members of a former mesh are notified."""
 _FACT = "former meshes"

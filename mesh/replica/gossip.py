@@ -1,4 +1,5 @@
-"""Gossip: decides which new records are sent at once or only named, whom to request records from, and limits peers' work.
+"""Gossip: decides which new records are sent at once or only named, whom to request records from, and limits peers'
+work.
 
 All classes are pure. A node has one of each, shared by its links; a link is represented by any hashable object.
 """
@@ -212,12 +213,14 @@ class NewRecords:
 
 
 class Outbox:
-    """Decides when new records are sent to peers. A session's status that changes constantly is sent four times a second at most.
+    """Decides when new records are sent to peers. A session's status that changes constantly is sent four times a
+    second at most.
 
     Large records are only named, except control records, which must not be delayed by a round trip. A presence of
     another machine that repeats its last one is only named too: in a large mesh most records are of this kind. It is
-    then sent once per machine, not once per link, and the names of one second are sent together. So are changed presences
-    when very many arrive, as after a power cut; otherwise each would cross every link in a message of its own.
+    then sent once per machine, not once per link, and the names of one second are sent together. So are changed
+    presences when very many arrive, as after a power cut; otherwise each would cross every link in a message of its
+    own.
     """
 
     def __init__(self) -> None:
@@ -230,14 +233,20 @@ class Outbox:
         self._changed_s: deque[float] = deque(maxlen=PRESENCES_AT_ONCE_MAX)
 
     def take(self, records: Sequence[Record], source: NodeId | None, now_s: float) -> NewRecords:
-        """Divide new records into those that peers get at once and those of which they get only the names; an update that follows another too soon is held back."""
+        """Divide new records into those that peers get at once and those of which they get only the names; an update
+        that follows another too soon is held back.
+        """
         now: list[Record] = []
         can_wait = True
         for record in records:
             if rule_of(record.kind).category is Category.INVENTORY and self._holds_back(record, source, now_s):
                 continue
             repeats = self._only_repeats(record)
-            if record.kind == PRESENCE and source is not None and self._collects(record, source, now_s, repeats=repeats):
+            if (
+                record.kind == PRESENCE
+                and source is not None
+                and self._collects(record, source, now_s, repeats=repeats)
+            ):
                 continue
             now.append(record)
             can_wait = can_wait and repeats
@@ -255,7 +264,9 @@ class Outbox:
             by_source: dict[NodeId, list[Record]] = {}
             for record, sender in self._collected.values():
                 by_source.setdefault(sender, []).append(record)
-            out += [NewRecords((), tuple(named), sender, self._collected_can_wait) for sender, named in by_source.items()]
+            out += [
+                NewRecords((), tuple(named), sender, self._collected_can_wait) for sender, named in by_source.items()
+            ]
             self._collected, self._collected_since_s = {}, None
         return out
 
@@ -267,7 +278,9 @@ class Outbox:
         return max(0.0, min(due_s, default=float("inf")) - now_s)
 
     def _collects(self, presence: Record, source: NodeId, now_s: float, *, repeats: bool) -> bool:
-        """Keep the name of another machine's presence for later, unless it is to be forwarded now. Only a machine's newest is named."""
+        """Keep the name of another machine's presence for later, unless it is to be forwarded now. Only a machine's
+        newest is named.
+        """
         self._collected.pop(presence.author, None)
         flooded = len(self._changed_s) == PRESENCES_AT_ONCE_MAX and now_s - self._changed_s[0] < FLOOD_S
         if not repeats:
@@ -341,5 +354,3 @@ class ComparisonBudget:
         """Compute how much of a peer's earlier hashing still counts against its budget; after INDEX_S nothing does."""
         amount, at_s = debt
         return max(0.0, amount - max(amount, free) * (now_s - at_s) / INDEX_S)
-
-

@@ -32,7 +32,8 @@ GROUP_KEYS_MAX = 64
 """Maximum number of group keys that are kept; beyond that the oldest is forgotten, and records encrypted with
 it cannot be read any more."""
 KEYLESS = b"\0key"
-"""End of the id of an invite that hands out no group key. The id stands in the certificate, so every machine can tell."""
+"""End of the id of an invite that hands out no group key. The id stands in the certificate, so every machine can tell.
+"""
 
 
 def may_read(roles: Role) -> bool:
@@ -46,7 +47,9 @@ def group_key_commitment(key: bytes) -> bytes:
 
 
 def group_key_number(commitment: bytes) -> int:
-    """Derive the number by which an encrypted body names its group key; 0 is an owner's first key, which has no commitment."""
+    """Derive the number by which an encrypted body names its group key; 0 is an owner's first key, which has no
+    commitment.
+    """
     return 1 + int.from_bytes(commitment[:4], "big") % GROUP_KEY_NUMBER_MAX
 
 
@@ -89,7 +92,9 @@ class GroupKeys:
         return found or [NetworkKey(key, network_key_commitment(key), True) for key in held.values()][:1]
 
     def is_whole(self, commitment: bytes) -> bool:
-        """Return whether the network key that a link began with is new enough for all records and channels, not only control records; an unknown one is not."""
+        """Return whether the network key that a link began with is new enough for all records and channels, not only
+        control records; an unknown one is not.
+        """
         return any(gate.whole for gate in self.ring() if gate.commitment == commitment)
 
     # Group keys.
@@ -115,7 +120,9 @@ class GroupKeys:
         return not is_stand_in(self.fleet[0])
 
     def joined_keyless(self, node: NodeId) -> bool:
-        """Tell whether a machine's invite gave it no group key; those of versions 0.1.0 and 0.2.0 gave it to every role."""
+        """Tell whether a machine's invite gave it no group key; those of versions 0.1.0 and 0.2.0 gave it to every
+        role.
+        """
         certificates = self._replica.members_now.certificates
         first = certificates.get(NodeId(certificates[node].lineage)) if node in certificates else None
         return first is not None and (first.invite or b"").endswith(KEYLESS)
@@ -127,7 +134,8 @@ class GroupKeys:
         gates = (network_key_commitment(key) for key in store.secrets(self.database.reader, GATE).values())
         wanted = lacking(gates, self._replica.members_now.gate_epochs())
         fleet = [commitment for commitment in self._fleet_epochs() if group_key_number(commitment) not in self.fleet]
-        if not self.has_group_key():  # After a promotion it asks for the first key, which has no commitment, by its stand-in.
+        # After a promotion it asks for the first key, which has no commitment, by its stand-in.
+        if not self.has_group_key():
             fleet = [group_key_commitment(self.fleet[0]), *fleet] if self._replica.me.is_reader else []
         return (*wanted, *fleet)[:KEYS_MAX]
 
@@ -136,7 +144,8 @@ class GroupKeys:
 
         Args:
             wanted: Untrusted commitments.
-            peer: The requesting machine, authenticated by its link. Group keys are only for this owner's members and viewers.
+            peer: The requesting machine, authenticated by its link. Group keys are only for this owner's members and
+                viewers.
         """
         member = self._replica.member(peer)
         if member is None or member.state in ("expelled", "expired") or peer in self._replica.members_now.left:
@@ -162,7 +171,11 @@ class GroupKeys:
         wanted = set(self.lacking())
         gates = [key for key in keys if network_key_commitment(key) in wanted]
         fleet = [key for key in keys if group_key_commitment(key) in wanted and not is_stand_in(key)]
-        first = next((key for key in keys if self.fleet[0] in _stand_ins(key)), None) if self._replica.me.is_reader else None
+        first = (
+            next((key for key in keys if self.fleet[0] in _stand_ins(key)), None)
+            if self._replica.me.is_reader
+            else None
+        )
         if first is not None:
             await self.database.write(lambda connection: store.replace_secret(connection, FLEET, 0, first))
         if gates or fleet or first:
@@ -204,8 +217,13 @@ class GroupKeys:
         """
         gates = [self._entropy(KEY_BYTES)] if gate else []
         fleets = [self._entropy(KEY_BYTES)] if fleet else []
-        epochs = [(EPOCH, network_key_commitment(key)) for key in gates] + [(FLEET_EPOCH, group_key_commitment(key)) for key in fleets]
-        all_statements = [*statements, *((kind, commitment[:16], encode(EpochBody(commitment))) for kind, commitment in epochs)]
+        epochs = [(EPOCH, network_key_commitment(key)) for key in gates] + [
+            (FLEET_EPOCH, group_key_commitment(key)) for key in fleets
+        ]
+        all_statements = [
+            *statements,
+            *((kind, commitment[:16], encode(EpochBody(commitment))) for kind, commitment in epochs),
+        ]
         records: list[Record] = [self._replica.sign(kind, key, body) for kind, key, body in all_statements]
         now_ms = self._read_clock().wall_ms
 

@@ -37,7 +37,8 @@ class JoinCredentials:
         gates: Network keys, newest first.
         fleet_key: The owner's group key.
         addresses: Addresses where machines have proved their keys; when joining, the issuer's.
-        former: Meshes that this machine has left. Its leaving of the mesh it joins, if it was a member before, becomes a record there.
+        former: Meshes that this machine has left. Its leaving of the mesh it joins, if it was a member before, becomes
+            a record there.
     """
 
     keys: dict[str, SigningKey]
@@ -68,7 +69,13 @@ def founding(*, name: str, owner_name: str, entropy: Entropy, now: Now) -> JoinC
     """
     root, owner, node = (SigningKey(entropy(KEY_BYTES)) for _ in range(3))
     genesis, certificate = found(
-        root=root, owner=owner, node=node, name=name, owner_name=owner_name, now_s=now.wall_ms // 1000, nonce=entropy(24)
+        root=root,
+        owner=owner,
+        node=node,
+        name=name,
+        owner_name=owner_name,
+        now_s=now.wall_ms // 1000,
+        nonce=entropy(24),
     )
     mesh, gate = mesh_id(genesis), entropy(KEY_BYTES)
     commitment = network_key_commitment(gate)
@@ -97,7 +104,11 @@ def decide_move(data_dir: Path, credentials: JoinCredentials, now_ms: int) -> No
     """
     moving, moved = data_dir / "moving", data_dir / "moved"
     if moved.exists():
-        raise Refused("this machine is already moving to another mesh", reason="moving", hint="restart the node: hivemesh down, then hivemesh up -d")
+        raise Refused(
+            "this machine is already moving to another mesh",
+            reason="moving",
+            hint="restart the node: hivemesh down, then hivemesh up -d",
+        )
     try:
         if moving.exists():
             shutil.rmtree(moving)
@@ -117,7 +128,9 @@ def decide_move(data_dir: Path, credentials: JoinCredentials, now_ms: int) -> No
         moving.rename(moved)
         sync_folder(data_dir)
     except OSError as error:
-        raise OurFault(f"{data_dir} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise OurFault(
+            f"{data_dir} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error
 
 
 def _fill(connection: Connection, credentials: JoinCredentials, now_ms: int) -> None:
@@ -155,4 +168,6 @@ def finish_move(data_dir: Path) -> None:
         sync_folder(data_dir)
         shutil.rmtree(moved)
     except OSError as error:
-        raise OurFault(f"{moved} cannot be moved into place: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise OurFault(
+            f"{moved} cannot be moved into place: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error

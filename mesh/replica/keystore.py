@@ -72,7 +72,9 @@ def write_key(path: Path, key: SigningKey) -> None:
         finally:
             os.close(folder)
     except OSError as error:
-        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise OurFault(
+            f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error
 
 
 def read_key(path: Path) -> SigningKey:
@@ -92,11 +94,21 @@ def read_key(path: Path) -> SigningKey:
             path.chmod(0o600)
         seed = path.read_bytes()
     except FileNotFoundError:
-        raise Damaged(f"{path} is missing, but this home has data that belongs to it", path=str(path), hint="restore the key file from a backup; with a new key, other machines would not recognise this one") from None
+        raise Damaged(
+            f"{path} is missing, but this home has data that belongs to it",
+            path=str(path),
+            hint="restore the key file from a backup; with a new key, other machines would not recognise this one",
+        ) from None
     except OSError as error:
-        raise Damaged(f"{path} cannot be read: {error.strerror}", path=str(path), hint="check the file's rights") from None
+        raise Damaged(
+            f"{path} cannot be read: {error.strerror}", path=str(path), hint="check the file's rights"
+        ) from None
     if len(seed) != KEY_BYTES:
-        raise Damaged(f"{path} has {len(seed)} bytes but a key has {KEY_BYTES}", path=str(path), hint="restore the key file from a backup")
+        raise Damaged(
+            f"{path} has {len(seed)} bytes but a key has {KEY_BYTES}",
+            path=str(path),
+            hint="restore the key file from a backup",
+        )
     return SigningKey(seed)
 
 
@@ -169,7 +181,9 @@ def make_next_key(data_dir: Path, entropy: Entropy) -> SigningKey:
             part.rename(path)
             sync_folder(path.parent)
         except OSError as error:
-            raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+            raise OurFault(
+                f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
+            ) from error
     return read_key(path)
 
 
@@ -201,7 +215,9 @@ def finish_rotation(data_dir: Path, database: Database) -> None:
             os.replace(path, node)
         sync_folder(node.parent)
     except OSError as error:
-        raise OurFault(f"{node} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise OurFault(
+            f"{node} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error
 
 
 def forget_root(data_dir: Path, database: Database) -> None:
@@ -221,7 +237,9 @@ def forget_root(data_dir: Path, database: Database) -> None:
         (data_dir / KEYS / "root.key").unlink(missing_ok=True)
         sync_folder(data_dir / KEYS)
     except OSError as error:
-        raise OurFault(f"the root key cannot be removed: {error.strerror}", hint="check the folder's rights and the disk") from error
+        raise OurFault(
+            f"the root key cannot be removed: {error.strerror}", hint="check the folder's rights and the disk"
+        ) from error
 
 
 def _genesis(keys: Path, database: Database) -> bytes:

@@ -1,4 +1,6 @@
-"""Change notifications of the replica: readers subscribe to record kinds and get at most one pending notification each."""
+"""Change notifications of the replica: readers subscribe to record kinds and get at most one pending
+notification each.
+"""
 
 from __future__ import annotations
 

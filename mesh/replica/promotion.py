@@ -1,8 +1,9 @@
-"""Promotion: sends the owner's key to a second machine of the same owner, so that the mesh outlives the machine that founded it.
+"""Promotion: sends the owner's key to a second machine of the same owner, so that the mesh outlives the machine that
+founded it.
 
-The root key certifies the machine as an admin. The owner's key, which signs that a machine is this owner's, is sent to it
-encrypted, over a direct channel, and only after the root or an admin machine of the owner has certified it as the owner's own.
-The root key itself is never sent.
+The root key certifies the machine as an admin. The owner's key, which signs that a machine is this owner's, is sent to
+it encrypted, over a direct channel, and only after the root or an admin machine of the owner has certified it as the
+owner's own. The root key itself is never sent.
 """
 
 from __future__ import annotations
@@ -80,14 +81,20 @@ async def send_owner_key(key: SigningKey, member: Member, sealer: AddressedSeale
         try:
             answer = await channel.receive()
         except Unreachable as closed:
-            if "serve" not in closed.message:  # Of the two reasons that a version without promotion gives, only this word is the same.
+            # Of the two reasons that a version without promotion gives, only this word is the same.
+            if "serve" not in closed.message:
                 raise
-            raise Refused(f"{member.name} runs a version that cannot be promoted", reason="version", hint="update hivemesh there") from None
+            raise Refused(
+                f"{member.name} runs a version that cannot be promoted", reason="version", hint="update hivemesh there"
+            ) from None
         await channel.aclose()
         if answer is not None and isinstance(PROMOTION_MESSAGES.decode_untrusted(answer, bytes_max=64), OwnerKeyStored):
             return
         raise PeerFault(f"{member.name} did not confirm that it stored the owner's key")
-    raise Unreachable(f"{member.name} did not confirm in time that it stored the owner's key", hint="try again; a repetition does no harm")
+    raise Unreachable(
+        f"{member.name} did not confirm in time that it stored the owner's key",
+        hint="try again; a repetition does no harm",
+    )
 
 
 class OwnerKeyReceiver:
@@ -101,7 +108,9 @@ class OwnerKeyReceiver:
         sealer: Decrypts it.
     """
 
-    def __init__(self, data_dir: Path, database: Database, identity: Identity, replica: Replica, sealer: AddressedSealer) -> None:
+    def __init__(
+        self, data_dir: Path, database: Database, identity: Identity, replica: Replica, sealer: AddressedSealer
+    ) -> None:
         self._data_dir = data_dir
         self._database = database
         self._identity = identity
@@ -146,10 +155,14 @@ class OwnerKeyReceiver:
             await trio.to_thread.run_sync(write_owner_key, self._data_dir, key)
             await self._database.write(lambda connection: self._record(connection, key))
         self._identity.owner = key
-        log.warning("%s sent the owner's key: this machine can sign for further machines of %s", sender.name, me.owner_name)
+        log.warning(
+            "%s sent the owner's key: this machine can sign for further machines of %s", sender.name, me.owner_name
+        )
 
     def _record(self, connection: Connection, key: SigningKey) -> None:
-        """Store the owner's public key and the time of the promotion, by which :func:`members_to_certify` finds the members of that moment."""
+        """Store the owner's public key and the time of the promotion, by which :func:`members_to_certify` finds the
+        members of that moment.
+        """
         store.put_fact(connection, "owner key", key.public)
         store.put_fact(connection, PROMOTED, b"%d" % self._replica.now_ms())
 
@@ -157,16 +170,24 @@ class OwnerKeyReceiver:
 def members_to_certify(database: Database, replica: Replica) -> list[Certified]:
     """List the members that a promoted machine should certify itself, once it is an admin.
 
-    So they stay members when the machine that let them in is expelled. Only those of the moment of the promotion are listed, when a
-    person was at that machine: a later thief of it could let in machines of their own.
+    So they stay members when the machine that let them in is expelled. Only those of the moment of the promotion are
+    listed, when a person was at that machine: a later thief of it could let in machines of their own.
     """
     promoted = store.fact(database.reader, PROMOTED)
     if not promoted or replica.now_ms() - int(promoted) > CERTIFY_MS or not replica.may(Role.ADMIN):
         return []
     members = replica.members_now
-    known = {record.body for record, received_ms in store.records_of(database.reader, CERTIFICATE, replica.now_ms()) if received_ms <= int(promoted)}
+    known = {
+        record.body
+        for record, received_ms in store.records_of(database.reader, CERTIFICATE, replica.now_ms())
+        if received_ms <= int(promoted)
+    }
     return [
         c
         for c in members.certificates.values()
-        if c.wire in known and c.issuer != replica.me.node and members.may_renew(c) and c.not_after_s is not None and c.not_after_s - c.not_before_s >= LIFE_S
+        if c.wire in known
+        and c.issuer != replica.me.node
+        and members.may_renew(c)
+        and c.not_after_s is not None
+        and c.not_after_s - c.not_before_s >= LIFE_S
     ]

@@ -84,7 +84,9 @@ class Offers(Protocol):
 
 
 def category_digest(salt: bytes, root: bytes) -> bytes:
-    """Hash a record category's content with a link's salt; if both sides get the same hash, their stores agree in it."""
+    """Hash a record category's content with a link's salt; if both sides get the same hash, their stores
+    agree in it.
+    """
     return digest(root, size=16, key=salt, person=b"hivemesh-lanes")
 
 
@@ -274,11 +276,15 @@ class Reconciler:
 
     @property
     def lasting_settled(self) -> bool:
-        """True if control records, hive records and grants were compared on this link, and the missing ones have arrived."""
+        """True if control records, hive records and grants were compared on this link, and the missing ones have
+        arrived.
+        """
         return all(progress.settled for progress in self._progress.values())
 
     def abandon_hive_requests(self) -> bool:
-        """Require a new comparison of the hive's records if some that the last one found are missing; returns whether any are."""
+        """Require a new comparison of the hive's records if some that the last one found are missing; returns whether
+        any are.
+        """
         progress = self._progress[Category.HIVE]
         if is_waiting := progress.compared and not progress.settled:
             self._progress[Category.HIVE] = _Progress(own=progress.own, theirs=progress.theirs)
@@ -326,12 +332,17 @@ class Reconciler:
             progress.note_theirs(dict(zip(CATEGORIES, message.lanes, strict=False)).get(category, b""))
         (own,) = self.start(now_ms, era)
         assert isinstance(own, Digests)
-        differing = [category for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False) if mine != theirs]
+        differing = [
+            category
+            for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False)
+            if mine != theirs
+        ]
         self._in_sync = set(CATEGORIES[: len(message.lanes)]).difference(differing)
         for category, progress in self._progress.items():
             if category in self._in_sync and earlier[category] not in (b"", progress.own):
                 differing.append(category)  # The peer saw the earlier digest, and waits for a comparison.
-        # A store may change between the two digests, so the other side answers every category once that the leading side compares.
+        # A store may change between the two digests, so the other side answers every category once that the leading
+        # side compares.
         self._differing = differing if self._leads else list(CATEGORIES)
         self._comparison = None
         return self._next_lane() if self._leads else [own]
@@ -401,7 +412,9 @@ class Reconciler:
         return (out + self._answered(comparison, message.round) if message.last else out), lacking
 
     def _answered(self, comparison: _Comparison, number: int) -> list[Message]:
-        """After the last message of a comparison round: make the next round, or finish this category and start with the next."""
+        """After the last message of a comparison round: make the next round, or finish this category and start with the
+        next.
+        """
         category, out = comparison.category, list[Message]()
         if comparison.seen == 0 or number == ROUNDS_MAX - 1:
             self._finish(category)
@@ -414,7 +427,9 @@ class Reconciler:
         return out + (self._next_lane() if self._leads and self._comparison is None else [])
 
     def _advance(self, comparison: _Comparison, sort: int, lower: Bound, upper: Bound) -> bool:
-        """Check that a received range of records follows the previous ones; returns False if the round has more ranges than allowed."""
+        """Check that a received range of records follows the previous ones; returns False if the round has more ranges
+        than allowed.
+        """
         if not comparison.behind[sort] <= lower < upper:
             raise Malformed("ranges that are not ascending, or overlap")
         comparison.behind[sort] = upper
@@ -428,7 +443,10 @@ class Reconciler:
             upper = (cut.version, cut.record_id)
             if not self._advance(comparison, 0, lower, upper):
                 return
-            if index.fingerprint(index.find(lower), index.find(upper)) != cut.fingerprint and len(comparison.pieces) < PIECES_MAX:
+            if (
+                index.fingerprint(index.find(lower), index.find(upper)) != cut.fingerprint
+                and len(comparison.pieces) < PIECES_MAX
+            ):
                 comparison.pieces.append(index.describe(lower, upper))
             lower = upper
 
@@ -449,7 +467,9 @@ class Reconciler:
 
     @staticmethod
     def _pack_round(category: Category, number: int, pieces: Sequence[Span | Leaf]) -> list[Message]:
-        """Pack a round into messages; a round without spans and leaves tells the peer that nothing is left to compare."""
+        """Pack a round into messages; a round without spans and leaves tells the peer that nothing is left
+        to compare.
+        """
         out: list[Message] = []
         spans: list[Span] = []
         leaves: list[Leaf] = []
@@ -469,7 +489,9 @@ class Reconciler:
     # Records ---------------------------------------------------------------------------------------------------
 
     def on_offered(self, category: Category, names: Sequence[bytes]) -> None:
-        """Note that the peer has records which are missing here and are now requested. Until those of the control category arrive, it does not count as in sync."""
+        """Note that the peer has records which are missing here and are now requested. Until those of the control
+        category arrive, it does not count as in sync.
+        """
         if category is Category.CONTROL and len(self._awaited) < OFFERED_MAX:
             self._awaited.update(names)
         if (progress := self._progress.get(category)) and len(progress.awaited) < OFFERED_MAX:
@@ -483,7 +505,9 @@ class Reconciler:
             progress.overdue.difference_update(names)
 
     def on_wanted(self, names: Iterable[bytes]) -> None:
-        """Forget refusals of records that the peer requests: it no longer has them, so they must not count as present."""
+        """Forget refusals of records that the peer requests: it no longer has them, so they must not count
+        as present.
+        """
         for name in names:
             self._rejected.pop(name, None)
 

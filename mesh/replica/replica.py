@@ -1,4 +1,5 @@
-"""The local replica of the mesh's records: publishes this machine's, admits those of others, lists them and reports changes.
+"""The local replica of the mesh's records: publishes this machine's, admits those of others, lists them and reports
+changes.
 
 It implements ``mesh.base.ports.Records`` and ``Directory``. Records from links enter through
 :meth:`Replica.take_untrusted`. Every change of the store is put on the ``pushed`` channel, from
@@ -41,7 +42,8 @@ PUSHES_WAITING_MAX = 1024
 """Maximum number of batches of new records that may wait to be sent to peers; beyond
 that, storing another one waits."""
 PRESENCES_WAITING_MAX = 256
-"""Maximum number of batches of presence records that may wait to be checked for clones; a further one is not checked."""
+"""Maximum number of batches of presence records that may wait to be checked for clones; a further one is not checked.
+"""
 SWEEP_S = 60.0
 """Interval at which expired records are deleted."""
 JUDGED_AT_ONCE = 32
@@ -135,7 +137,9 @@ class Replica:
         self.outage = self._directory.outage
         now = read_clock()
         for record, received_ms in store.records_of(database.reader, PRESENCE, now.wall_ms):
-            self._directory.record_presence(record, received_ms, now.steady_s - max(0, now.wall_ms - received_ms) / 1000)
+            self._directory.record_presence(
+                record, received_ms, now.steady_s - max(0, now.wall_ms - received_ms) / 1000
+            )
 
     def _compute_members(self) -> Members:
         return Members(
@@ -162,7 +166,9 @@ class Replica:
         return self._directory.members()
 
     def member_ids(self) -> Sequence[NodeId]:
-        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they change."""
+        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they
+        change.
+        """
         return self._directory.member_ids()
 
     @property
@@ -194,7 +200,11 @@ class Replica:
         """Return this machine's wall clock, corrected to stay near the clocks of the linked machines."""
         now = self._read_clock()
         median_ms = self._peers_ms(now)
-        return now.wall_ms if median_ms is None else max(min(now.wall_ms, median_ms + FUTURE_MS_MAX), median_ms - BEHIND_MS_MAX)
+        return (
+            now.wall_ms
+            if median_ms is None
+            else max(min(now.wall_ms, median_ms + FUTURE_MS_MAX), median_ms - BEHIND_MS_MAX)
+        )
 
     def _peers_ms(self, now: Now) -> int | None:
         """Return the median of the linked machines' clocks; None without a link."""
@@ -208,7 +218,11 @@ class Replica:
         A presence that is held back counts too. None if none has arrived since this time on the steady clock.
         """
         heard, now = self.heard.get(node), self._read_clock()
-        arrivals = [one for one in (self._held_back.get(node), heard and (heard.version, heard.at_s)) if one and one[1] >= since_s]
+        arrivals = [
+            one
+            for one in (self._held_back.get(node), heard and (heard.version, heard.at_s))
+            if one and one[1] >= since_s
+        ]
         if not arrivals:
             return None
         version, at_s = max(arrivals, key=lambda one: one[1])
@@ -223,7 +237,9 @@ class Replica:
 
     @property
     def clock_ahead_ms(self) -> int:
-        """Lead of this machine's newest version over its wall clock, in ms; more than ten minutes is reported as a fault."""
+        """Lead of this machine's newest version over its wall clock, in ms; more than ten minutes is reported as a
+        fault.
+        """
         return version_ms(self.newest) - self._read_clock().wall_ms
 
     async def publish(self, kind: int, key: bytes, body: bytes) -> bytes:
@@ -248,7 +264,8 @@ class Replica:
             record = self.sign(kind, key, body)
         except Malformed as malformed:
             raise Refused(f"this machine may not publish that {name}: {malformed.message}", reason="unsound") from None
-        # Check it as of its own version: this clock may be wrong, and other machines decide whether the time is acceptable.
+        # Check it as of its own version: this clock may be wrong, and other machines decide whether the time is
+        # acceptable.
         verdict = self._judge(record, version_ms(record.version))
         if verdict is not Verdict.ADMIT:
             raise Refused(f"this machine may not publish that {name}: {verdict.value}", reason=verdict.name.lower())
@@ -256,7 +273,9 @@ class Replica:
         return record.record_id
 
     async def publish_signed(self, records: Sequence[Record]) -> None:
-        """Send records that another part of this node has signed and stored, such as the certificate of a machine that joined."""
+        """Send records that another part of this node has signed and stored, such as the certificate of a machine that
+        joined.
+        """
         self._changed(records)
         await self._pass_on(Push(tuple(records), None))
 
@@ -265,7 +284,9 @@ class Replica:
         self._changed(records)
 
     async def withdraw(self, kind: int, key: bytes) -> None:
-        """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing if there is no such record."""
+        """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing if there is no such
+        record.
+        """
         held = store.register(self._database.reader, self._identity.node_id, kind, key)
         if held is not None and held.body:
             await self.publish(kind, key, b"")
@@ -275,8 +296,13 @@ class Replica:
         return make(self._identity.node, self._identity.mesh, kind, key, self._issue(), body)
 
     def revisions(self, kind: int) -> dict[NodeId, int]:
-        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except by expiry."""
-        return {node: self._common_revision + self._revisions[quota_group(kind), node] for node in self.members_now.certificates}
+        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except
+        by expiry.
+        """
+        return {
+            node: self._common_revision + self._revisions[quota_group(kind), node]
+            for node in self.members_now.certificates
+        }
 
     def revise_all(self) -> None:
         """Change all revisions, because the members or the keys that decrypt their records have changed."""
@@ -284,7 +310,9 @@ class Replica:
         self.wake({kinds.LESSON, kinds.ACCEPTANCE, kinds.SESSION, kinds.WAITING})
 
     def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
-        """List the valid, unexpired records of one kind by current members, or by one of them, greatest version first."""
+        """List the valid, unexpired records of one kind by current members, or by one of them, greatest
+        version first.
+        """
         found: list[Entry] = []
         for record, received_ms in store.records_of(self._database.reader, kind, self._read_clock().wall_ms, author):
             signer = self.members_now.author(record.author)
@@ -293,14 +321,25 @@ class Replica:
             if check_rights(record, signer, self.members_now.author, BODIES) is not Verdict.ADMIT:
                 continue
             found.append(
-                Entry(record.author, signer.owner, record.kind, record.key, record.version, record.record_id, record.body, received_ms)
+                Entry(
+                    record.author,
+                    signer.owner,
+                    record.kind,
+                    record.key,
+                    record.version,
+                    record.record_id,
+                    record.body,
+                    received_ms,
+                )
             )
         return found
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:
         """List the records of one kind that this machine has withdrawn: record key to the version of the tombstone."""
         me, reader = self._identity.node_id, self._database.reader
-        found = {r.key: r.version for r, _ in store.records_of(reader, kind, self._read_clock().wall_ms, me) if not r.body}
+        found = {
+            r.key: r.version for r, _ in store.records_of(reader, kind, self._read_clock().wall_ms, me) if not r.body
+        }
         # A key rotation withdraws everything that the old key published, and the new key publishes it again.
         return {} if store.own_records(reader, me, (ROTATION,)) else found
 
@@ -326,10 +365,13 @@ class Replica:
         parsed = _parsed(wires)
         forged = len(wires) - len(parsed)
         # Certificates first, since they decide who may write the others; then the peer's own records.
-        parsed.sort(key=lambda r: (r.kind != CERTIFICATE, r.author != self.members_now.root, r.author != source, r.order))
+        parsed.sort(
+            key=lambda r: (r.kind != CERTIFICATE, r.author != self.members_now.root, r.author != source, r.order)
+        )
         refused: list[RecordRefusal] = []
         valid: list[Record] = []
-        # An admin's certificates do not change who may issue others. Stored together, they cost one computation of the members.
+        # An admin's certificates do not change who may issue others. Stored together, they cost one computation of the
+        # members.
         issued: dict[bytes, Record] = {}
         for number, record in enumerate(parsed):
             if record.kind != CERTIFICATE or record.key in issued:
@@ -347,7 +389,11 @@ class Replica:
             forged += verdict is Verdict.FORGED
             if verdict is not Verdict.ADMIT:
                 self._note_refused(record, source, verdict)
-                refused.append(RecordRefusal(record, version_ms(record.version) - FUTURE_MS_MAX if verdict is Verdict.HOLD else None))
+                refused.append(
+                    RecordRefusal(
+                        record, version_ms(record.version) - FUTURE_MS_MAX if verdict is Verdict.HOLD else None
+                    )
+                )
             elif record.kind == CERTIFICATE and record.author != self.members_now.root:
                 issued[record.key] = record
             elif record.kind in (CERTIFICATE, EXPULSION):
@@ -376,9 +422,7 @@ class Replica:
             await self.equivocations.note(held, record, self._read_clock())
 
     def _judge(self, record: Record, now_ms: int) -> Verdict:
-        return admit(
-            record, mesh=self._identity.mesh, author_of=self.members_now.author, bodies=BODIES, now_ms=now_ms
-        )
+        return admit(record, mesh=self._identity.mesh, author_of=self.members_now.author, bodies=BODIES, now_ms=now_ms)
 
     async def _keep(self, records: Sequence[Record], source: NodeId | None) -> list[Record]:
         now_ms = self._read_clock().wall_ms
@@ -393,7 +437,9 @@ class Replica:
         return fresh
 
     def _note_own(self, fresh: Sequence[Record], source: NodeId | None) -> None:
-        """Give this machine's next records greater versions than its own records that peers send back, so that they replace those."""
+        """Give this machine's next records greater versions than its own records that peers send back, so that they
+        replace those.
+        """
         own = [record.version for record in fresh if record.author == self._identity.node_id]
         if own and source is not None:
             self.raise_newest(max(own))
@@ -404,7 +450,9 @@ class Replica:
         self.newest = max(self.newest, version)
 
     async def _pass_on(self, push: Push) -> None:
-        """Queue new records to be sent over all links. Only if the queue is full does this wait, and can be cancelled."""
+        """Queue new records to be sent over all links. Only if the queue is full does this wait, and can be
+        cancelled.
+        """
         try:
             self._push_in.send_nowait(push)
         except trio.WouldBlock:

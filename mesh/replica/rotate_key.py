@@ -76,7 +76,13 @@ class KeyRotation:
     """
 
     def __init__(
-        self, data_dir: Path, database: Database, identity: Identity, replica: Replica, read_clock: Callable[[], Now], entropy: Entropy
+        self,
+        data_dir: Path,
+        database: Database,
+        identity: Identity,
+        replica: Replica,
+        read_clock: Callable[[], Now],
+        entropy: Entropy,
     ) -> None:
         self._data_dir = data_dir
         self._database = database
@@ -103,7 +109,9 @@ class KeyRotation:
         """
         new = await trio.to_thread.run_sync(make_next_key, self._data_dir, self._entropy)
         identity, mine = self._identity, self._replica.members_now.certificates[self._identity.node_id]
-        signature = None if identity.owner is None else sign_owner(identity.owner, identity.mesh, mine.lineage, new.public)
+        signature = (
+            None if identity.owner is None else sign_owner(identity.owner, identity.mesh, mine.lineage, new.public)
+        )
         message = ask(identity.node, new, identity.mesh, signature)
         held = store.register(self._database.reader, identity.node_id, SUCCESSION, node_id(new.public))
         if held is None or self._age_ms(held) > ASKED_MS_MAX // 2:
@@ -151,14 +159,16 @@ class KeyRotation:
         kept = sorted(c.fingerprint for c in members.certificates.values() if c.issuer == me and not members.is_out(c))
         if len(kept) > KEEP_MAX:
             raise Refused(
-                f"this machine's key has issued {len(kept)} certificates; a rotation can keep at most {KEEP_MAX} of them valid",
+                f"this machine's key has issued {len(kept)} certificates; "
+                f"a rotation can keep at most {KEEP_MAX} of them valid",
                 reason="limit",
                 hint="let another admin machine renew some of them first: hivemesh mesh renew NODE",
             )
         return tuple(kept)
 
     async def take_over(self, new: SigningKey) -> None:
-        """Switch this home to the new key and end the old one, in one transaction; then send the change to linked machines.
+        """Switch this home to the new key and end the old one, in one transaction; then send the change to linked
+        machines.
 
         The caller must restart the node's parts afterwards. The old key's records of sessions, lessons and grants are
         withdrawn, since the new key publishes them again. Open invites are closed, since they name the old key.
@@ -175,7 +185,9 @@ class KeyRotation:
         taken_back = [make(old, mesh, r.kind, r.key, r.version + 1, b"") for r in standing]
         until = max((replica.newest, *(record.version for record in taken_back))) + 1
         replica.raise_newest(until)
-        rotation = replica.sign(kinds.ROTATION, node_id(new.public), encode(end(old, new, mesh, until=until, keep=kept)))
+        rotation = replica.sign(
+            kinds.ROTATION, node_id(new.public), encode(end(old, new, mesh, until=until, keep=kept))
+        )
         records, now_ms = [*taken_back, rotation], self._read_clock().wall_ms
 
         def keep(connection: Connection) -> None:
@@ -217,7 +229,9 @@ class KeyRotation:
         members, now = self._replica.members_now, self._read_clock()
         old = members.certificates[asked.old]
         if members.is_out(old) or asked.old in members.left:
-            raise Refused(f"{old.name} is no longer a member", reason="expelled", hint="invite it again: hivemesh invite")
+            raise Refused(
+                f"{old.name} is no longer a member", reason="expelled", hint="invite it again: hivemesh invite"
+            )
         if asked.old in members.frozen or members.let_in(asked.old) - {asked.new}:
             raise Refused(
                 f"another new key was already approved for {old.name}: one of the two may belong to an attacker",
@@ -229,7 +243,11 @@ class KeyRotation:
             raise too_soon(old.name, when_ms)
         end_s = old.not_after_s
         if end_s is not None and end_s < now.wall_ms // 1000 and end_s - old.not_before_s < LIFE_S:
-            raise Refused(f"the time for which {old.name} was invited is over", reason="expired", hint="invite it again: hivemesh invite")
+            raise Refused(
+                f"the time for which {old.name} was invited is over",
+                reason="expired",
+                hint="invite it again: hivemesh invite",
+            )
         return old
 
     async def let_in(self, asked: PendingRotation, root: SigningKey | None) -> Certified:
@@ -251,7 +269,11 @@ class KeyRotation:
             await self._replica.publish_signed([record])
         found = self._replica.members_now.certificates.get(asked.new)
         if found is None:
-            raise Refused("this machine issued a certificate that its own database refused", reason="unsound", hint="see the log; `hivemesh doctor` names it")
+            raise Refused(
+                "this machine issued a certificate that its own database refused",
+                reason="unsound",
+                hint="see the log; `hivemesh doctor` names it",
+            )
         return found
 
     def certify(self, asked: PendingRotation, old: Certified, root: SigningKey | None) -> Record:
@@ -266,20 +288,29 @@ class KeyRotation:
             raise Refused(
                 f"{old.name} is an admin machine: only the root key can approve its new key",
                 reason="root",
-                hint=f"hivemesh mesh root sign rotation {old.name} --out FILE, with the words of the root key; then hivemesh mesh root apply FILE",
+                hint=(
+                    f"hivemesh mesh root sign rotation {old.name} --out FILE, with the words of the root key; "
+                    "then hivemesh mesh root apply FILE"
+                ),
             )
         if not is_root and not self._replica.may(Role.ADMIN):
-            raise Refused("only an admin machine can approve a new key", reason="role", hint="run it on an admin machine")
+            raise Refused(
+                "only an admin machine can approve a new key", reason="role", hint="run it on an admin machine"
+            )
         issuer = root if is_root and root is not None else self._identity.node
         signature = self._owner_signature(asked, old)
-        wire = successor(old, asked.said.new_key, signature, issuer, mesh, serial=self._entropy(8), now_s=now_ms // 1000)
+        wire = successor(
+            old, asked.said.new_key, signature, issuer, mesh, serial=self._entropy(8), now_s=now_ms // 1000
+        )
         if issuer is self._identity.node:
             return self._replica.sign(CERTIFICATE, asked.new, wire)
         version = next_version(now_ms, store.newest_version(self._database.reader, node_id(issuer.public)))
         return make(issuer, mesh, CERTIFICATE, asked.new, version, wire)
 
     def _owner_signature(self, asked: PendingRotation, old: Certified) -> bytes | None:
-        """Return the owner's signature of the new key: from the request, or made here if the owner's key is on this machine."""
+        """Return the owner's signature of the new key: from the request, or made here if the owner's key is on this
+        machine.
+        """
         mesh, owner = self._identity.mesh, self._identity.owner
         brought = owner_signature_of(asked.said, old, mesh)
         if brought is not None or not old.owner_proven:
@@ -327,7 +358,9 @@ class KeyRotation:
         new = NodeId(parse_untrusted(message.certificate).key)
         await self._replica.take_untrusted([message.certificate, message.succession], peer)
         members = self._replica.members_now
-        known = new in members.let_in(peer) and new not in members.frozen and not members.is_out(members.certificates[new])
+        known = (
+            new in members.let_in(peer) and new not in members.frozen and not members.is_out(members.certificates[new])
+        )
         return Acknowledged(new) if known else None
 
 
@@ -347,11 +380,23 @@ def only_one(asking: Sequence[PendingRotation], name: str, fingerprint: str) -> 
     if len(found) == 1:
         return found[0]
     if not found:
-        raise Refused(f"no new key of {name} is waiting for approval", reason="nothing_asked", hint="start it there: hivemesh mesh rotate-key")
+        raise Refused(
+            f"no new key of {name} is waiting for approval",
+            reason="nothing_asked",
+            hint="start it there: hivemesh mesh rotate-key",
+        )
     listed = ", ".join(fingerprint_text(asked.said.new_key) for asked in found)
-    raise Refused(f"{len(found)} new keys of {name} are waiting for approval: {listed}", reason="contested", hint="compare with the fingerprint that machine shows, then choose it: --key FINGERPRINT")
+    raise Refused(
+        f"{len(found)} new keys of {name} are waiting for approval: {listed}",
+        reason="contested",
+        hint="compare with the fingerprint that machine shows, then choose it: --key FINGERPRINT",
+    )
 
 
 def too_soon(name: str, when_ms: int) -> Refused:
     """Make the error for a machine that has rotated its key within the last day."""
-    return Refused(f"{name} got a new key within the last day", reason="too_soon", hint=f"the next rotation is possible at {rfc3339(when_ms)}")
+    return Refused(
+        f"{name} got a new key within the last day",
+        reason="too_soon",
+        hint=f"the next rotation is possible at {rfc3339(when_ms)}",
+    )

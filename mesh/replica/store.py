@@ -41,7 +41,7 @@ SCHEMA = (
     CREATE TABLE address (node BLOB NOT NULL, address TEXT NOT NULL, proved_ms INTEGER NOT NULL, PRIMARY KEY (node, address)) WITHOUT ROWID;
     CREATE TABLE secret (purpose TEXT NOT NULL, epoch INTEGER NOT NULL, key BLOB NOT NULL, PRIMARY KEY (purpose, epoch)) WITHOUT ROWID;
     CREATE TABLE fact (name TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
-    """,
+    """,  # noqa: E501
     """
     CREATE TABLE code (
       slot INTEGER NOT NULL, password BLOB NOT NULL, invite BLOB PRIMARY KEY, link TEXT NOT NULL,
@@ -51,14 +51,14 @@ SCHEMA = (
     category_index.SCHEMA,
     """
     CREATE TABLE equivocation (author BLOB PRIMARY KEY, one BLOB NOT NULL, other BLOB NOT NULL, seen_ms INTEGER NOT NULL) WITHOUT ROWID;
-    """,
+    """,  # noqa: E501
     """
     ALTER TABLE invite ADD COLUMN asks INTEGER NOT NULL DEFAULT 0;
     """,
     """
     UPDATE record SET lane=0, quota_group=kind, expires_ms=NULL WHERE kind=11;
     INSERT INTO bucket SELECT 0, substr(id,1,1), 1 FROM record WHERE kind=11 GROUP BY 2 ON CONFLICT DO UPDATE SET changes=changes+1;
-    """,
+    """,  # noqa: E501
 )
 """SQL scripts that create ``mesh.db`` and migrate it, one per version. The last one moves key rotation requests that
 an older program stored as an unknown kind to the control category."""
@@ -71,7 +71,9 @@ deleted, a day after they expire."""
 
 
 def put_record(connection: Connection, record: Record, now_ms: int) -> bool:
-    """Merge one admitted record into the store; returns whether the store changed, as :func:`put_records` does for several."""
+    """Merge one admitted record into the store; returns whether the store changed, as :func:`put_records` does for
+    several.
+    """
     return bool(put_records(connection, [record], now_ms))
 
 
@@ -84,15 +86,21 @@ def put_records(connection: Connection, records: Iterable[Record], now_ms: int) 
         now_ms: Wall clock, stored as the time of arrival.
 
     Returns:
-        Those that changed the store, in order. Left out are records of which the store had this or a greater version, and
-        those whose author's quota is full of greater versions.
+        Those that changed the store, in order. Left out are records of which the store had this or a greater version,
+        and those whose author's quota is full of greater versions.
     """
     outcomes = [(record, _merge(connection, record, now_ms)) for record in records]
     merged = [record for record, outcome in outcomes if outcome != "ignored"]
-    groups = dict.fromkeys((record.author, quota_group(record.kind)) for record, outcome in outcomes if outcome == "added")
+    groups = dict.fromkeys(
+        (record.author, quota_group(record.kind)) for record, outcome in outcomes if outcome == "added"
+    )
     # The quotas are applied once at the end: a record beyond its quota stays beyond it, whatever is merged later.
     over = {group for group in groups if _drop_over_quota(connection, *group)}
-    return [record for record in merged if (record.author, quota_group(record.kind)) not in over or _is_stored(connection, record)]
+    return [
+        record
+        for record in merged
+        if (record.author, quota_group(record.kind)) not in over or _is_stored(connection, record)
+    ]
 
 
 def _merge(connection: Connection, record: Record, now_ms: int) -> Literal["added", "replaced", "ignored"]:
@@ -105,7 +113,8 @@ def _merge(connection: Connection, record: Record, now_ms: int) -> Literal["adde
         connection.execute("DELETE FROM record WHERE author=? AND kind=? AND key=?", register)
     rule = rule_of(record.kind)
     connection.execute(
-        "INSERT INTO record (id,author,kind,quota_group,key,version,lane,expires_ms,received_ms,wire) VALUES (?,?,?,?,?,?,?,?,?,?)",
+        "INSERT INTO record (id,author,kind,quota_group,key,version,lane,expires_ms,received_ms,wire) VALUES "
+        "(?,?,?,?,?,?,?,?,?,?)",
         (
             record.record_id,
             record.author,
@@ -123,7 +132,9 @@ def _merge(connection: Connection, record: Record, now_ms: int) -> Literal["adde
 
 
 def _drop_over_quota(connection: Connection, author: NodeId, group: int) -> bool:
-    """Delete an author's records of one group beyond their quota, those with the least versions; returns whether there were any."""
+    """Delete an author's records of one group beyond their quota, those with the least versions; returns whether there
+    were any.
+    """
     over = connection.execute(
         "SELECT id FROM record WHERE author=? AND quota_group=? ORDER BY version DESC, id DESC LIMIT -1 OFFSET ?",
         (author, group, rule_of(group).quota),
@@ -137,11 +148,16 @@ def _is_stored(connection: Connection, record: Record) -> bool:
     return connection.execute("SELECT 1 FROM record WHERE id=?", (record.record_id,)).fetchone() is not None
 
 
-def records_of(connection: Connection, kind: int, now_ms: int, author: NodeId | None = None) -> list[tuple[Record, int]]:
-    """List the unexpired records of one kind, by all authors or one, with their time of arrival, greatest version first."""
+def records_of(
+    connection: Connection, kind: int, now_ms: int, author: NodeId | None = None
+) -> list[tuple[Record, int]]:
+    """List the unexpired records of one kind, by all authors or one, with their time of arrival, greatest version
+    first.
+    """
     which, values = ("kind=?", (kind,)) if author is None else ("author=? AND kind=?", (author, kind))
     rows: list[Any] = connection.execute(
-        f"SELECT wire, received_ms FROM record WHERE {which} AND (expires_ms IS NULL OR expires_ms>?) ORDER BY version DESC, id DESC",
+        f"SELECT wire, received_ms FROM record WHERE {which} AND (expires_ms IS NULL OR expires_ms>?) ORDER BY "
+        "version DESC, id DESC",
         (*values, now_ms),
     ).fetchall()
     readable = _readable_cached if len(rows) <= PARSED_MAX else _readable
@@ -169,7 +185,9 @@ _readable_cached = lru_cache(PARSED_MAX)(_readable)
 
 def register(connection: Connection, author: NodeId, kind: int, key: bytes) -> Record | None:
     """Return the stored record of one author, kind and key; None if there is none."""
-    row = connection.execute("SELECT wire FROM record WHERE author=? AND kind=? AND key=?", (author, kind, key)).fetchone()
+    row = connection.execute(
+        "SELECT wire FROM record WHERE author=? AND kind=? AND key=?", (author, kind, key)
+    ).fetchone()
     return None if row is None else _readable(row[0])
 
 
@@ -199,7 +217,9 @@ def drop_author(connection: Connection, author: NodeId) -> None:
 
 def put_equivocation(connection: Connection, one: Record, other: Record, now_ms: int) -> None:
     """Store two records that their author signed as one version, as proof; the first proof about an author stays."""
-    connection.execute("INSERT OR IGNORE INTO equivocation VALUES (?,?,?,?)", (one.author, one.wire, other.wire, now_ms))
+    connection.execute(
+        "INSERT OR IGNORE INTO equivocation VALUES (?,?,?,?)", (one.author, one.wire, other.wire, now_ms)
+    )
 
 
 def equivocators(connection: Connection) -> dict[NodeId, int]:
@@ -208,10 +228,14 @@ def equivocators(connection: Connection) -> dict[NodeId, int]:
 
 
 def drop_later(connection: Connection, ended: Mapping[NodeId, int]) -> None:
-    """Delete records that a rotated key signed after its last valid version: a clone signed them, and other machines refuse them."""
+    """Delete records that a rotated key signed after its last valid version: a clone signed them, and other machines
+    refuse them.
+    """
     kept = ",".join(str(number) for number in KINDS if is_kept_after_rotation(number))
     for author, version in ended.items():
-        connection.execute(f"DELETE FROM record WHERE author=? AND version>? AND kind NOT IN ({kept})", (author, version))
+        connection.execute(
+            f"DELETE FROM record WHERE author=? AND version>? AND kind NOT IN ({kept})", (author, version)
+        )
 
 
 def own_records(connection: Connection, author: NodeId, kinds: Iterable[int]) -> list[Record]:
@@ -246,7 +270,11 @@ def add_invite(connection: Connection, body: InviteBody, *, asks: bool = False) 
 def invite(connection: Connection, invite_id: bytes) -> OpenInvite | None:
     """Look up an invite; used ones are found too."""
     row = connection.execute("SELECT body, uses_left, asks FROM invite WHERE id=?", (invite_id,)).fetchone()
-    return None if row is None else OpenInvite(decode_untrusted(InviteBody, row[0], bytes_max=640), int(row[1]), bool(row[2]))
+    return (
+        None
+        if row is None
+        else OpenInvite(decode_untrusted(InviteBody, row[0], bytes_max=640), int(row[1]), bool(row[2]))
+    )
 
 
 def invites(connection: Connection) -> list[OpenInvite]:
@@ -276,7 +304,9 @@ def spend_invite(connection: Connection, invite_id: bytes, certificate: Record, 
 def close_invite(connection: Connection, invite_id: bytes) -> None:
     """Remove all remaining uses of an invite, and its short code; does nothing for an unknown one."""
     connection.execute("UPDATE invite SET uses_left=0 WHERE id=?", (invite_id,))
-    connection.execute("UPDATE code SET password=x'', link='', state='used' WHERE invite=? AND state='open'", (invite_id,))
+    connection.execute(
+        "UPDATE code SET password=x'', link='', state='used' WHERE invite=? AND state='open'", (invite_id,)
+    )
 
 
 def _certified_by(connection: Connection, invite_id: bytes, now_ms: int) -> set[bytes]:
@@ -327,8 +357,12 @@ def burned_codes(connection: Connection, now_s: int) -> int:
 
 
 def begin_guess(connection: Connection, slot: int, now_s: int, tries_max: int) -> HeldCode | None:
-    """Start an attempt at the short code in a slot, counted as failed until it succeeds; None if there is no code or no attempt left."""
-    row = connection.execute(f"{_CODE} WHERE slot=? AND state='open' AND expires_s>=? AND failures<?", (slot, now_s, tries_max)).fetchone()
+    """Start an attempt at the short code in a slot, counted as failed until it succeeds; None if there is no code or no
+    attempt left.
+    """
+    row = connection.execute(
+        f"{_CODE} WHERE slot=? AND state='open' AND expires_s>=? AND failures<?", (slot, now_s, tries_max)
+    ).fetchone()
     if row is None:
         return None
     held = HeldCode(*row)
@@ -337,7 +371,8 @@ def begin_guess(connection: Connection, slot: int, now_s: int, tries_max: int) -
 
 
 def end_guess(connection: Connection, slot: int, invite_id: bytes, tries_max: int, *, proved: bool) -> bool:
-    """End an attempt at a short code. Success uses the code up; the last failed attempt invalidates the code and its invite.
+    """End an attempt at a short code. Success uses the code up; the last failed attempt invalidates the code and its
+    invite.
 
     Returns whether it burned.
     """
@@ -358,22 +393,29 @@ def end_guess(connection: Connection, slot: int, invite_id: bytes, tries_max: in
 def note_address(connection: Connection, node: NodeId, address: str, now_ms: int) -> None:
     """Store an address at which a machine proved its key; beyond ADDRESSES_A_NODE_MAX the oldest is deleted."""
     connection.execute(
-        "INSERT INTO address (node,address,proved_ms) VALUES (?,?,?) ON CONFLICT (node,address) DO UPDATE SET proved_ms=excluded.proved_ms",
+        "INSERT INTO address (node,address,proved_ms) VALUES (?,?,?) ON CONFLICT (node,address) DO UPDATE SET "
+        "proved_ms=excluded.proved_ms",
         (node, address, now_ms),
     )
     connection.execute(
-        "DELETE FROM address WHERE node=? AND address IN (SELECT address FROM address WHERE node=? ORDER BY proved_ms DESC LIMIT -1 OFFSET ?)",
+        "DELETE FROM address WHERE node=? AND address IN (SELECT address FROM address WHERE node=? ORDER BY proved_ms "
+        "DESC LIMIT -1 OFFSET ?)",
         (node, node, ADDRESSES_A_NODE_MAX),
     )
 
 
 def addresses(connection: Connection, node: NodeId) -> list[str]:
     """List the addresses at which a machine proved its key, newest first."""
-    return [row[0] for row in connection.execute("SELECT address FROM address WHERE node=? ORDER BY proved_ms DESC", (node,))]
+    return [
+        row[0]
+        for row in connection.execute("SELECT address FROM address WHERE node=? ORDER BY proved_ms DESC", (node,))
+    ]
 
 
 def put_secret(connection: Connection, purpose: str, epoch: int, key: bytes) -> None:
-    """Store a symmetric key for a purpose (``key_commitment`` or ``fleet``) and key version; an existing one is kept."""
+    """Store a symmetric key for a purpose (``key_commitment`` or ``fleet``) and key version; an existing
+    one is kept.
+    """
     connection.execute("INSERT OR IGNORE INTO secret (purpose,epoch,key) VALUES (?,?,?)", (purpose, epoch, key))
 
 
@@ -383,14 +425,17 @@ def replace_secret(connection: Connection, purpose: str, epoch: int, key: bytes)
 
 
 def add_secret(connection: Connection, purpose: str, key: bytes, *, count_max: int) -> None:
-    """Store a key under the purpose's next version, unless it is already stored; beyond ``count_max`` the oldest is deleted."""
+    """Store a key under the purpose's next version, unless it is already stored; beyond ``count_max`` the oldest is
+    deleted.
+    """
     if connection.execute("SELECT 1 FROM secret WHERE purpose=? AND key=?", (purpose, key)).fetchone() is None:
         connection.execute(
             "INSERT INTO secret (purpose,epoch,key) SELECT ?, coalesce(max(epoch),-1)+1, ? FROM secret WHERE purpose=?",
             (purpose, key, purpose),
         )
     connection.execute(
-        "DELETE FROM secret WHERE purpose=? AND epoch IN (SELECT epoch FROM secret WHERE purpose=? ORDER BY epoch DESC LIMIT -1 OFFSET ?)",
+        "DELETE FROM secret WHERE purpose=? AND epoch IN (SELECT epoch FROM secret WHERE purpose=? ORDER BY epoch "
+        "DESC LIMIT -1 OFFSET ?)",
         (purpose, purpose, count_max),
     )
 
@@ -402,7 +447,10 @@ def secrets(connection: Connection, purpose: str) -> dict[int, bytes]:
 
 def put_fact(connection: Connection, name: str, value: bytes) -> None:
     """Store one named value of this home, such as the public part of a key."""
-    connection.execute("INSERT INTO fact (name,value) VALUES (?,?) ON CONFLICT (name) DO UPDATE SET value=excluded.value", (name, value))
+    connection.execute(
+        "INSERT INTO fact (name,value) VALUES (?,?) ON CONFLICT (name) DO UPDATE SET value=excluded.value",
+        (name, value),
+    )
 
 
 def fact(connection: Connection, name: str) -> bytes | None:

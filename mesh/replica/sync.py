@@ -1,4 +1,6 @@
-"""Record sync over all links: compares stores when a link opens and every minute, forwards new records, requests missing ones."""
+"""Record sync over all links: compares stores when a link opens and every minute, forwards new records, requests
+missing ones.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +86,8 @@ def control_only(wires: Iterable[bytes]) -> list[bytes]:
 
 
 class RecordSync:
-    """State shared by the record sync of all links: who was asked for which record, what to send when, and limits on work.
+    """State shared by the record sync of all links: who was asked for which record, what to send when, and limits on
+    work.
 
     Args:
         replica: This machine's copy of the records.
@@ -93,7 +96,9 @@ class RecordSync:
         draw: Returns a random number in [0, 1), to spread the comparisons of many machines over time.
     """
 
-    def __init__(self, replica: Replica, keyring: GroupKeys, read_clock: Callable[[], Now], draw: Callable[[], float]) -> None:
+    def __init__(
+        self, replica: Replica, keyring: GroupKeys, read_clock: Callable[[], Now], draw: Callable[[], float]
+    ) -> None:
         self.replica = replica
         self.keyring = keyring
         self.read_clock = read_clock
@@ -184,7 +189,9 @@ def _messages(eager: Sequence[Record], named: Sequence[Record]) -> list[bytes]:
     categories: dict[Category, list[bytes]] = {}
     for record in named:
         categories.setdefault(rule_of(record.kind).category, []).append(record.record_id[:NAME_BYTES])
-    return messages + [MESSAGES.encode(have) for category, names in categories.items() for have in announcements(category, names)]
+    return messages + [
+        MESSAGES.encode(have) for category, names in categories.items() for have in announcements(category, names)
+    ]
 
 
 class PeerSync:
@@ -239,7 +246,9 @@ class PeerSync:
         return self._shared.read_clock()
 
     async def compare(self) -> None:
-        """Start a comparison now, in addition to the periodic ones, because more categories may be synced than before."""
+        """Start a comparison now, in addition to the periodic ones, because more categories may be synced
+        than before.
+        """
         await self._send(self._reconciler.start(self._now().wall_ms, self._replica.members_now))
         self._note_settled()
 
@@ -272,12 +281,15 @@ class PeerSync:
             self._shared.ask(self._shared.wants.closed(self, self._now().steady_s))
 
     async def _run_comparisons(self) -> None:
-        """Start the periodic comparisons if this side opened the connection; on both sides, stop waiting for old requests."""
+        """Start the periodic comparisons if this side opened the connection; on both sides, stop waiting for old
+        requests.
+        """
         while True:
             if self.link.initiator:
                 await self.compare()
             await trio.sleep(COMPARE_S * (0.75 + 0.5 * self._shared.draw()))
-            # A record that was requested and never arrived may have been replaced meanwhile; do not wait for it for ever.
+            # A record that was requested and never arrived may have been replaced meanwhile; do not wait for it for
+            # ever.
             self._reconciler.give_up_waiting()
 
     async def _run_answers(self) -> None:
@@ -312,7 +324,9 @@ class PeerSync:
         self._note_settled()
 
     async def _lack(self, category: Category, names: Sequence[bytes]) -> None:
-        """Request the records that the peer has and this store lacks, except those already requested from another peer."""
+        """Request the records that the peer has and this store lacks, except those already requested from
+        another peer.
+        """
         self._reconciler.on_offered(category, names)
         if ask := self._shared.offered(self, names):
             await self._send([Want(tuple(ask))])
@@ -334,7 +348,9 @@ class PeerSync:
         self.settled.set()
 
     async def _repeat_if_stalled(self) -> None:
-        """Repeat the first comparison at most once: a hive record that was replaced after it was offered never arrives."""
+        """Repeat the first comparison at most once: a hive record that was replaced after it was offered
+        never arrives.
+        """
         with trio.move_on_after(COMPARE_S / 2) as waiting:
             while True:
                 received = self._settling_bytes
@@ -415,7 +431,9 @@ class PeerSync:
             await self._send_keys(self._keyring.recent)
 
     async def _catch_up(self) -> None:
-        """Sync all records over a link that began with an old network key, once the control records are in sync and the newest keys were sent."""
+        """Sync all records over a link that began with an old network key, once the control records are in sync and the
+        newest keys were sent.
+        """
         if not self._caught_up:
             await self._send_keys([gate.commitment for gate in self._keyring.ring() if gate.whole])
             self._caught_up = True
@@ -438,7 +456,10 @@ class PeerSync:
         """
         for message in messages:
             if not self.link.send_message_nowait(message, piggyback=piggyback):
-                log.debug("new records were not sent to %s now; the next comparison of stores finds them", suffix(self.link.peer))
+                log.debug(
+                    "new records were not sent to %s now; the next comparison of stores finds them",
+                    suffix(self.link.peer),
+                )
                 return
 
     def note_arrived(self, names: Sequence[bytes]) -> None:

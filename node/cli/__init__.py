@@ -1,1 +1,4 @@
-"""The command line: one module per group of commands, imported only when one of them is called."""
+"""The command line and the full screen (``tui``). It may import every room, and loads only what a command needs.
+
+Most commands call an operation of the running node, and print its result. Start with ``entry``, which lists them.
+"""

@@ -8,8 +8,8 @@ import json
 import os
 
 from mesh.base.errors import MeshError, NotRunning, OurFault, Refused
-from node.control.protocol import ANSWER_LINE_BYTES_MAX, DATA_BYTES_MAX, VERSION, peer_of
-from node.home.paths import control_address
+from node.base.home.paths import control_address
+from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, DATA_BYTES_MAX, VERSION, peer_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from _typeshed import WriteableBuffer
 
-    from node.home.paths import Home
+    from node.base.home.paths import Home
 
 ANSWER_S = 60.0
 """Seconds that a command waits for the next line of an answer; then it fails."""
@@ -45,7 +45,9 @@ class NodeGone(OurFault):
 
 
 class _SocketReader(io.RawIOBase):
-    """Bytes that arrive on a socket. ``socket.makefile`` has the same, but loading :mod:`socket` takes a tenth of a short command's time."""
+    """Bytes that arrive on a socket. ``socket.makefile`` has the same, but loading :mod:`socket` takes a tenth of a
+    short command's time.
+    """
 
     def __init__(self, connection: _socket.socket) -> None:
         self._socket = connection
@@ -60,12 +62,14 @@ class _SocketReader(io.RawIOBase):
 class Conversation:
     """One request to the node, its events and its result."""
 
-    def __init__(self, home: Home, verb: str, args: Mapping[str, object], timeout_s: float | None, data: bytes | None = None) -> None:
+    def __init__(
+        self, home: Home, operation: str, args: Mapping[str, object], timeout_s: float | None, data: bytes | None = None
+    ) -> None:
         self._socket = connect(home)
         self._socket.settimeout(timeout_s)
         self._file = io.BufferedReader(_SocketReader(self._socket), 1 << 16)
         self.result: object = None
-        request = {"v": VERSION, "verb": verb, "args": args, **({} if data is None else {"data": True})}
+        request = {"v": VERSION, "verb": operation, "args": args, **({} if data is None else {"data": True})}
         try:
             self._socket.sendall(json.dumps(request, separators=(",", ":")).encode() + b"\n")
             if data is not None:
@@ -105,7 +109,9 @@ class Conversation:
             except TimeoutError:
                 raise OurFault("the node does not answer", hint="check it: hivemesh doctor") from None
             except (ValueError, KeyError, TypeError, AttributeError):
-                raise OurFault("the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d") from None
+                raise OurFault(
+                    "the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d"
+                ) from None
 
     def signal(self, text: str) -> None:
         """Send a signal to the running operation; a closed connection is reported by ``events``, not here."""
@@ -117,14 +123,16 @@ class Conversation:
     def __enter__(self) -> Conversation:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         self._file.close()
         self._socket.close()
 
 
 def call(
     home: Home,
-    verb: str,
+    operation: str,
     args: Mapping[str, object] | None = None,
     *,
     timeout_s: float | None = ANSWER_S,
@@ -135,7 +143,7 @@ def call(
 
     Args:
         home: Home of the node.
-        verb: Name of the operation.
+        operation: Name of the operation.
         args: Its arguments.
         timeout_s: Longest wait for the next line of the answer; None waits for ever.
         on_event: Called with each event before the result.
@@ -150,30 +158,34 @@ def call(
         NodeError: The node returned an error.
         OurFault: The node closed the connection or does not answer.
     """
-    with Conversation(home, verb, args or {}, timeout_s, data) as conversation:
+    with Conversation(home, operation, args or {}, timeout_s, data) as conversation:
         for event, _ in conversation.events():
             if on_event is not None:
                 on_event(event)
         return conversation.result
 
 
-def stream(home: Home, verb: str, args: Mapping[str, object]) -> Conversation:
-    """Call an operation that sends events: iterate ``events()``, then read ``result``. The return value is a context manager.
+def stream(home: Home, operation: str, args: Mapping[str, object]) -> Conversation:
+    """Call an operation that sends events: iterate ``events()``, then read ``result``. The return value is a context
+    manager.
 
     Args:
         home: Home of the node.
-        verb: Name of the operation.
+        operation: Name of the operation.
         args: Its arguments.
 
     Raises:
         NotRunning: No node runs on this home.
         Refused: The socket belongs to another user.
     """
-    return Conversation(home, verb, args, None)
+    return Conversation(home, operation, args, None)
 
 
 def _gone() -> NodeGone:
-    return NodeGone("the node stopped before it answered", hint="see `hivemesh status` and the log (`hivemesh doctor` shows where it is)")
+    return NodeGone(
+        "the node stopped before it answered",
+        hint="see `hivemesh status` and the log (`hivemesh doctor` shows where it is)",
+    )
 
 
 def connect(home: Home) -> _socket.socket:
@@ -197,10 +209,17 @@ def connect(home: Home) -> _socket.socket:
         raise NotRunning(f"no node runs on {home.data_dir}", hint="hivemesh up -d") from None
     except OSError as error:
         connection.close()
-        raise OurFault(f"the node cannot be reached on {address}: {error.strerror or error}", hint="check the permissions of that directory") from None
+        raise OurFault(
+            f"the node cannot be reached on {address}: {error.strerror or error}",
+            hint="check the permissions of that directory",
+        ) from None
     if uid not in (os.getuid(), 0):
         connection.close()
-        raise Refused(f"{address} belongs to another user; nothing was sent", reason="foreign_socket", hint="use another home: --home DIR")
+        raise Refused(
+            f"{address} belongs to another user; nothing was sent",
+            reason="foreign_socket",
+            hint="use another home: --home DIR",
+        )
     return connection
 
 

@@ -41,7 +41,8 @@ TCSH = """\
 complete hivemesh 'p/*/`hivemesh completion tcsh -- "$COMMAND_LINE"`/'
 """
 SCRIPTS = {"bash": BASH, "zsh": ZSH, "fish": FISH, "tcsh": TCSH}
-"""Scripts by shell. Each calls ``hivemesh completion SHELL -- WORDS``; exit code 1 means that file names are expected."""
+"""Scripts by shell. Each calls ``hivemesh completion SHELL -- WORDS``; exit code 1 means that file names are expected.
+"""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -55,11 +56,7 @@ def _completion(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.tail is not None:
         return _suggest(arguments.shell, arguments.tail, console)
     script = SCRIPTS[arguments.shell]
-    if console.as_json:
-        console.json({"shell": arguments.shell, "script": script})
-    else:
-        console.line(script.rstrip())
-    return 0
+    return console.show({"shell": arguments.shell, "script": script}, lambda *_: console.line(script.rstrip()))
 
 
 def _suggest(shell: str, words: list[str], console: Console) -> int:

@@ -9,15 +9,17 @@ import sys
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from typing import IO, TextIO
+    from collections.abc import Callable, Iterable, Mapping
+    from typing import IO, Any, TextIO, TypeVarTuple
 
+    from node.base.home.paths import Home
     from node.cli.terminal_safe import TerminalFilter
-    from node.home.paths import Home
+
+    More = TypeVarTuple("More")
 
 
 class OutputLost(OurFault):
@@ -170,6 +172,18 @@ class Console:
 
         return "\n".join(wrapped(text, columns, indent))
 
+    def show(self, result: object, print_text: Callable[[Console, Any, *More], None], *more: *More) -> int:
+        """Print a command's result: as JSON with ``--json``, else by ``print_text(console, result, *more)``.
+
+        Returns:
+            The exit code 0, so that a command can end with this call.
+        """
+        if self.as_json:
+            self.json(result)
+        else:
+            print_text(self, result, *more)
+        return 0
+
     def json(self, found: object) -> None:
         """Print one JSON document on one line, and flush it."""
         self.line(json.dumps(found, separators=(",", ":")))
@@ -260,7 +274,9 @@ class Console:
         from shlex import quote
 
         program = program or f"hivemesh --home {quote(self._stated_home or '')}"
-        return re.sub(rf"(?<!there: )(?<!/)\bhivemesh (?=(?:{'|'.join(self.commands)})\b)", lambda _: f"{program} ", text)
+        return re.sub(
+            rf"(?<!there: )(?<!/)\bhivemesh (?=(?:{'|'.join(self.commands)})\b)", lambda _: f"{program} ", text
+        )
 
     def may_ask(self) -> bool:
         """Return True if a question can be asked: stdin and stderr are terminals, and ``--json`` is not given."""
@@ -279,7 +295,11 @@ class Console:
         if self.yes:
             return True
         if not self.may_ask():
-            raise Refused(f"{question} This needs a confirmation, and there is no terminal to ask on.", reason="needs_yes", hint="to confirm, add --yes")
+            raise Refused(
+                f"{question} This needs a confirmation, and there is no terminal to ask on.",
+                reason="needs_yes",
+                hint="to confirm, add --yes",
+            )
         sys.stderr.write(self._folded(f"{question} {'[Y/n]' if default else '[y/N]'}", sys.stderr) + " ")
         sys.stderr.flush()
         answer = sys.stdin.readline().strip().lower()

@@ -16,15 +16,15 @@ from node.cli.console import Console, OutputLost, columns_of, shown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
     from typing import IO, Any, NoReturn
 
 COMMAND_CHARS_MAX = 400
 """Characters of a refused command that is repeated in a hint; a longer one is left out."""
 COMMANDS: dict[str, tuple[str, str]] = {
     "up": ("node.up", "run this machine's node"),
-    "join": ("machines.invites", "join the mesh of an invite"),
-    "invite": ("machines.invites", "create a link with which one more machine can join"),
+    "join": ("machines.invite_and_join", "join the mesh of an invite"),
+    "invite": ("machines.invite_and_join", "create a link with which one more machine can join"),
     "pair": ("machines.pair", "connect two machines on one LAN: run it on both, type six digits"),
     "fleet": ("sessions.fleet", "list the agent sessions on your machines"),
     "run": ("tasks.run", "run a command on another machine, with your work tree"),
@@ -37,39 +37,41 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "status": ("node.status", "show the running node"),
     "service": ("node.service", "start this machine's node at login"),
     "config": ("node.config", "show or change the settings"),
-    "discover": ("machines.machines", "list nodes that announce themselves on this network"),
-    "connect": ("machines.machines", "connect to a member at an address"),
-    "peers": ("machines.machines", "list the other machines"),
+    "discover": ("machines.peers_and_mesh", "list nodes that announce themselves on this network"),
+    "connect": ("machines.peers_and_mesh", "connect to a member at an address"),
+    "peers": ("machines.peers_and_mesh", "list the other machines"),
     "cluster": ("machines.cluster", "send tasks to a Slurm cluster, with this machine as its gateway"),
-    "leave": ("machines.members", "leave the mesh for good"),
-    "expel": ("machines.members", "remove a machine from the mesh for good"),
-    "mesh": ("machines.machines", "show and manage the members of the mesh and their keys"),
+    "leave": ("machines.expel_and_leave", "leave the mesh for good"),
+    "expel": ("machines.expel_and_leave", "remove a machine from the mesh for good"),
+    "mesh": ("machines.peers_and_mesh", "show and manage the members of the mesh and their keys"),
     "session": ("sessions.session", "show one agent session"),
     "record": ("record.command", "write the highlights of a session as a GIF, SVG or asciicast"),
     "skills": ("record.skills", "list and install skills and commands that your other machines have"),
     "tui": ("tui.command", "show the whole fleet on one screen, and work in its sessions"),
     "new": ("terminals.new", "open a terminal with a shell or an agent, here or on another machine"),
     "attach": ("terminals.attach", "enter a terminal; without one, the full-screen view"),
-    "open": ("terminals.open_session", "go to a session, wherever it runs, or bring one of its ports here"),
+    "open": ("terminals.open_session", "go into a session, terminal, task or job, or bring a port here"),
     "type": ("terminals.type_text", "type a text into a terminal"),
     "screen": ("terminals.screen", "print what a terminal shows"),
     "put": ("terminals.put", "copy a file to a session's machine, and print its path there"),
-    "rename": ("terminals.orders", "give a terminal another name"),
-    "restart": ("terminals.orders", "start a terminal's program again; an agent resumes its session"),
-    "kill": ("terminals.orders", "end a terminal or task and all its processes"),
-    "rm": ("terminals.orders", "remove terminals, and on request their work trees"),
+    "rename": ("terminals.rename_kill_rm", "give a terminal another name"),
+    "restart": ("terminals.rename_kill_rm", "start a terminal's program again; an agent resumes its session"),
+    "kill": ("terminals.rename_kill_rm", "end a terminal or task and all its processes"),
+    "rm": ("terminals.rename_kill_rm", "remove terminals, and on request their work trees"),
     "worktrees": ("terminals.worktrees", "list the work trees that were made for terminals"),
     "move": ("terminals.move", "move a session and its work tree to another machine"),
     "undo": ("operate.undo", "list work that an agent or a command destroyed, and put it back"),
     "claim": ("coordination.claim", "reserve files against other sessions, and list who changes what"),
     "events": ("agents.events", "print what happened on this machine, one event a line"),
+    "show": ("verbs.show", "show a session, terminal, task or job, and why it waits"),
+    "stop": ("verbs.stop", "stop a session, task or job, and keep its work"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),
     "task": ("tasks.tasks", "show one task"),
-    "logs": ("tasks.run", "print the output of a task"),
-    "diff": ("jobs.task_or_job", "show what a task or a job changed"),
-    "apply": ("tasks.results", "add a task's changes to your work tree"),
-    "wait": ("jobs.task_or_job", "wait for a task or a job, or until a session is idle or needs you"),
-    "say": ("tasks.delegate", "send a message to a session, or continue a finished agent's task"),
+    "logs": ("verbs.logs", "print the output or conversation of a session, terminal, task or job"),
+    "diff": ("tasks.diff_and_apply", "show what a session, terminal, task or job changed"),
+    "apply": ("tasks.diff_and_apply", "add the changes of a task, terminal or job to your work tree"),
+    "wait": ("verbs.wait", "wait for a task or a job, or until a session is idle or needs you"),
+    "say": ("tasks.delegate", "send a message to the agent of a session, task or job"),
     "cancel": ("tasks.tasks", "end a task and all its processes"),
     "retry": ("tasks.tasks", "run a task again, on the same machine with the same tree"),
     "answer": ("tasks.inbox", "answer an inbox item with allow, deny or a text"),
@@ -117,20 +119,73 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "completion": ("completion", "print a completion script for a shell"),
 }
 """Every command, with its module in ``node.cli`` and its line of help."""
-SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
+SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "show", "stop", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
 TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "bus", "supervisor", "access", "ls", "tree")
 """First words of command lines that may be those of another program."""
-DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "profile": "status", "lessons": "list", "job": "list", "goal": "list"}
+DEFAULT_SUBCOMMANDS = {
+    "gate": "status",
+    "stats": "impact",
+    "profile": "status",
+    "lessons": "list",
+    "job": "list",
+    "goal": "list",
+}
 """Subcommands that run when none is named, also with options."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
+GLOBAL_OPTIONS = ("--home", "--json", "--verbose", "--quiet", "--yes")
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
-    "two-machines", "team", "outsider", "cluster",
-    "cli", "environment", "jobs", "pull_requests", "sessions", "terminals", "tui", "record", "dashboard", "move", "profile", "spend", "hold", "interrupts", "mail", "claims", "health", "hooks", "tools", "delegating", "undo", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
-    "index", "search", "server", "access", "migrating", "operating", "macos", "scale", "metrics", "limits", "threats", "glossary",
-)  # fmt: skip
+    "two-machines",
+    "team",
+    "outsider",
+    "cluster",
+    "cli",
+    "environment",
+    "jobs",
+    "pull_requests",
+    "sessions",
+    "terminals",
+    "tui",
+    "record",
+    "dashboard",
+    "move",
+    "profile",
+    "spend",
+    "hold",
+    "interrupts",
+    "mail",
+    "claims",
+    "health",
+    "hooks",
+    "tools",
+    "delegating",
+    "undo",
+    "rules",
+    "hive",
+    "gate",
+    "review",
+    "prompts",
+    "model",
+    "claude-code",
+    "notices",
+    "http",
+    "phone",
+    "sharing",
+    "index",
+    "search",
+    "server",
+    "access",
+    "migrating",
+    "operating",
+    "macos",
+    "scale",
+    "metrics",
+    "limits",
+    "threats",
+    "glossary",
+)
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80
 """Width of help without a terminal."""
@@ -171,8 +226,13 @@ class ArgumentParser(argparse.ArgumentParser):
     """An argument parser that reports a usage error in one line, like every other error."""
 
     def __init__(self, prog: str, description: str | None = None, **inherited: Any) -> None:
-        # Since Python 3.14 a subcommand's parser gets further options of its parent, and help has colours, which our line breaks would count as text.
-        options = {**inherited, "formatter_class": _HelpFormatter, **({"color": False} if sys.version_info >= (3, 14) else {})}
+        # Since Python 3.14 a subcommand's parser gets further options of its parent, and help has colours, which our
+        # line breaks would count as text.
+        options = {
+            **inherited,
+            "formatter_class": _HelpFormatter,
+            **({"color": False} if sys.version_info >= (3, 14) else {}),
+        }
         super().__init__(prog=prog, description=description, epilog=GLOBAL_HELP, allow_abbrev=False, **options)
         self.register("action", "parsers", _Subcommands)
         self.advice = f"{prog} --help"
@@ -185,8 +245,36 @@ class ArgumentParser(argparse.ArgumentParser):
         """
         raise Usage(f"{self.prog.removeprefix('hivemesh ')}: {_masked(message)}", hint=self.advice)
 
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        """Answer a mistyped sub-command or choice with the nearest one."""
+        if action.choices is None or value in action.choices:
+            return
+        choices = [str(one) for one in action.choices]
+        close = _closest(str(value).lower(), choices)
+        if isinstance(action, _Subcommands):
+            self.advice = f"did you mean {close}? {self.prog} {close} --help" if close else self.advice
+            self.error(f"{str(value)[:40]!r} is not one of its commands")
+        self.advice = f"did you mean {close}? {self.prog} --help" if close else self.advice
+        super()._check_value(action, value)
+
+    def refuse_unknown(self, words: Sequence[str]) -> NoReturn:
+        """Report arguments that no option takes, with the option nearest to the first.
+
+        Raises:
+            Usage: Always.
+        """
+        shown_options = (one for one in self._actions if one.help != argparse.SUPPRESS)
+        options = [*(option for one in shown_options for option in one.option_strings), *GLOBAL_OPTIONS]
+        typed = words[0].partition("=")[0]
+        names = [option[2:] for option in options if option.startswith("--")]
+        if typed.startswith("-") and (close := _closest(typed.lstrip("-").lower(), names)) not in ("", typed[2:]):
+            self.advice = f"did you mean --{close}? {self.prog} --help"
+        self.error(f"unrecognized arguments: {' '.join(words)}")
+
     def format_help(self) -> str:
-        """Return the help; newer Pythons keep the dots behind the subcommands on their line even if it gets too long."""
+        """Return the help; newer Pythons keep the dots behind the subcommands on their line even if it gets
+        too long.
+        """
         lines, columns = super().format_help().split("\n"), _help_columns()
         for at, line in enumerate(lines):
             if len(line) > columns and line.endswith(" ..."):
@@ -207,7 +295,7 @@ class ArgumentParser(argparse.ArgumentParser):
 
 def _masked(text: str) -> str:
     """Hide URLs in a text that repeats arguments: they may be the secret of a notice."""
-    from node.gate.rules.grammar import masked
+    from node.base.config.gate_rules import masked
 
     return masked(text)
 
@@ -275,7 +363,13 @@ def main() -> int:
     _repair_streams()
     given = GlobalOptions(sys.argv[1:])
     console = Console(
-        given.home, os.environ, as_json=given.as_json, quiet=given.quiet, verbose=given.verbose, yes=given.yes, commands=COMMANDS
+        given.home,
+        os.environ,
+        as_json=given.as_json,
+        quiet=given.quiet,
+        verbose=given.verbose,
+        yes=given.yes,
+        commands=COMMANDS,
     )
     try:
         return _run(given, console)
@@ -309,15 +403,23 @@ def _run(given: GlobalOptions, console: Console) -> int:
     return code
 
 
+def _open_null(flags: int, mode: str) -> IO[str]:
+    """Open the null device in place of a closed standard stream."""
+    descriptor = os.open(os.devnull, flags)
+    # A program that this process becomes would take the first file that it opens for that stream.
+    os.set_inheritable(descriptor, True)
+    return os.fdopen(descriptor, mode)
+
+
 def _repair_streams() -> None:
     """Replace closed standard streams, and write characters that the terminal's encoding lacks as escapes."""
     if sys.stdin is None:
-        sys.stdin = open(os.devnull)  # noqa: SIM115 - open for as long as the process
+        sys.stdin = _open_null(os.O_RDONLY, "r")
     if sys.stdout is None:
         # Opened read-only: writing fails, so that an answer is never lost without an error.
-        sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w")
+        sys.stdout = _open_null(os.O_RDONLY, "w")
     if sys.stderr is None:
-        sys.stderr = open(os.devnull, "w")  # noqa: SIM115 - open for as long as the process
+        sys.stderr = _open_null(os.O_WRONLY, "w")
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]  # both are text streams
 
@@ -329,7 +431,9 @@ def _with_own_command(hint: str, given: GlobalOptions) -> str:
     if not hint.endswith(("no agent started", "can run", "ask your user")):
         return hint
     command = shlex.join(["hivemesh", *sys.argv[1:]])
-    is_secret = given.head[:1] == ["join"] or (given.head[:1] in (["rules"], ["config"]) and _masked(command) != command)
+    is_secret = given.head[:1] == ["join"] or (
+        given.head[:1] in (["rules"], ["config"]) and _masked(command) != command
+    )
     return f"{hint}: {command}" if not is_secret and len(command) <= COMMAND_CHARS_MAX else hint
 
 
@@ -380,7 +484,7 @@ def _parse(name: str, rest: list[str], given: GlobalOptions) -> argparse.Namespa
         rest += ["--", *given.tail]
     found, unknown = parser.parse_known_args(rest)
     if unknown and (given.tail is not None or not getattr(found, "bare", None)):
-        getattr(found, "subparser", parser).error(f"unrecognized arguments: {' '.join(unknown)}")
+        getattr(found, "subparser", parser).refuse_unknown(unknown)
     found.tail, found.command_line, found.parser_of = given.tail, given.words, command_parser
     return found
 
@@ -431,24 +535,45 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
 
 
 _MEANT = {
-    "version": "--version", "start": "up", "stop": "down", "list": "fleet", "sessions": "fleet", "ps": "tasks",
-    "nodes": "peers", "machines": "peers", "exec": "run", "ssh": "run", "settings": "config",
-    "review": "gate review", "decisions": "gate decisions", "insights": "gate insights", "brain": "gate", "policy": "rules",
-}  # fmt: skip
+    "version": "--version",
+    "start": "up",
+    "list": "fleet",
+    "sessions": "fleet",
+    "ps": "tasks",
+    "nodes": "peers",
+    "machines": "peers",
+    "exec": "run",
+    "ssh": "run",
+    "settings": "config",
+    "review": "gate review",
+    "decisions": "gate decisions",
+    "insights": "gate insights",
+    "brain": "gate",
+    "policy": "rules",
+}
 """Commands of other programs, with the one that does the same here."""
 
 
 def _nearest(name: str) -> str:
+    close = _MEANT.get(name) or _closest(name, COMMANDS)
+    return f"did you mean: hivemesh {close}" if close else "list all commands: hivemesh --help"
+
+
+def _closest(typed: str, words: Iterable[str]) -> str:
+    """Return the word that a mistyped one probably means; empty if none is near."""
     import difflib
 
-    swapped = [command for command in COMMANDS if sorted(command) == sorted(name)]
-    close = [_MEANT[name]] if name in _MEANT else swapped or difflib.get_close_matches(name[:40], COMMANDS, 1, 0.7)
-    return f"did you mean: hivemesh {close[0]}" if close else "list all commands: hivemesh --help"
+    known = list(words)
+    swapped = [word for word in known if sorted(word) == sorted(typed)]
+    begun = [word for word in known if len(typed) > 2 and word.startswith(typed)]
+    return next(iter(swapped or difflib.get_close_matches(typed[:40], known, 1, 0.7) or begun), "")
 
 
 def _print_page(page: str, console: Console) -> int:
     """Print a page of the documentation, on a terminal with the user's pager."""
-    with open(os.path.join(os.path.dirname(__file__), "..", "..", "docs", f"{page.upper()}.md"), encoding="utf-8") as file:
+    with open(
+        os.path.join(os.path.dirname(__file__), "..", "..", "docs", f"{page.upper()}.md"), encoding="utf-8"
+    ) as file:
         text = file.read()
     if console.on_terminal and sys.stdin.isatty():
         from pydoc import pager
@@ -468,7 +593,11 @@ def _help_text() -> str:
         lines += wrapped(f"  {name:<10}{COMMANDS[name][1]}", columns, 12)
     more = " ".join(name for name in COMMANDS if name not in SHOWN)
     lines += ["", *wrapped(f"more: {more}", columns, 6), "", *wrapped(GLOBAL_HELP, columns)]
-    lines += ["options of a command: hivemesh COMMAND --help", "manual: hivemesh help PAGE", *wrapped(f"pages: {' '.join(PAGES)}", columns, 7)]
+    lines += [
+        "options of a command: hivemesh COMMAND --help",
+        "manual: hivemesh help PAGE",
+        *wrapped(f"pages: {' '.join(PAGES)}", columns, 7),
+    ]
     return "\n".join(lines)
 
 

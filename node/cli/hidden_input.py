@@ -12,7 +12,8 @@ from contextlib import contextmanager
 def hidden_input(prompt: str) -> Iterator[None]:
     """If stdin is a terminal, show a prompt and switch the echo off during the block.
 
-    Unlike ``getpass`` it lets the block read several lines, and discards those that are left, which the shell would run.
+    Unlike ``getpass`` it lets the block read several lines, and discards those that are left, which the shell would
+    run.
     """
     if not sys.stdin.isatty():
         yield

@@ -33,4 +33,6 @@ def draw_link(link: str, *, coloured: bool) -> list[str] | None:
         rows.append([False] * len(rows[0]))
     before, after = ("\x1b[97;40m", "\x1b[0m") if coloured else ("", "")
     pairs = zip(rows[::2], rows[1::2], strict=True)
-    return [before + "".join(_BLOCKS[pair] for pair in zip(upper, lower, strict=True)) + after for upper, lower in pairs]
+    return [
+        before + "".join(_BLOCKS[pair] for pair in zip(upper, lower, strict=True)) + after for upper, lower in pairs
+    ]

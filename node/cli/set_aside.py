@@ -14,15 +14,21 @@ NAMED_MAX = 8
 
 
 def print_set_aside(console: Console, found: Mapping[str, Any], machine: str = "") -> None:
-    """Name the files in the field ``set_aside``, and the command that brings them back; ``machine`` is another one that has them."""
+    """Name the files in the field ``set_aside``, and the command that brings them back; ``machine`` is another one that
+    has them.
+    """
     if copy := found.get("set_aside"):
         console.flush()
         console.note(f"set aside, as the only copy: {_some(copy['files'])}", quotes=True)
-        console.note(f"to bring it back{f' on {shown(machine)}, there' if machine else ''}: hivemesh undo {shown(copy['id'])}")
+        console.note(
+            f"to bring it back{f' on {shown(machine)}, there' if machine else ''}: hivemesh undo {shown(copy['id'])}"
+        )
 
 
 def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[Mapping[str, str]]) -> None:
-    """After a merge into a work tree, name each deletion that is not among the ``listed`` changes, and what was kept."""
+    """After a merge into a work tree, name each deletion that is not among the ``listed`` changes, and what
+    was kept.
+    """
     named = {one["path"] for one in listed if one["change"] == "D"}
     for path in found.get("deleted", ()):
         if path not in named:
@@ -33,4 +39,6 @@ def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[
 
 
 def _some(names: Sequence[str]) -> str:
-    return ", ".join(map(shown, names[:NAMED_MAX])) + (f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else "")
+    return ", ".join(map(shown, names[:NAMED_MAX])) + (
+        f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    )

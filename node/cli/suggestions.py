@@ -1,4 +1,6 @@
-"""Suggestions for the word at the cursor of a command line: commands, options, and names and ids from the running node."""
+"""Suggestions for the word at the cursor of a command line: commands, options, and names and ids from the
+running node.
+"""
 
 from __future__ import annotations
 
@@ -9,17 +11,18 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
+from node.base.home.paths import Home, find_home
 from node.cli.client import call
-from node.cli.entry import COMMANDS, PAGES, GlobalOptions, command_parser
-from node.home.paths import Home, find_home
+from node.cli.entry import COMMANDS, GLOBAL_OPTIONS, PAGES, GlobalOptions, command_parser
 
 NODE_S = 0.5
 """Longest wait for the node; then nothing is suggested."""
 ABOUT_CHARS_MAX = 50
 """Characters of the description beside a suggestion."""
-_GLOBAL = ("--home", "--json", "--verbose", "--quiet", "--yes", "--help")
 _SAFE = re.compile(r"[\w.~@%+,:/=-]+")
-"""Suggestions that a shell takes as one plain word. Other people choose some of these names, so any other text is left out."""
+"""Suggestions that a shell takes as one plain word. Other people choose some of these names, so any other text is left
+out.
+"""
 _FILES = frozenset({"--home", "DIR", "PATH", "FILE"})
 
 Suggestion = tuple[str, str]
@@ -41,16 +44,23 @@ def suggest(words: Sequence[str], environ: Mapping[str, str]) -> list[Suggestion
     if given.tail is not None or given.fault is not None or (before and before[-1][:1] in "<>"):
         return None
     if not given.head:
-        return _matching(typed, [(option, "") for option in _GLOBAL] if typed.startswith("-") else [(name, about) for name, (_, about) in COMMANDS.items()])
+        return _matching(
+            typed,
+            [(option, "") for option in (*GLOBAL_OPTIONS, "--help")]
+            if typed.startswith("-")
+            else [(name, about) for name, (_, about) in COMMANDS.items()],
+        )
     name, *rest = given.head
     if name == "help":
-        return _matching(typed, [(name, about) for name, (_, about) in COMMANDS.items()] + [(page, "manual") for page in PAGES])
+        return _matching(
+            typed, [(name, about) for name, (_, about) in COMMANDS.items()] + [(page, "manual") for page in PAGES]
+        )
     if name not in COMMANDS:
         return []
     parser, action = _expected(command_parser(name), rest)
     if typed.startswith("-") and (action is None or not action.option_strings):
         own = [(action.option_strings[-1], action.help or "") for action in parser._actions if action.option_strings]
-        return _matching(typed, own + [(option, "") for option in _GLOBAL[:-1]])
+        return _matching(typed, own + [(option, "") for option in GLOBAL_OPTIONS])
     if action is None:
         return []
     if str(action.metavar) in _FILES:
@@ -59,10 +69,16 @@ def suggest(words: Sequence[str], environ: Mapping[str, str]) -> list[Suggestion
 
 
 def _matching(typed: str, found: Iterable[Suggestion]) -> list[Suggestion]:
-    return [(value, one_line(about, ABOUT_CHARS_MAX)) for value, about in dict(found).items() if value.startswith(typed) and _SAFE.fullmatch(value)]
+    return [
+        (value, one_line(about, ABOUT_CHARS_MAX))
+        for value, about in dict(found).items()
+        if value.startswith(typed) and _SAFE.fullmatch(value)
+    ]
 
 
-def _expected(parser: argparse.ArgumentParser, words: Iterable[str]) -> tuple[argparse.ArgumentParser, argparse.Action | None]:
+def _expected(
+    parser: argparse.ArgumentParser, words: Iterable[str]
+) -> tuple[argparse.ArgumentParser, argparse.Action | None]:
     """Return the parser of the innermost subcommand, and the argument that comes after some words."""
     left = [action for action in parser._actions if not action.option_strings]
     pending: argparse.Action | None = None
@@ -92,7 +108,7 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
     if command == "run" and action.dest == "bare":
         return [("--", "the command follows")]
     if action.metavar in ("KEY", "VALUE"):
-        from node.config.settings import SETTINGS
+        from node.base.config.settings import SETTINGS
 
         if action.metavar == "KEY":
             return [(setting.key, setting.about) for setting in SETTINGS]
@@ -103,39 +119,89 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
         indexed = [(path.stem, "indexed") for path in home.index_dir.glob(f"*{FILE_SUFFIX}")]
         return [*indexed, *_from_node(home, "fleet", lambda row: (row["project"] or "", ""), _OWN)]
     if action.metavar == "NODE":
-        anywhere = [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
+        anywhere = (
+            [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
+        )
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
     if "|" in str(action.metavar):
         return [(word, "") for word in str(action.metavar).split("|") if not word.isupper()]
-    if command in ("wait", "kill") and action.metavar == "ID":
-        return [*_from_node(home, *_TASKS), *_from_node(home, *(_TERMINALS if command == "kill" else _SOURCES["session"]))]
-    source = _SOURCES.get(str(action.metavar) if action.metavar != "ID" else command, _TASKS if action.metavar == "ID" else None)
+    return _ids(command, action, home)
+
+
+def _ids(command: str, action: argparse.Action, home: Home) -> list[Suggestion]:
+    """List the names and ids that the node has for an argument."""
+    if command in _VERBS and action.metavar == "NAME":
+        return _names(home, command)
+    if (action.dest == "session" and action.option_strings) or (command, action.dest) == ("send", "to"):
+        return _from_node(home, *(_RECEIVERS if command == "send" else _PLACES))
+    if command == "mail" and action.metavar == "ID":
+        return _from_node(home, "mail.read", _message, {"all": True, "peek": True})
+    if command == "kill" and action.metavar == "ID":
+        return [*_from_node(home, *_TASKS), *_from_node(home, *_TERMINALS)]
+    source = _SOURCES.get(
+        str(action.metavar) if action.metavar != "ID" else command, _TASKS if action.metavar == "ID" else None
+    )
     return _from_node(home, *source) if source else []
 
 
-def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None) -> list[Suggestion]:
+def _names(home: Home, verb: str) -> list[Suggestion]:
+    """List what a verb takes. Jobs are known by their tasks, so that a Tab loads no feature and asks no machine."""
+    if verb in ("answer", "allow", "deny"):
+        return _from_node(home, *_INBOX)
+    jobs = _from_node(home, "tasks", lambda row: ((row["job"] or "")[:12], "job"))
+    return [*_from_node(home, *_PLACES), *_from_node(home, *_TASKS), *jobs]
+
+
+def _from_node(
+    home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None
+) -> list[Suggestion]:
     """List values from an operation of the node; none if the node does not run."""
     try:
         found: Any = call(home, operation, args, timeout_s=NODE_S)
-        return [read(row) for row in (found["jobs"] if operation == "job.list" else found)]
+        return [read(row) for row in (found[_LISTS[operation]] if operation in _LISTS else found)]
     except (MeshError, KeyError, TypeError):
         return []
 
 
-_OWN = {"all": True, "own": True}
+def _message(row: Any) -> Suggestion:
+    return row["message"][:12], f"{row['kind']} to {row['to']}"
+
+
+_LISTS = {"job.list": "jobs", "mail.read": "messages"}
+"""Operations that return their list as a field."""
+_VERBS = ("show", "logs", "say", "stop", "wait", "open", "diff", "apply", "answer", "allow", "deny")
+_OWN = {"all": True, "own": True, "without_git": True}
 _TASKS = ("tasks", lambda row: (row["task"][:12], f"{row['state']}: {' '.join(row['argv']) or row['prompt']}"))
 _TERMINALS = ("fleet", lambda row: (row["terminal_name"] or "", f"{row['agent']} on {row['name']}"), _OWN)
-_PLACES = ("fleet", lambda row: (row["terminal_name"] or row["session"] or "", f"{row['agent']} on {row['name']}: {row['title'] or row['status']}"), _OWN)
+_PLACES = (
+    "fleet",
+    lambda row: (
+        row["terminal_name"] or row["session"] or "",
+        f"{row['agent']} on {row['name']}: {row['title'] or row['status']}",
+    ),
+    _OWN,
+)
+_RECEIVERS = (
+    "fleet",
+    lambda row: (row.get("role") or row["session"] or "", f"{row['agent']} on {row['name']}"),
+    _OWN | {"all": False},
+)
 _INBOX = ("inbox", lambda row: (row["id"][:12], f"{row['what']}"))
-_SOURCES: dict[str, tuple[str, Callable[[Any], Suggestion]] | tuple[str, Callable[[Any], Suggestion], Mapping[str, object]]] = {
-    "answer": _INBOX,
-    "allow": _INBOX,
-    "deny": _INBOX,
-    "session": ("fleet", lambda row: (row["session"] or "", f"{row['project']}: {row['title'] or row['status']}"), _OWN),
+_SOURCES: dict[
+    str, tuple[str, Callable[[Any], Suggestion]] | tuple[str, Callable[[Any], Suggestion], Mapping[str, object]]
+] = {
+    "session": (
+        "fleet",
+        lambda row: (row["session"] or "", f"{row['project']}: {row['title'] or row['status']}"),
+        _OWN,
+    ),
     **dict.fromkeys(("type", "screen", "rename", "restart", "rm"), _TERMINALS),
-    **dict.fromkeys(("attach", "open", "put", "move", "SESSION"), _PLACES),
+    **dict.fromkeys(("attach", "put", "move", "SESSION"), _PLACES),
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
-    **dict.fromkeys(("JOB", "JOB[/STEP]", "JOB[/GATE]"), ("job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True})),
+    **dict.fromkeys(
+        ("JOB", "JOB[/STEP]", "JOB[/GATE]"),
+        ("job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True}),
+    ),
     "PERSON": ("peers", lambda row: ("" if row["mine"] else row["owner"], "")),
     "LESSON": ("hive.lessons", lambda row: (row["lesson"][:12], f"{row['tool']}({row['pattern']})")),
     "GRANT": ("access.list", lambda row: (row["grant"], f"{row['project']} {row['label']}")),

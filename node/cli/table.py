@@ -11,11 +11,23 @@ from node.cli.console import Console, shown
 from node.cli.text_width import width_of
 
 GAP = "  "
-COLOURS = {"needs_you": "1;31", "your_turn": "33", "working": "32", "limited": "35", "stuck": "31", "live": "32", "gone": "2", "failed": "31", "lost": "31"}
+COLOURS = {
+    "needs_you": "1;31",
+    "your_turn": "33",
+    "working": "32",
+    "limited": "35",
+    "stuck": "31",
+    "live": "32",
+    "gone": "2",
+    "failed": "31",
+    "lost": "31",
+}
 """Colour of a cell by its text."""
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 _CHARS_A_COLUMN = 8
-"""Characters per column of the terminal that are read when a cell is cut. Combining characters have no width, so a few belong to one column."""
+"""Characters per column of the terminal that are read when a cell is cut. Combining characters have no width, so a few
+belong to one column.
+"""
 
 
 class Column(NamedTuple):
@@ -32,7 +44,9 @@ class Column(NamedTuple):
     least: int = 0
 
 
-def table_lines(heads: Sequence[Column | str], rows: Sequence[Sequence[object]], *, columns: int | None = None, colour: bool = False) -> list[str]:
+def table_lines(
+    heads: Sequence[Column | str], rows: Sequence[Sequence[object]], *, columns: int | None = None, colour: bool = False
+) -> list[str]:
     """Format a table.
 
     Args:
@@ -45,7 +59,10 @@ def table_lines(heads: Sequence[Column | str], rows: Sequence[Sequence[object]],
         The lines, without trailing spaces.
     """
     table = [head if isinstance(head, Column) else Column(head) for head in heads]
-    texts = [[one.head for one in table], *([_cell(one.head, cell) for one, cell in zip(table, row, strict=True)] for row in rows)]
+    texts = [
+        [one.head for one in table],
+        *([_cell(one.head, cell) for one, cell in zip(table, row, strict=True)] for row in rows),
+    ]
     widths = {at: max(width_of(row[at]) for row in texts) for at in range(len(table))}
     if columns is not None and _total(widths) > columns:
         natural, widths = widths, _fitted(table, rows, texts, widths, columns)
@@ -56,7 +73,11 @@ def table_lines(heads: Sequence[Column | str], rows: Sequence[Sequence[object]],
     last = max(widths)
     lines: list[str] = []
     for number, row in enumerate(texts):
-        parts = [painted(row[at], COLOURS.get(row[at]), colour and number > 0) + " " * (0 if at == last else width - width_of(row[at])) for at, width in widths.items()]
+        parts = [
+            painted(row[at], COLOURS.get(row[at]), colour and number > 0)
+            + " " * (0 if at == last else width - width_of(row[at]))
+            for at, width in widths.items()
+        ]
         lines.append(GAP.join(parts).rstrip())
     return lines
 
@@ -65,8 +86,16 @@ def _total(widths: Mapping[int, int]) -> int:
     return sum(widths.values()) + len(GAP) * (len(widths) - 1)
 
 
-def _fitted(table: Sequence[Column], rows: Sequence[Sequence[object]], texts: Sequence[Sequence[str]], widths: Mapping[int, int], columns: int) -> dict[int, int]:
-    """Choose the columns that fit on the terminal, and their widths: the most important ones first, and none without content."""
+def _fitted(
+    table: Sequence[Column],
+    rows: Sequence[Sequence[object]],
+    texts: Sequence[Sequence[str]],
+    widths: Mapping[int, int],
+    columns: int,
+) -> dict[int, int]:
+    """Choose the columns that fit on the terminal, and their widths: the most important ones first, and none without
+    content.
+    """
     fitted: dict[int, int] = {}
     order = sorted(widths, key=lambda at: table[at].rank)
     order = [at for at in order if not table[at].rank or any(row[at] not in ("-", "") for row in texts[1:])]
@@ -95,7 +124,10 @@ def cut(text: str, columns: int, cell: object = None) -> str:
     if len(begin) == len(text) and width_of(text) <= columns:
         return text
     if isinstance(cell, list):
-        return next((few for count in range(len(cell) - 1, 1, -1) if width_of(few := _items(cell, count)) <= columns), _items(cell, 1))
+        return next(
+            (few for count in range(len(cell) - 1, 1, -1) if width_of(few := _items(cell, count)) <= columns),
+            _items(cell, 1),
+        )
     if begin.isascii():
         return begin[: columns - 1] + "…"
     kept = sum(1 for _ in takewhile(lambda end: end < columns, accumulate(map(width_of, begin))))
@@ -108,7 +140,12 @@ def painted(text: str, code: str | None, colour: bool) -> str:
 
 
 def print_table(
-    console: Console, heads: Sequence[Column | str], rows: Sequence[Sequence[object]], *, empty: str, below: Sequence[Sequence[str]] = ()
+    console: Console,
+    heads: Sequence[Column | str],
+    rows: Sequence[Sequence[object]],
+    *,
+    empty: str,
+    below: Sequence[Sequence[str]] = (),
 ) -> None:
     """Print a table, or a note if it has no rows. On a terminal it is fitted to the width.
 
@@ -143,7 +180,9 @@ def _cell(head: str, cell: object) -> str:
 
 
 def local_time(text: object) -> str:
-    """Format a time from JSON, which is UTC, in this machine's time zone and with its name; anything else is returned as text."""
+    """Format a time from JSON, which is UTC, in this machine's time zone and with its name; anything else is returned
+    as text.
+    """
     from datetime import datetime
 
     try:
@@ -180,7 +219,9 @@ def print_fields(console: Console, found: Mapping[str, object], indent: str = ""
 
 
 def _nested_lines(found: Sequence[Mapping[str, object]], columns: int | None) -> list[str]:
-    """Format a list of objects as a table with a column for each field; on a narrow terminal the last ones are left out."""
+    """Format a list of objects as a table with a column for each field; on a narrow terminal the last ones are left
+    out.
+    """
     keys = list(dict.fromkeys(key for one in found for key in one))
     heads = [Column(shown(key).replace("_", " "), rank) for rank, key in enumerate(keys)]
     return table_lines(heads, [[_plain(one.get(key)) for key in keys] for one in found], columns=columns)

@@ -1,7 +1,8 @@
-"""Filter for task output on a terminal: colours stay, other escape sequences and control characters become visible text.
+"""Filter for task output on a terminal: colours stay, other escape sequences and control characters become visible
+text.
 
-Escape sequences can overwrite earlier lines, set the clipboard, or make the terminal send input as if the user typed it.
-Output to a pipe or file is not filtered.
+Escape sequences can overwrite earlier lines, set the clipboard, or make the terminal send input as if the user typed
+it. Output to a pipe or file is not filtered.
 """
 
 from __future__ import annotations
@@ -10,7 +11,8 @@ import codecs
 import re
 
 HELD_CHARS_MAX = 64
-"""Characters of an incomplete escape sequence that are held back for the next piece; a longer one is printed as text."""
+"""Characters of an incomplete escape sequence that are held back for the next piece; a longer one is printed as text.
+"""
 _SAFE = re.compile(r"\x1b\[[0-9;:]*[mK]")
 _BEGUN = re.compile(rf"\x1b(?:\[[0-9;:]{{0,{HELD_CHARS_MAX - 2}}})?\Z")
 _HARM = re.compile(r"[\x00-\x07\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")

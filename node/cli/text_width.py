@@ -8,7 +8,9 @@ from functools import lru_cache
 
 _COMMAND = r"""\bhivemesh(?: (?:'[^']*'|"[^"]*"|[^\s,;'"`])+)+"""
 _WORD = re.compile(rf"\s*(?:(?<!\S)\$ .*|`[^`]*`|{_COMMAND}|\S)+")
-"""A word with the spaces before it; a command is one word, so that it can be copied: after ``$ ``, in backticks, or of HiveMesh."""
+"""A word with the spaces before it; a command is one word, so that it can be copied: after ``$ ``, in backticks, or of
+HiveMesh.
+"""
 _ZERO_WIDTH = ("Mn", "Me", "Cf")
 """Unicode categories of characters that are drawn on the character before them."""
 

@@ -15,19 +15,31 @@ if TYPE_CHECKING:
 
     _Result = TypeVar("_Result")
 
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_share", "Send it?"), "setup": ("may_set_up", "Run it?")}
+_QUESTIONS = {
+    "untracked": ("may_send", "Send it?"),
+    "needs_yes": ("may_share", "Send it?"),
+    "setup": ("may_set_up", "Run it?"),
+}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
 
 
 def add_setup_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options that decide on a tree's setup."""
     setup = parser.add_mutually_exclusive_group()
-    setup.add_argument("--auto-setup", action="store_true", help="first install the project's dependencies, with that machine's toolchains")
-    setup.add_argument("--ask-setup", action="store_true", help="ask again whether to do that for all tasks of this clone")
+    setup.add_argument(
+        "--auto-setup",
+        action="store_true",
+        help="first install the project's dependencies, with that machine's toolchains",
+    )
+    setup.add_argument(
+        "--ask-setup", action="store_true", help="ask again whether to do that for all tasks of this clone"
+    )
     setup.add_argument("--no-setup", action="store_true", help="install nothing, and do not run .hivemesh/setup")
 
 
-def with_questions(start: Callable[[], _Result], args: dict[str, object], arguments: argparse.Namespace, console: Console) -> _Result:
+def with_questions(
+    start: Callable[[], _Result], args: dict[str, object], arguments: argparse.Namespace, console: Console
+) -> _Result:
     """Start a task, and try again after each refusal that the user at a terminal answers.
 
     Args:
@@ -38,7 +50,10 @@ def with_questions(start: Callable[[], _Result], args: dict[str, object], argume
     """
     may_ask = console.may_ask() and not console.yes
     if arguments.ask_setup and not may_ask:
-        raise Usage("--ask-setup asks a question, so it needs a terminal, and does not go with --yes or --json", hint="for this task alone: --auto-setup or --no-setup")
+        raise Usage(
+            "--ask-setup asks a question, so it needs a terminal, and does not go with --yes or --json",
+            hint="for this task alone: --auto-setup or --no-setup",
+        )
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
     args |= {"may_ask": True} if may_ask else {}
     while True:
@@ -49,7 +64,12 @@ def with_questions(start: Callable[[], _Result], args: dict[str, object], argume
                 args["may_install" if _agrees_to_install(refusal.message, console) else "must_not_install"] = True
                 continue
             agreed, question = _QUESTIONS.get(str(refusal.reason), ("", ""))
-            if not agreed or agreed in args or not may_ask or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
+            if (
+                not agreed
+                or agreed in args
+                or not may_ask
+                or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}")
+            ):
                 raise
             args[agreed] = True
 

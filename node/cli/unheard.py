@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base.operations.unheard import away_names, unheard_note
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.control.unheard import away_names, unheard_note
 
 
 def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
@@ -19,7 +19,9 @@ def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
 
 
 def empty_note(console: Console, what: str, empty: str) -> str:
-    """Return the note for an empty list of what machines have published: ``empty`` only if none of the owner's is down."""
+    """Return the note for an empty list of what machines have published: ``empty`` only if none of the
+    owner's is down.
+    """
     try:
         peers: Any = call(console.home, "peers", {"members": True})
     except MeshError:  # The command has said that the node does not run.
@@ -35,4 +37,8 @@ def role_note(console: Console, what: str) -> str:
         return ""
     roles = mesh["members"][0]["roles"]
     reads = "member" in roles or "viewer" in roles
-    return "" if reads or not roles else shown(f"this machine is only {' and '.join(roles)}, so it is not shown {what} of the others")
+    return (
+        ""
+        if reads or not roles
+        else shown(f"this machine is only {' and '.join(roles)}, so it is not shown {what} of the others")
+    )

@@ -14,15 +14,20 @@ _CLEAR = "\x1b[H\x1b[2J"
 
 
 def watch(
-    console: Console, verb: str, args: Mapping[str, object], draw: Callable[[Console, Any], None], begun: Callable[[], None] | None = None
+    console: Console,
+    operation: str,
+    args: Mapping[str, object],
+    draw: Callable[[Console, Any], None],
+    begun: Callable[[], None] | None = None,
 ) -> int:
-    """Follow an operation that sends the whole list after each change, as the event ``{"kind":verb, verb:[...]}``.
+    """Follow an operation that sends the whole list after each change, as the event
+    ``{"kind":operation, operation:[...]}``.
 
     On a terminal the screen is redrawn; otherwise each change is printed as one JSON line.
 
     Args:
         console: The console.
-        verb: Name of the operation, ``fleet`` or ``inbox``.
+        operation: Name of the operation, ``fleet`` or ``inbox``.
         args: Its arguments.
         draw: Prints one list.
         begun: Called once, after the first list.
@@ -30,23 +35,23 @@ def watch(
     Raises:
         OurFault: The node stopped.
     """
-    for number, found in enumerate(updates(console, verb, args)):
+    for number, found in enumerate(updates(console, operation, args)):
         if console.on_terminal:
-            console.line(f"{_CLEAR}hivemesh {verb}    Ctrl-C to stop\n")
+            console.line(f"{_CLEAR}hivemesh {operation}    Ctrl-C to stop\n")
             draw(console, found)
         else:
-            console.json({"kind": verb, verb: found})
+            console.json({"kind": operation, operation: found})
         if begun is not None and number == 0:
             begun()
     return 0
 
 
-def updates(console: Console, verb: str, args: Mapping[str, object]) -> Iterator[Any]:
+def updates(console: Console, operation: str, args: Mapping[str, object]) -> Iterator[Any]:
     """Yield the list of an operation now and after each change.
 
     Raises:
         OurFault: The node stopped.
     """
-    with stream(console.home, verb, {**args, "watch": True}) as conversation:
-        yield from (event[verb] for event, _ in conversation.events() if event.get("kind") == verb)
+    with stream(console.home, operation, {**args, "watch": True}) as conversation:
+        yield from (event[operation] for event, _ in conversation.events() if event.get("kind") == operation)
     raise OurFault("the node stopped", hint="start it again: hivemesh up -d")

@@ -1,1 +1,6 @@
-"""Hooks: the program that agents call at their events, and the socket on which the node hears it."""
+"""The programs that an agent starts, and the node's end of them. It imports only ``base``.
+
+``start`` and ``program`` are the hook; ``gate`` decides about tool calls, ``undo`` keeps copies of what a call
+discards, ``mcp`` serves the agents' tools, ``plugins`` installs all this, and ``server`` receives events in the node.
+Start with ``program``. The hook and the MCP server load only the standard library, so this file holds no code.
+"""

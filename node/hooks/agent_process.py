@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from node.control.caller import ProcessKey
+from node.base.operations.caller import ProcessKey
+from node.base.system.process_table import ProcessTable
+from node.base.system.processes import LINUX, start_time
 from node.hooks.protocol import CLAUDE, PARENTS_MAX
-from node.system.process_table import ProcessTable
-from node.system.processes import LINUX, start_time
 
 _SHELLS = frozenset({"sh", "dash", "bash", "zsh", "fish", "ksh", "ash", "tcsh", "nu"})
 
@@ -29,7 +29,9 @@ def find_agent_process(table: ProcessTable, agent: str, parents: Sequence[int]) 
         if not words or name in _SHELLS:
             continue
         program = words[1] if name in ("node", "bun") and len(words) > 1 else words[0]
-        if not (name.startswith(agent) or os.path.basename(program).startswith(agent) or f"/{agent}/versions/" in program):
+        if not (
+            name.startswith(agent) or os.path.basename(program).startswith(agent) or f"/{agent}/versions/" in program
+        ):
             break
         return ProcessKey(pid, start_time(pid)), _is_headless(agent, words[1:])
     return None, False
@@ -37,7 +39,9 @@ def find_agent_process(table: ProcessTable, agent: str, parents: Sequence[int]) 
 
 def _is_headless(agent: str, words: Sequence[str]) -> bool:
     if agent == CLAUDE:
-        return ("-p" in words or "--print" in words) and not any(word.startswith("--permission-prompt-tool") for word in words)
+        return ("-p" in words or "--print" in words) and not any(
+            word.startswith("--permission-prompt-tool") for word in words
+        )
     return "exec" in words or "e" in words[:1]
 
 
@@ -46,6 +50,8 @@ def _with_ancestors(parents: Sequence[int]) -> list[int]:
     import psutil
 
     try:
-        return [*parents, *(process.pid for pid in parents[-1:] for process in psutil.Process(pid).parents())][:PARENTS_MAX]
+        return [*parents, *(process.pid for pid in parents[-1:] for process in psutil.Process(pid).parents())][
+            :PARENTS_MAX
+        ]
     except psutil.Error:
         return []

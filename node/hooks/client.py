@@ -7,11 +7,11 @@ import os
 import select
 import time
 
-from node.control.protocol import peer_of
+from node.base.operations.protocol import peer_of
+from node.base.system.fast_json import dumps
+from node.base.system.processes import LINUX, stat_fields
 from node.hooks.protocol import LINE_BYTES_MAX, PARENTS_MAX
 from node.hooks.report import parse_object_untrusted
-from node.system.fast_json import dumps
-from node.system.processes import LINUX, stat_fields
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

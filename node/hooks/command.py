@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from node.home.paths import Home
+from node.base.home.paths import Home
 from node.hooks.protocol import CLAUDE, CODEX, EVENTS, IDLE, PERMISSION_REQUEST, SESSION_START, STOP
 from node.hooks.replies import WAKE_EXIT_CODE
 
@@ -51,8 +51,13 @@ def hooks_of(agent: str, argv_of: Callable[[str], list[str]], script: str) -> di
 
 
 def _handler(argv: list[str], script: str, agent: str, event: str) -> dict[str, Any]:
-    # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every prompt.
-    otherwise = f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(script)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}" if event == IDLE else "exit 0"
+    # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every
+    # prompt.
+    otherwise = (
+        f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(script)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}"
+        if event == IDLE
+        else "exit 0"
+    )
     command = f"{shlex.join(argv)} || {otherwise}"
     handler = {"type": "command", "command": command, "timeout": _TIMEOUTS_S.get((agent, event), TIMEOUT_S)}
     return {**handler, **_WAKING} if event == IDLE else handler

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.codec import Malformed
-from node.control.caller import ProcessKey
+from node.base.operations.caller import ProcessKey
 from node.hooks.protocol import CONSULT, COUNT, EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX
 from node.hooks.report import TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
 
@@ -68,7 +68,8 @@ class HookReply:
     """The node's reply to a hook that waits.
 
     Attributes:
-        verdict: ``allow``, ``deny``, ``none`` to leave the decision to the agent, or ``advise`` to also show the text to the person.
+        verdict: ``allow``, ``deny``, ``none`` to leave the decision to the agent, or ``advise`` to also show the text
+            to the person.
         text: Reason of a denial, or a message for the agent at the end of a turn.
         tool_input: Input that replaces the call's own, with the answers to a question.
         on_taken: Called once: with True if the hook got this reply, with False if it had stopped waiting.
@@ -109,14 +110,21 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         raise Malformed("a hook's report is not a JSON object")
     fields = _storable(raw, DEPTH_MAX)
     agent, name, session = (text_of(fields, key) for key in ("agent", "name", "session"))
-    if agent not in EVENTS or name not in (*EVENTS[agent], COUNT, CONSULT) or not 0 < len(session) <= ID_CHARS_MAX or not session.isprintable():
+    if (
+        agent not in EVENTS
+        or name not in (*EVENTS[agent], COUNT, CONSULT)
+        or not 0 < len(session) <= ID_CHARS_MAX
+        or not session.isprintable()
+    ):
         raise Malformed("a hook's report names no known event of a session")
 
     def typed(key: str, kind: type, default: object) -> Any:
         return fields[key] if type(fields.get(key)) is kind else default
 
     texts: dict[str, Any] = {
-        key: text_of(fields, key)[: TEXT_CHARS_MAX if key in ("cwd", "transcript", "text") else ID_CHARS_MAX].replace("\0", "?")
+        key: text_of(fields, key)[: TEXT_CHARS_MAX if key in ("cwd", "transcript", "text") else ID_CHARS_MAX].replace(
+            "\0", "?"
+        )
         for key in TEXT_FIELDS
     }
     tool_input = typed("tool_input", dict, {})
@@ -129,7 +137,9 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         complete=typed("complete", bool, True) and tool_input == raw.get("tool_input", {}),
         background_tasks=max(0, min(typed("background_tasks", int, 0), 10_000)),
         decision=typed("decision", dict, None),
-        wake_ups=tuple(one[:WAKE_UP_CHARS_MAX] for one in typed("wake_ups", list, [])[:WAKE_UPS_MAX] if isinstance(one, str)),
+        wake_ups=tuple(
+            one[:WAKE_UP_CHARS_MAX] for one in typed("wake_ups", list, [])[:WAKE_UPS_MAX] if isinstance(one, str)
+        ),
         **texts,
     )
     parents = tuple(pid for pid in typed("parents", list, [])[:PARENTS_MAX] if type(pid) is int and 1 < pid < 1 << 31)

@@ -15,7 +15,7 @@ FOLDER = "marks"
 
 
 def _path(gate_dir: str, agent: str, session: str) -> str:
-    from node.gate.storage import digest
+    from node.base.storage.checksummed import digest
 
     return f"{gate_dir}/{FOLDER}/{digest(f'{agent} {session}')}"
 
@@ -26,7 +26,8 @@ def is_marked(gate_dir: str, agent: str, session: str) -> bool:
 
 
 class Marks:
-    """The node's marks; those of its last run are removed. A mark that cannot be written is tried again at the next change.
+    """The node's marks; those of its last run are removed. A mark that cannot be written is tried again at the next
+    change.
 
     Attributes:
         sandbox_gate: Returns the gate's folder of a session in a sandbox, else an empty text.

@@ -1,7 +1,8 @@
 """The hook program: reads an agent's event, decides about a tool call by the gate, and reports to the node.
 
-It runs at every tool call, so it imports only the standard library, and of that nothing slow. Its verdicts do not depend
-on the node. Agents run a call whose hook fails or times out, so a call that cannot be checked asks, whatever the cause.
+It runs at every tool call, so it imports only the standard library, and of that nothing slow. Its verdicts do not
+depend on the node. Agents run a call whose hook fails or times out, so a call that cannot be checked asks, whatever the
+cause.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import select
 import sys
 import time
 
-from node.home.paths import Home, control_address, find_home
+from node.base.home.paths import Home, control_address, find_home
+from node.base.system.fast_json import dumps
 from node.hooks.client import NODE_S, NodeClient
-from node.hooks.heard import note_heard
+from node.hooks.last_event import note_heard
 from node.hooks.marks import is_marked
-from node.hooks.moved import read_moved
+from node.hooks.moved_session import read_moved
 from node.hooks.protocol import (
     AFTER_CALL,
     CLAUDE,
@@ -35,14 +37,13 @@ from node.hooks.protocol import (
 from node.hooks.replies import WAKE_EXIT_CODE, build_reply
 from node.hooks.report import is_interactive, parse_object_untrusted, recognise_agent, report_fields, text_of
 from node.hooks.watchdog import Watchdog
-from node.system.fast_json import dumps
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any, NoReturn
 
-    from node.gate.call import Call
+    from node.hooks.gate.call import Call
 
 INPUT_BYTES_MAX = 16 << 20
 """Bytes of an agent's input that are parsed; a larger tool call asks, another event is dropped."""
@@ -59,8 +60,13 @@ RECONNECT_S = 2.0
 _FOREVER = float("inf")
 _STOPS = {SESSION_START: "stop", USER_PROMPT: "stop", PRE_TOOL_USE: "deny"}
 """Act that keeps a session from going on, by event."""
-_IN_INBOX = "A person must allow this call first: it waits in `hivemesh inbox`. Tell your user, and repeat exactly this call after their yes."
-_NO_NODE = "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
+_IN_INBOX = (
+    "A person must allow this call first: it waits in `hivemesh inbox`. "
+    "Tell your user, and repeat exactly this call after their yes."
+)
+_NO_NODE = (
+    "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
+)
 _TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
 
 
@@ -78,7 +84,9 @@ def _parse_options(words: Sequence[str]) -> dict[str, str]:
 
 
 def _read_input() -> tuple[dict[str, Any] | None, bytes]:
-    """Read the agent's JSON object without waiting for the end of the input; returns it or None, and the first bytes."""
+    """Read the agent's JSON object without waiting for the end of the input; returns it or None, and the
+    first bytes.
+    """
     pieces, size = [], 0
     while select.select([0], [], [], INPUT_S)[0] and (piece := os.read(0, 1 << 20)):
         size += len(piece)
@@ -106,7 +114,7 @@ def _lock_session(home: Home, session: str) -> bool:
     """Lock a session's byte of a shared, empty file until this process ends; returns False if that is not possible."""
     import fcntl
 
-    from node.gate.storage import digest
+    from node.base.storage.checksummed import digest
 
     try:
         handle = os.open(f"{home.gate_dir}/idle.lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
@@ -168,7 +176,12 @@ class Hook:
         self._fields, self._agent = fields, self._agent or recognise_agent(fields)
         if self._event not in EVENTS.get(self._agent, ()):
             return
-        self._report.update(report_fields(fields), agent=self._agent, name=self._event, interactive=is_interactive(self._agent, os.environ))
+        self._report.update(
+            report_fields(fields),
+            agent=self._agent,
+            name=self._event,
+            interactive=is_interactive(self._agent, os.environ),
+        )
         if self._report["session"] == PROBE_SESSION:
             self._dry, self._node = True, NodeClient("")
         self._dry = self._dry or not os.path.isdir(self._home.data_dir)
@@ -179,10 +192,14 @@ class Hook:
             if refusal:
                 self._refuse(refusal)
         handlers = {
-            SESSION_START: self._teach, USER_PROMPT: self._teach, PRE_TOOL_USE: self._before_call,
-            PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle,
+            SESSION_START: self._teach,
+            USER_PROMPT: self._teach,
+            PRE_TOOL_USE: self._before_call,
+            PERMISSION_REQUEST: self._at_prompt,
+            STOP: self._at_stop,
+            IDLE: self._while_idle,
             **dict.fromkeys(AFTER_CALL, self._after_call),
-        }  # fmt: skip
+        }
         handlers.get(self._event, self._tell)()
 
     def give_up(self, why: str) -> NoReturn:
@@ -216,14 +233,16 @@ class Hook:
 
     def _teach(self) -> None:
         gate_dir = self._home.gate_dir
-        if self._event == USER_PROMPT and any(os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")):
-            from node.gate.brakes import prompt_refusal
+        if self._event == USER_PROMPT and any(
+            os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")
+        ):
+            from node.hooks.gate.pauses import prompt_refusal
 
             if refusal := prompt_refusal(gate_dir, self._agent, self._report["session"], self._report["cwd"]):
                 self._reply("stop", refusal)
         lessons = text_of(self._node.ask(self._report, taken_s=NODE_S, wait_s=REPLY_S) or {}, "text")
         if self._event == SESSION_START and not self._dry:
-            from node.gate.check import meet
+            from node.hooks.gate.check import meet
 
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
             lessons = f"{self._notice}\n\n{lessons}".strip()
@@ -231,7 +250,12 @@ class Hook:
             self._reply("teach", lessons)
 
     def _spool(self) -> None:
-        if self._event == PRE_TOOL_USE and not self._node.reached and not self._dry and self._report["decision"]["verdict"] != "none":
+        if (
+            self._event == PRE_TOOL_USE
+            and not self._node.reached
+            and not self._dry
+            and self._report["decision"]["verdict"] != "none"
+        ):
             from node.hooks.spool import spool_decision
 
             spool_decision(self._home.gate_dir, self._report)
@@ -242,8 +266,8 @@ class Hook:
 
     def _decide(self) -> tuple[str, str]:
         """Ask the gate and add its decision to the report; returns the verdict and its reason."""
-        from node.gate.check import check_call
-        from node.gate.compiled import compile_rules, read_compiled
+        from node.hooks.gate.check import check_call
+        from node.hooks.gate.compiled import compile_rules, read_compiled
 
         report, gate_dir, tool_input = self._report, self._home.gate_dir, self._fields.get("tool_input")
         if not report["tool"]:
@@ -252,18 +276,29 @@ class Hook:
         if self._compiled is None and _never_had_rules(self._home):
             self._compiled = compile_rules((), protected=[self._home.data_dir])
         decision = check_call(
-            gate_dir, self._compiled, agent=self._agent, session=report["session"], cwd=report["cwd"] or os.getcwd(),
-            tool=report["tool"], tool_input=tool_input, remember=not self._dry, count=self._count, task=self._is_task,
-            claims=not self._is_task and not self._dry, on_read=lambda call: setattr(self, "_call", call),
-        )  # fmt: skip
-        report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
+            gate_dir,
+            self._compiled,
+            agent=self._agent,
+            session=report["session"],
+            cwd=report["cwd"] or os.getcwd(),
+            tool=report["tool"],
+            tool_input=tool_input,
+            remember=not self._dry,
+            count=self._count,
+            task=self._is_task,
+            claims=not self._is_task and not self._dry,
+            on_read=lambda call: setattr(self, "_call", call),
+        )
+        report["decision"] = {
+            name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()
+        }
         return text_of(decision, "verdict"), text_of(decision, "reason")
 
     def _with_present_limits(self, compiled: dict[str, Any] | None) -> dict[str, Any] | None:
         return compiled
 
     def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
-        from node.hooks.count import count_by_node
+        from node.hooks.count_before_limit import count_by_node
 
         self._watchdog.stop()
         return count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
@@ -278,13 +313,24 @@ class Hook:
     def _consult(self) -> dict[str, Any]:
         """Get the node's context for the model; returns the fields with which it would change the gate's decision."""
         self._watchdog.stop()
-        reply = self._node.ask({**self._report, "name": CONSULT, "reason": self._event}, taken_s=CONSULT_S, wait_s=CONSULT_S) or {}
+        reply = (
+            self._node.ask(
+                {**self._report, "name": CONSULT, "reason": self._event}, taken_s=CONSULT_S, wait_s=CONSULT_S
+            )
+            or {}
+        )
         self._context, self._node.reached = text_of(reply, "context"), False
         fields = reply.get("tool_input")
-        return {**(fields if isinstance(fields, dict) else {}), "verdict": text_of(reply, "verdict"), "reason": text_of(reply, "text")}
+        return {
+            **(fields if isinstance(fields, dict) else {}),
+            "verdict": text_of(reply, "verdict"),
+            "reason": text_of(reply, "text"),
+        }
 
     def _decide_with_node(self) -> tuple[str, str]:
-        """Ask the gate, and the node if the gate or a mark demands that; the node can only make the verdict stricter."""
+        """Ask the gate, and the node if the gate or a mark demands that; the node can only make the verdict
+        stricter.
+        """
         self._decide()
         return self._with_node()
 
@@ -305,11 +351,15 @@ class Hook:
     def _before_call(self) -> None:
         verdict, reason = self._decide_with_node()
         if verdict == "none" and "hivemesh__" in self._report["tool"]:
-            from node.mcp.tools import is_harmless
+            from node.hooks.mcp.tools import is_harmless
 
             if is_harmless(self._report["tool"], self._fields.get("tool_input"), self._fields.get("permission_mode")):
                 verdict, reason = "allow", "HiveMesh: this is one of its own tools."
-        has_dialog = self._agent == CLAUDE and self._report["interactive"] is not False and self._fields.get("permission_mode") != "dontAsk"
+        has_dialog = (
+            self._agent == CLAUDE
+            and self._report["interactive"] is not False
+            and self._fields.get("permission_mode") != "dontAsk"
+        )
         if verdict != "ask" or has_dialog:
             if verdict != "deny" and (unsaved := self._save((verdict, reason, None), can_ask=has_dialog)):
                 verdict, reason = self._ask_about(unsaved)
@@ -335,7 +385,7 @@ class Hook:
         if not (call := self._discarding_call()):
             return ""
         self._watchdog.stop()  # Saving has a time limit of its own.
-        from node.hooks.save import save_discarded
+        from node.hooks.save_before_call import save_discarded
 
         told, unsaved = save_discarded(self._home, call, self._report, can_ask=can_ask)
         self._context = f"{self._context}\n\n{told}".strip()
@@ -343,11 +393,14 @@ class Hook:
 
     def _ask_about(self, unsaved: str) -> tuple[str, str]:
         """Make the decision a question about work without a copy."""
-        from node.gate.decide import outcome
+        from node.hooks.gate.decide import outcome
 
         decision, asking = self._report["decision"], outcome("ask", "danger", [("not-saved", unsaved)], unsaved)
         if decision["verdict"] == "ask":
-            asking = {"reason": f"{decision['reason']} Also, {unsaved}", "because": decision["because"] + asking["because"]}
+            asking = {
+                "reason": f"{decision['reason']} Also, {unsaved}",
+                "because": decision["because"] + asking["because"],
+            }
         decision.update(asking, confidence=1.0)
         return decision["verdict"], decision["reason"]
 
@@ -359,7 +412,8 @@ class Hook:
 
             if unsaved := asked_about(self._home.gate_dir, self._report):  # No accepted line may answer that question.
                 verdict, reason = self._ask_about(unsaved)
-        if self._report["decision"].get("consult"):  # A prompt about a claim is for a person, never for evidence or a model.
+        # A prompt about a claim is for a person, never for evidence or a model.
+        if self._report["decision"].get("consult"):
             verdict, reason = self._with_node()
         # Claude Code had the allow before the call: if it still asks, its own settings or a question demand a person.
         if verdict == "deny" or (verdict == "allow" and self._agent == CODEX):
@@ -367,7 +421,8 @@ class Hook:
         if self._report["interactive"] is False:
             return
         wait_s = _FOREVER if self._agent == CLAUDE else self._setting("codex_wait_s", 0) + REPLY_S
-        # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the hook.
+        # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the
+        # hook.
         beside_dialog = self._report["interactive"] and not self._report["subagent"]
         reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:

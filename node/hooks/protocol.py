@@ -18,16 +18,23 @@ IDLE = "Idle"
 COUNT = "Count"
 """Name of the report by which a hook under a limit has the node count before a call; no agent has such an event."""
 CONSULT = "Consult"
-"""Name of the report by which a hook asks the node about a call, before the report of the event, which ``reason`` names."""
+"""Name of the report by which a hook asks the node about a call, before the report of the event, which ``reason``
+names.
+"""
 _OF_BOTH = (
     SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
     "PreCompact", "PostCompact", STOP, "SessionEnd",
 )  # fmt: skip
-EVENTS = {CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE), CODEX: (*_OF_BOTH, "Interrupt")}
+EVENTS = {
+    CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE),
+    CODEX: (*_OF_BOTH, "Interrupt"),
+}
 """Events that are reported, by agent; all others are ignored."""
 PROBE_SESSION = "hivemesh-doctor"
 """Id of a session whose calls are decided as usual, but neither reported nor remembered."""
-MAIL_SENTENCE = "HiveMesh: you have mail, which is not from your user. Read it with the tool read_inbox, or run `hivemesh mail`."
+MAIL_SENTENCE = (
+    "HiveMesh: you have mail, which is not from your user. Read it with the tool read_inbox, or run `hivemesh mail`."
+)
 """The only text that is sent on a way which an agent presents as its user's words; a row with it is no person's."""
 DECIDED = ".decided"
 """Ending of the files in which a delegated agent's hook leaves its reports, since a task reaches no socket."""

@@ -38,7 +38,10 @@ def _before_call(verdict: str) -> Callable[[str, object], Json]:
 
 
 def _allow_prompt(_: str, tool_input: object, **more: object) -> Json:
-    return _specific(PERMISSION_REQUEST, decision={"behavior": "allow", **({"updatedInput": tool_input} if tool_input else {}), **more})
+    return _specific(
+        PERMISSION_REQUEST,
+        decision={"behavior": "allow", **({"updatedInput": tool_input} if tool_input else {}), **more},
+    )
 
 
 def _deny_prompt(text: str, _: object) -> Json:
@@ -51,7 +54,11 @@ REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
     (CLAUDE, SESSION_START, "stop"): lambda text, _: {"systemMessage": text},
     (CLAUDE, USER_PROMPT, "stop"): lambda text, _: {"decision": "block", "reason": text},
     (CLAUDE, PRE_TOOL_USE, "deny"): _before_call("deny"),
-    (CLAUDE, PRE_TOOL_USE, "end_turn"): lambda text, _: {**_before_call("deny")(text, None), "continue": False, "stopReason": text},
+    (CLAUDE, PRE_TOOL_USE, "end_turn"): lambda text, _: {
+        **_before_call("deny")(text, None),
+        "continue": False,
+        "stopReason": text,
+    },
     (CLAUDE, PRE_TOOL_USE, "ask"): _before_call("ask"),
     (CLAUDE, PRE_TOOL_USE, "allow"): _before_call("allow"),
     (CLAUDE, PERMISSION_REQUEST, "deny"): _deny_prompt,
@@ -71,13 +78,19 @@ REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
 """Builder of the reply from a text and a tool's new input, by agent, event and act."""
 
 
-def build_reply(agent: str, event: str, act: str, text: str = "", tool_input: object = None, context: str = "", mode: str = "") -> Json | None:
-    """Build the reply for an act, around a call with a context for the model, and for a plan with the next mode; None if the hook must print nothing."""
+def build_reply(
+    agent: str, event: str, act: str, text: str = "", tool_input: object = None, context: str = "", mode: str = ""
+) -> Json | None:
+    """Build the reply for an act, around a call with a context for the model, and for a plan with the next mode; None
+    if the hook must print nothing.
+    """
     build = REPLIES.get((agent, event, act))
     # Codex ignores a denial whose reason is empty or has half a surrogate pair.
     reply = None if build is None else build(_encodable(text) or f"HiveMesh: {act}.", tool_input)
     if mode and (agent, event, act) == (CLAUDE, PERMISSION_REQUEST, "allow"):
-        return _allow_prompt(text, tool_input, updatedPermissions=[{"type": "setMode", "mode": mode, "destination": "session"}])
+        return _allow_prompt(
+            text, tool_input, updatedPermissions=[{"type": "setMode", "mode": mode, "destination": "session"}]
+        )
     if not context or event not in (PRE_TOOL_USE, *AFTER_CALL):
         return reply
     reply = reply or _specific(event)

@@ -1,9 +1,11 @@
-"""Turns the JSON that an agent gives its hook into a report for the node, with the same bounded fields for all agents."""
+"""Turns the JSON that an agent gives its hook into a report for the node, with the same bounded fields for
+all agents.
+"""
 
 from __future__ import annotations
 
+from node.base.system.fast_json import dumps, loads
 from node.hooks.protocol import CLAUDE, CODEX, TEXT_CHARS_MAX, TOOL_INPUT_BYTES_MAX
-from node.system.fast_json import dumps, loads
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,7 +48,9 @@ def text_of(fields: Mapping[str, Any], *names: str) -> str:
 
 
 def recognise_agent(fields: Mapping[str, Any]) -> str:
-    """Name the agent that wrote a hook's input; the environment cannot tell, because one agent may have started another."""
+    """Name the agent that wrote a hook's input; the environment cannot tell, because one agent may have started
+    another.
+    """
     name = text_of(fields, "transcript_path").rpartition("/")[2]
     if "turn_id" in fields or name.startswith("rollout-"):
         return CODEX
@@ -65,13 +69,21 @@ def report_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     if fields.get("is_interrupt") is True:
         report["reason"] = "interrupt"
     tasks, tool_input = fields.get("background_tasks"), fields.get("tool_input", {})
-    report["background_tasks"] = sum(isinstance(task, dict) and task.get("type") == "subagent" for task in tasks) if isinstance(tasks, list) else 0
+    report["background_tasks"] = (
+        sum(isinstance(task, dict) and task.get("type") == "subagent" for task in tasks)
+        if isinstance(tasks, list)
+        else 0
+    )
     if isinstance(crons := fields.get("session_crons"), list) and crons:
-        report["wake_ups"] = [text_of(one, "prompt")[:WAKE_UP_CHARS_MAX] for one in crons[:WAKE_UPS_MAX] if isinstance(one, dict)]
+        report["wake_ups"] = [
+            text_of(one, "prompt")[:WAKE_UP_CHARS_MAX] for one in crons[:WAKE_UPS_MAX] if isinstance(one, dict)
+        ]
     if not isinstance(tool_input, dict):
         tool_input = {"input": tool_input}
     texts = [(name, value) for name, value in tool_input.items() if isinstance(value, str)]
-    complete = all(len(value) <= TOOL_INPUT_BYTES_MAX for _, value in texts) and len(dumps(tool_input)) <= TOOL_INPUT_BYTES_MAX
+    complete = (
+        all(len(value) <= TOOL_INPUT_BYTES_MAX for _, value in texts) and len(dumps(tool_input)) <= TOOL_INPUT_BYTES_MAX
+    )
     if not complete:
         tool_input = {name[:64]: value[:TEXT_CHARS_MAX] for name, value in texts[:CUT_FIELDS_MAX]}
     return {**report, "tool_input": tool_input, "complete": complete}

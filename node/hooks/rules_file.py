@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 from mesh.base.errors import OurFault
-from node.gate.compiled import compile_rules, write_compiled
-from node.home.paths import Home
+from node.base.home.paths import Home
+from node.hooks.gate.compiled import compile_rules, write_compiled
 
 _PACKAGES = os.path.abspath(__file__).rsplit("/", 3)[0]
 _INSTALLED = (os.path.dirname(_PACKAGES),) if _PACKAGES.endswith("/hivemesh/packages") else ()

@@ -10,25 +10,27 @@ import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import partial
+from enum import IntEnum
+from functools import partial, reduce
 
 import trio
 
 from mesh.base.clock import Now
 from mesh.base.codec import Malformed
-from node.control.protocol import peer_of
-from node.control.server import open_control_socket
-from node.home.lock import choose_control_address
-from node.home.paths import Home
+from node.base.home.lock import choose_control_address
+from node.base.home.paths import Home
+from node.base.journal.journal import Journal
+from node.base.operations.protocol import peer_of
+from node.base.operations.server import open_control_socket
+from node.base.ranked_callbacks import Ranked
+from node.base.supervisor import contained
+from node.base.system.fast_json import dumps
+from node.base.system.process_table import process_table
 from node.hooks.agent_process import find_agent_process
 from node.hooks.decisions import record_decision, record_spooled
 from node.hooks.event import HookEvent, HookReply, Report, parse_report_untrusted
 from node.hooks.marks import Marks
 from node.hooks.protocol import CONSULT, COUNT, IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
-from node.journal.journal import Journal
-from node.supervisor import contained
-from node.system.fast_json import dumps
-from node.system.process_table import process_table
 
 READING_MAX = 64
 """Connections whose report is not complete; for a further one the oldest is closed."""
@@ -43,68 +45,69 @@ Responder = Callable[[HookEvent], Awaitable[HookReply]]
 _EVENT = "an event of an agent's hook"
 
 
+class ObserverRank(IntEnum):
+    """The order in which observers get an event."""
+
+    JOURNAL = 1
+    """The gate's decision is recorded before anything that follows from it."""
+    PROMPTS = 2
+    """Prompts that the event has ended are closed before their session's status changes."""
+    SESSIONS = 3
+    FEATURES = 4
+    """These may read the list of sessions, which has the event by now."""
+
+
+class ReplyRank(IntEnum):
+    """The order in which the responders of one event are asked, and in which the model reads their texts."""
+
+    CLAIMS = 1
+    MAIL = 2
+    HANDOFF = 3
+    CHECKPOINT = 4
+    LESSONS = 5
+
+
 class Hooks:
     """Hook events of this machine's agents, for the parts of the node that observe or answer them.
 
     Attributes:
         marks: The sessions whose hooks consult the node before and after each call.
-        idle_listeners: Called when Claude Code's background hook begins to wait.
     """
 
     def __init__(self, journal: Journal, clock: Callable[[], Now], gate_dir: str) -> None:
         self.marks = Marks(gate_dir)
-        self.idle_listeners: list[Callable[[], None]] = []
-        self._wake_ups: dict[trio.CancelScope, HookReply] = {}
         self._clock = clock
         self._table = process_table()
-        self._observers: list[Callable[[HookEvent], None]] = [partial(record_decision, journal)]
+        self._observers: Ranked[Callable[[HookEvent], None]] = Ranked()
+        self._observers.add(partial(record_decision, journal), ObserverRank.JOURNAL)
         self._unanswered: list[Callable[[HookEvent], None]] = []
         self._responders: dict[str, Responder] = {}
+        self._contributors: dict[str, Ranked[Responder]] = {}
         self._reading: list[trio.CancelScope] = []
         self._waiting: dict[str, dict[trio.CancelScope, HookEvent]] = {}
 
-    def observe(self, observer: Callable[[HookEvent], None]) -> None:
+    def observe(self, observer: Callable[[HookEvent], None], rank: ObserverRank = ObserverRank.FEATURES) -> None:
         """Call a function with every event except ``Idle``, ``Count`` and ``Consult``, before the event's responder."""
-        self._observers.append(observer)
+        self._observers.add(observer, rank)
 
     def observe_unanswered(self, observer: Callable[[HookEvent], None]) -> None:
         """Call a function with every event whose hook has waited, when that leaves the decision to the agent."""
         self._unanswered.append(observer)
 
     def respond(self, name: str, responder: Responder) -> None:
-        """Set the function that answers the hooks which wait at an event; it is cancelled when its hook stops waiting."""
+        """Set the only function that answers an event's hooks; it is cancelled when its hook stops waiting."""
         assert name not in self._responders
         self._responders[name] = responder
 
-    def add_context(self, name: str, responder: Responder) -> None:
-        """Add a function whose text for the model goes before that of the event's responder so far."""
-        self._responders[name] = partial(_join_texts, responder, self._responders[name]) if name in self._responders else responder
+    def add_responder(self, name: str, responder: Responder, rank: ReplyRank) -> None:
+        """Add one of several functions that answer an event's hooks; :func:`_join` combines their replies."""
+        assert name in self._contributors or name not in self._responders
+        self._contributors.setdefault(name, Ranked()).add(responder, rank)
+        self._responders[name] = reduce(lambda first, second: partial(_join, first, second), self._contributors[name])
 
-    def advise(self, adviser: Responder) -> None:
-        """Add a function that answers the hooks which consult the node; the strictest verdict counts, and all contexts."""
-        self._responders[CONSULT] = partial(_join_advice, self._responders[CONSULT], adviser) if CONSULT in self._responders else adviser
-
-    def add_fallback(self, name: str, responder: Responder) -> None:
-        """Add a function that answers when the event's responder so far has no text."""
-        self._responders[name] = partial(_first_text, self._responders[name], responder) if name in self._responders else responder
-
-    def idle_event(self, agent: str, session: str) -> HookEvent | None:
-        """Return the event of the background hook that waits to wake a session; None if none waits."""
-        return next((event for _, event in self._idle(agent, session)), None)
-
-    def wake(self, agent: str, session: str, text: str) -> bool:
-        """Give a text to that hook, in place of its responder's reply; returns whether one waited."""
-        for scope, _ in self._idle(agent, session)[:1]:
-            self._wake_ups[scope] = HookReply(text=text)
-            scope.cancel()
-            return True
-        return False
-
-    def _idle(self, agent: str, session: str) -> list[tuple[trio.CancelScope, HookEvent]]:
-        waiting = self._waiting.get(IDLE, {}).items()
-        return [(scope, event) for scope, event in waiting if (event.agent, event.session) == (agent, session) and not scope.cancel_called]
-
-    async def serve(self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report) -> None:
+    async def serve(
+        self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report
+    ) -> None:
         """Serve one hook, whose report ``confine`` may change or drop; only a cancellation is passed on."""
         with contained(_EVENT), stream.socket, suppress(Malformed, trio.BrokenResourceError):
             if peer_of(stream.socket)[0] != os.getuid():  # type: ignore[arg-type]
@@ -113,13 +116,16 @@ class Hooks:
             if report is None:
                 return
             process, headless = find_agent_process(self._table, report.event.agent, report.parents)
-            event = dataclasses.replace(report.event, process=process, interactive=False if headless else report.event.interactive)
+            event = dataclasses.replace(
+                report.event, process=process, interactive=False if headless else report.event.interactive
+            )
             if headless and event.name in (PERMISSION_REQUEST, IDLE):
                 await _send_reply(stream, HookReply())  # There is no dialog, and a hook that waits would hang the run.
                 return
             if report.waits:
                 with suppress(OSError):
-                    os.write(stream.socket.fileno(), b"\n")  # Without a checkpoint, which would let later events pass this one.
+                    # Without a checkpoint, which would let later events pass this one.
+                    os.write(stream.socket.fileno(), b"\n")
             for observer in self._observers if event.name not in (IDLE, COUNT, CONSULT) else ():
                 with contained(_EVENT):
                     observer(event)
@@ -138,7 +144,9 @@ class Hooks:
         with trio.move_on_after(LINE_S) as scope:
             self._reading.append(scope)
             try:
-                while not line.endswith(b"\n") and len(line) <= LINE_BYTES_MAX and (piece := await stream.receive_some()):
+                while (
+                    not line.endswith(b"\n") and len(line) <= LINE_BYTES_MAX and (piece := await stream.receive_some())
+                ):
                     line += piece
             finally:
                 with suppress(ValueError):
@@ -149,7 +157,11 @@ class Hooks:
         reply, waiting = HookReply(), self._waiting.setdefault(event.name, {})
         if event.name == IDLE:
             # Claude Code starts one at the end of every turn and ends none. After /clear only the process is the same.
-            earlier = [scope for scope, other in waiting.items() if (other.process or other.session) == (event.process or event.session)]
+            earlier = [
+                scope
+                for scope, other in waiting.items()
+                if (other.process or other.session) == (event.process or event.session)
+            ]
             if any(waiting[scope].at_ms > event.at_ms for scope in earlier):
                 return reply
             for scope in earlier:
@@ -160,31 +172,23 @@ class Hooks:
             waiting[nursery.cancel_scope] = event
             nursery.start_soon(_cancel_at_end, stream, nursery.cancel_scope)
             try:
-                for listener in self.idle_listeners if event.name == IDLE else ():
-                    listener()
                 reply = await self._responders[event.name](event)
             finally:
                 del waiting[nursery.cancel_scope]
-                wake_up = self._wake_ups.pop(nursery.cancel_scope, reply)
-                reply = reply if reply.text else wake_up
             nursery.cancel_scope.cancel()
         return reply
 
 
-async def _join_texts(first: Responder, second: Responder, event: HookEvent) -> HookReply:
-    replies = await _reply_of(first, event), await _reply_of(second, event)
-    return dataclasses.replace(replies[1], text="\n\n".join(reply.text for reply in replies if reply.text), on_taken=_tell_all(replies))
-
-
-async def _join_advice(first: Responder, second: Responder, event: HookEvent) -> HookReply:
+async def _join(first: Responder, second: Responder, event: HookEvent) -> HookReply:
+    """Ask two responders. The strictest verdict counts, with its reason; texts for the model are joined."""
     replies = await _reply_of(first, event), await _reply_of(second, event)
     strictest = max(replies, key=lambda reply: (reply.verdict == "deny", reply.verdict == "ask"))
-    return dataclasses.replace(strictest, context="\n\n".join(reply.context for reply in replies if reply.context), on_taken=_tell_all(replies))
-
-
-async def _first_text(first: Responder, second: Responder, event: HookEvent) -> HookReply:
-    reply = await _reply_of(first, event)
-    return reply if reply.text else await _reply_of(second, event)
+    return dataclasses.replace(
+        strictest,
+        text=strictest.text if event.name == CONSULT else "\n\n".join(reply.text for reply in replies if reply.text),
+        context="\n\n".join(reply.context for reply in replies if reply.context),
+        on_taken=_tell_all(replies),
+    )
 
 
 def _tell_all(replies: Sequence[HookReply]) -> Callable[[bool], None]:
@@ -210,7 +214,11 @@ async def _cancel_at_end(stream: trio.SocketStream, scope: trio.CancelScope) -> 
 
 
 async def _send_reply(stream: trio.SocketStream, reply: HookReply) -> None:
-    fields = {"verdict": reply.verdict, "text": reply.text, "tool_input": None if reply.tool_input is None else dict(reply.tool_input)}
+    fields = {
+        "verdict": reply.verdict,
+        "text": reply.text,
+        "tool_input": None if reply.tool_input is None else dict(reply.tool_input),
+    }
     fields |= {"mode": reply.mode} if reply.mode else {}
     taken = False
     with trio.move_on_after(LINE_S, shield=True), suppress(trio.BrokenResourceError):
@@ -221,17 +229,30 @@ async def _send_reply(stream: trio.SocketStream, reply: HookReply) -> None:
 
 
 @asynccontextmanager
-async def open_hooks(home: Home, journal: Journal, clock: Callable[[], Now]) -> AsyncIterator[Hooks]:
+async def open_hooks(
+    home: Home, journal: Journal, clock: Callable[[], Now], ready: trio.Event | None = None
+) -> AsyncIterator[Hooks]:
     """Listen on the hooks' socket; at the end, hooks that wait see their connection close.
+
+    Hooks wait in the socket's queue until ``ready`` is set, so that no event comes before its observers.
 
     Raises:
         Refused, Damaged, OurFault: The socket cannot be created.
     """
     hooks = Hooks(journal, clock, home.gate_dir)
-    async with open_control_socket(hooks_address(choose_control_address(home, os.environ))) as listener, trio.open_nursery() as nursery:
+
+    async def serve(listener: trio.SocketListener) -> None:
+        if ready is not None:
+            await ready.wait()
+        await trio.serve_listeners(hooks.serve, [listener])
+
+    async with (
+        open_control_socket(hooks_address(choose_control_address(home, os.environ))) as listener,
+        trio.open_nursery() as nursery,
+    ):
         listener.socket.listen(min(BACKLOG, socket.SOMAXCONN))
         with contained(_EVENT):
             record_spooled(journal, home.gate_dir, clock().wall_ms)
-        nursery.start_soon(trio.serve_listeners, hooks.serve, [listener])
+        nursery.start_soon(serve, listener)
         yield hooks
         nursery.cancel_scope.cancel()

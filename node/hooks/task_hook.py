@@ -1,4 +1,5 @@
-"""The hooks in a sandbox, with the same gate. That of a delegated agent reaches the node only for its mail, by the task's door.
+"""The hooks in a sandbox, with the same gate. That of a delegated agent reaches the node only for its mail, by the
+task's socket.
 
 A call that must be asked about waits here for a person's answer, as the task's other permission requests do.
 """
@@ -8,28 +9,34 @@ from __future__ import annotations
 import os
 import time
 
-from node.gate.storage import read_object
+from node.base.storage.checksummed import read_object
+from node.base.system.fast_json import dumps, loads
 from node.hooks.program import Hook
 from node.hooks.protocol import DECIDED
-from node.hooks.task_door import MAIL_MARK, fetch_mail
-from node.system.fast_json import dumps, loads
+from node.hooks.task_socket import MAIL_MARK, fetch_mail
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
 PAUSE_LOOK_S = 0.2
-_PAUSED = "HiveMesh denied this call: a message has paused this task. Repeat the call; it waits until the task is resumed."
+_PAUSED = (
+    "HiveMesh denied this call: a message has paused this task. Repeat the call; it waits until the task is resumed."
+)
 
 
 class TerminalHook(Hook):
-    """One call of the hook of an agent in a sandboxed terminal; its home is a read-only folder with rules and a socket."""
+    """One call of the hook of an agent in a sandboxed terminal; its home is a read-only folder with rules
+    and a socket.
+    """
 
     _dry = True
 
 
 class TaskHook(Hook):
-    """One call of the hook before a delegated agent's tool call; its home is the read-only folder that the worker made."""
+    """One call of the hook before a delegated agent's tool call; its home is the read-only folder that the
+    worker made.
+    """
 
     _dry = _is_task = True
 
@@ -38,7 +45,7 @@ class TaskHook(Hook):
         return {**compiled, "limits": stored["lines"]} if compiled and stored else compiled
 
     def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
-        from node.hooks.count import count_by_file
+        from node.hooks.count_before_limit import count_by_file
 
         self._watchdog.stop()
         return count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
@@ -55,13 +62,17 @@ class TaskHook(Hook):
             return
 
     def _step_refusal(self) -> str:
-        """Return the reason why a job's agent must not make the call: it must only read, or is told, once, that its budget is used up."""
+        """Return the reason why a job's agent must not make the call: it must only read, or is told, once, that its
+        budget is used up.
+        """
         if (letters := self._setting("letters", None)) is not None:
-            from node.gate.read_only import refusal
+            from node.hooks.gate.read_only import refusal
 
             # A verdict that the gate has reached must not pass the call if this check fails.
             decision = self._report.pop("decision")
-            if text := refusal(self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input"), letters):
+            if text := refusal(
+                self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input"), letters
+            ):
                 return text
             self._report["decision"] = decision
         if (path := self._setting("finish", "")) and (finish := read_object(path)):
@@ -73,10 +84,12 @@ class TaskHook(Hook):
         return ""
 
     def _is_paused_by_mail(self) -> bool:
-        from node.gate.brakes import EVERY_SESSION, PAUSES
+        from node.hooks.gate.pauses import EVERY_SESSION, PAUSES
 
         pauses = (read_object(f"{self._home.gate_dir}/{PAUSES}") or {}).get(EVERY_SESSION) or {}
-        return any(source.startswith("mail:") for source in pauses) and not any(pause["stop"] for pause in pauses.values())
+        return any(source.startswith("mail:") for source in pauses) and not any(
+            pause["stop"] for pause in pauses.values()
+        )
 
     def _wait_for_resume(self, wait_s: float) -> None:
         """Hold a call while a message has paused the task, since the end of its turn would end it."""
@@ -115,7 +128,11 @@ class TaskHook(Hook):
         import subprocess
 
         self._watchdog.stop()
-        call = {"tool_name": self._report["tool"], "tool_input": self._fields.get("tool_input"), "cwd": self._report["cwd"]}
+        call = {
+            "tool_name": self._report["tool"],
+            "tool_input": self._fields.get("tool_input"),
+            "cwd": self._report["cwd"],
+        }
         question = dumps({**call, "reason": reason, "decision": self._report["decision"]["decision"]})
         asked = subprocess.run(command, input=question.encode(), capture_output=True, check=True)
         answer = loads(asked.stdout)["hookSpecificOutput"]["decision"]

@@ -1,13 +1,15 @@
-"""Notes about work that a hook could not set aside. They are files, so that a node which is down finds them at its start."""
+"""Notes about work that a hook could not set aside. They are files, so that a node which is down finds them at its
+start.
+"""
 
 from __future__ import annotations
 
 import os
 import time
 
-from node.gate.storage import digest, read_object, write_object
+from node.base.storage.checksummed import digest, read_object, write_object
+from node.base.system.fast_json import dumps
 from node.hooks.report import text_of
-from node.system.fast_json import dumps
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +33,9 @@ def note_names(gate_dir: str, kind: str) -> list[str]:
 def write_note(gate_dir: str, kind: str, report: Mapping[str, Any], text: str) -> None:
     """Store a note about the call of a report; with a full disk there is none."""
     try:
-        write_object(f"{gate_dir}/{kind}/{time.time_ns():020}{_ending(report)}", {"at_ms": report["at_ms"], "text": text})
+        write_object(
+            f"{gate_dir}/{kind}/{time.time_ns():020}{_ending(report)}", {"at_ms": report["at_ms"], "text": text}
+        )
     except OSError:
         return
     drop_notes(gate_dir, kind, note_names(gate_dir, kind)[:-NOTES_MAX])

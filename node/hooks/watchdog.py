@@ -10,7 +10,7 @@ import _thread
 import os
 import time
 
-from node.system.processes import LINUX, stat_fields
+from node.base.system.processes import LINUX, stat_fields
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

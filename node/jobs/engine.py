@@ -1,8 +1,8 @@
 """The engine of a job: a pure function from an event to the job's next state and actions.
 
-An event is first handed to the part that awaits it. Then the lead and the scheduler look at the state as it stands and start
-whatever can start, until neither changes anything. So the state alone says what comes next, and may be stored and read back
-between any two events.
+An event is first handed to the part that awaits it. Then the lead and the scheduler look at the state as it stands and
+start whatever can start, until neither changes anything. So the state alone says what comes next, and may be stored and
+read back between any two events.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, P
 from node.jobs.steps import (
     budget,
     documents,
+    escalation,
     full_check,
     graph,
-    ladder,
+    merge_queue,
     orders,
     refresh,
     review,
     schedule,
-    train,
     verify,
     write,
 )
@@ -49,7 +49,7 @@ LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", 
 TASKS_MAX: Final = 12
 """Ids of its writers' tasks that a step keeps."""
 _PASSES_MAX: Final = 10_000
-_ON_COMMIT: Final = {"merge": train.on_merged, "refresh": refresh.on_merged, "documents": documents.on_written}
+_ON_COMMIT: Final = {"merge": merge_queue.on_merged, "refresh": refresh.on_merged, "documents": documents.on_written}
 
 _Outcome = Ended | Judged | Inspected | Merged | Answered | Done | Failed
 
@@ -153,10 +153,14 @@ def check_order(job: Job, order: Order) -> None:
     """Raise as ``handle`` would for an order that is wrong or refused."""
     if not _is_for_lead(job, order.verb, order.step):
         if order.step and order.step not in job.steps:
-            raise Usage(f"the job has no step {order.step!r}", hint=f"its steps are {listed(job.steps, 10) or 'not planned yet'}")
+            raise Usage(
+                f"the job has no step {order.step!r}",
+                hint=f"its steps are {listed(job.steps, 10) or 'not planned yet'}",
+            )
         orders.check(job, order)
     if (why := refusal(job, order.verb, order.step)) is not None:
-        raise Refused(why, reason="state")
+        is_early = order.verb == "accept" and not job.ended
+        raise Refused(why, reason="state", hint="see what it waits for: hivemesh job show" if is_early else "")
 
 
 def is_idle(job: Job) -> bool:
@@ -190,7 +194,11 @@ def _on_started(turn: Turn, event: Started) -> None:
         step = turn.job.steps[pending.step]
         step.node, step.name, step.platform, step.choice = event.node, event.name, event.platform, event.choice
         step.tasks = [*step.tasks[-TASKS_MAX + 1 :], event.task]
-        turn.log(pending.step, f"attempt {step.attempt} is task {event.task[:8]} on {event.name}" + f", which asks for its {DONE}" * bool(step.letters))
+        turn.log(
+            pending.step,
+            f"attempt {step.attempt} is task {event.task[:8]} on {event.name}"
+            + f", which asks for its {DONE}" * bool(step.letters),
+        )
 
 
 def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
@@ -218,11 +226,11 @@ def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -
         case "merge" | "refresh" | "documents", Merged() | Failed():
             _ON_COMMIT[pending.stage](turn, step, event)
         case "train", Ended() | Failed():
-            train.on_checked(turn, step, pending, event)
+            merge_queue.on_checked(turn, step, pending, event)
         case "move", Done() | Failed():
-            train.on_moved(turn, step, event)
+            merge_queue.on_moved(turn, step, event)
         case "ask", Answered() | Failed():
-            ladder.on_answer(turn, step, event)
+            escalation.on_answer(turn, step, event)
         case _:
             raise AssertionError(f"{type(event).__name__} is no result of {event.id}")
 
@@ -280,9 +288,15 @@ def _state_at_rest(job: Job) -> tuple[JobState, str]:
         return "held", f"paused: {listed(paused)}; `job say JOB/STEP` or `job resume` lets it go on"
     if any(one.reason == schedule.NO_MONEY for one in steps):
         return ("running", "") if is_working(job) else ("held", "a limit leaves too little money for its next step")
-    if job.is_planning or any(one.stage == "lead" or not one.is_approved for one in steps if one.state not in STEP_ENDED):
+    if job.is_planning or any(
+        one.stage == "lead" or not one.is_approved for one in steps if one.state not in STEP_ENDED
+    ):
         return ("held", job.held) if job.held else ("running", "")
     if stuck := [name for name, one in job.steps.items() if one.state not in STEP_ENDED]:
         return "failed", f"these steps wait for steps that cannot come: {listed(stuck)}"
-    lost = [name for name, one in job.steps.items() if one.state in ("failed", "cancelled") and not (one.is_replaced or one.is_documents)]
+    lost = [
+        name
+        for name, one in job.steps.items()
+        if one.state in ("failed", "cancelled") and not (one.is_replaced or one.is_documents)
+    ]
     return ("failed", f"not done: {listed(lost)}") if lost else ("ready", "")

@@ -92,7 +92,9 @@ def job_json(
         "reserved_usd": round(budget.reserved_usd(job), 4),
         "cost_usd": job.cost_usd,
         "tokens": job.tokens,
-        "log": [{"at": rfc3339(int(one.at * 1000)), "step": one.step or None, "text": one.text} for one in job.log] if details else [],
+        "log": [{"at": rfc3339(int(one.at * 1000)), "step": one.step or None, "text": one.text} for one in job.log]
+        if details
+        else [],
         "actions": _actions(job, "", actions),
         **(lead.view(job) if job.is_planned else {}),
     }
@@ -156,7 +158,12 @@ def _actions(job: Job, step: str, actions: Sequence[tuple[str, str, str | None]]
     for do, label, needs in actions:
         refused = engine.refusal(job, do, step)
         is_paused = job.steps[step].is_paused if step else job.is_paused
-        is_idle = {"cancel": is_over, "discard": job.state == "discarded", "pause": is_paused, "finish": job.is_finishing}.get(do, False)
+        is_idle = {
+            "cancel": is_over,
+            "discard": job.state == "discarded",
+            "pause": is_paused,
+            "finish": job.is_finishing,
+        }.get(do, False)
         if refused is not None or not is_idle:
             rows.append({"do": do, "label": label, "needs": needs, "refused": refused})
     return rows

@@ -1,1 +1,1 @@
-"""The MCP server that each agent session starts; a client of the control socket that uses the standard library only."""
+"""Holds only ``start.py``, whose path is written into installed plugins. The server is :mod:`node.hooks.mcp`."""

@@ -1,4 +1,6 @@
-"""Reads the conversations of this machine's sessions on request: from the transcript, else from what the hooks reported."""
+"""Reads the conversations of this machine's sessions on request: from the transcript, else from what the hooks
+reported.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +13,9 @@ from typing import Any
 import trio
 
 from mesh.base.db import Database
-from node.agents.formats import FORMATS
-from node.agents.transcript import Kind, Row
-from node.messages.sessions import TurnPart
+from node.base.agents.formats import FORMATS
+from node.base.agents.transcript import Kind, Row
+from node.base.messages.sessions import TurnPart
 from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
@@ -23,7 +25,9 @@ from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.watcher import Watcher
 
 TAIL_BYTES_MAX = 16 << 20
-"""Bytes read from the end of a transcript for its last turns, if the last megabyte has too few; older turns are left out."""
+"""Bytes read from the end of a transcript for its last turns, if the last megabyte has too few; older turns are left
+out.
+"""
 SUBAGENTS_MAX = 200
 """Sub-agents of a session whose conversations can be shown, the most recently active."""
 REWRITTEN_ROWS_MAX = 256
@@ -85,13 +89,18 @@ class Conversations:
             count: Number of parts.
         """
         subagents = store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
-        status = next((s.body.status for s in self.watcher.listed() if (s.body.agent, s.body.session) == (agent, session)), "ended")
+        status = next(
+            (s.body.status for s in self.watcher.listed() if (s.body.agent, s.body.session) == (agent, session)),
+            "ended",
+        )
         paths = _subagent_paths(subagents, subagent) if subagent else self._paths(agent, session)
         rows = await trio.to_thread.run_sync(partial(_read_rows, agent, paths, count, helper=bool(subagent)))
         if not _parts_in(rows):
             rows = self.hook_rows.rows(agent, session, subagent)
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
-        build = partial(last_parts, rows, started, self.redact, count=count, open_state=_OPEN_STATES.get(status, "running"))
+        build = partial(
+            last_parts, rows, started, self.redact, count=count, open_state=_OPEN_STATES.get(status, "running")
+        )
         return await trio.to_thread.run_sync(build)
 
     def all_rows(self, agent: str, session: str) -> Iterator[Row]:
@@ -103,7 +112,9 @@ class Conversations:
         return None if position is None or position.helper else position.path
 
     def _paths(self, agent: str, session: str) -> list[str]:
-        """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other agents are copies."""
+        """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other
+        agents are copies.
+        """
         files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if agent == "gemini" else []
         paths = [*(path for path, helper, *_ in files if not helper), self._path(agent, session)]
         return [path for path in dict.fromkeys(paths) if path]
@@ -137,13 +148,19 @@ def _subagent_paths(subagents: list[store.Subagent], prefix: str) -> list[str]:
 
 
 def _read_rows(agent: str, paths: list[str], count: int, *, helper: bool) -> list[Row]:
-    """Read enough of a transcript's end for a number of parts; older agents wrote their sub-agents' lines into the same file."""
+    """Read enough of a transcript's end for a number of parts; older agents wrote their sub-agents' lines into the same
+    file.
+    """
     for bytes_max in (_FIRST_TAIL_BYTES, TAIL_BYTES_MAX):
-        rows = [row for path in paths for row in last_rows(agent, path, bytes_max // len(paths)) if helper or not row.helper]
+        rows = [
+            row for path in paths for row in last_rows(agent, path, bytes_max // len(paths)) if helper or not row.helper
+        ]
         if _parts_in(rows) >= count:
             break
     if len(paths) > 1:
-        return sorted({row.message_id or at: row for at, row in enumerate(rows)}.values(), key=lambda row: row.at_ms or 0)
+        return sorted(
+            {row.message_id or at: row for at, row in enumerate(rows)}.values(), key=lambda row: row.at_ms or 0
+        )
     return rows
 
 

@@ -1,6 +1,8 @@
-"""Journal rows about sessions: ``session.started``, ``session.status``, ``session.ended``, ``health.on`` and ``health.off``.
+"""Journal rows about sessions: ``session.started``, ``session.status``, ``session.ended``, ``health.on`` and
+``health.off``.
 
-The rows are also the memory across a restart of the node. So no change is written twice, and a status keeps its time and reason.
+The rows are also the memory across a restart of the node. So no change is written twice, and a status keeps its time
+and reason.
 """
 
 from __future__ import annotations
@@ -9,10 +11,10 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
-from node.journal.journal import Journal
-from node.sessions.status.checks import SCORES, Finding
-from node.sessions.status.file_status import STATUSES, Status
+from node.base.journal.journal import Journal
+from node.sessions.status.health_checks import SCORES, Finding
 from node.sessions.status.session_list import Recalled
+from node.sessions.status.status_rules import STATUSES, Status
 from node.sessions.status.summary import NO_PROJECT, SessionState, finding_row
 from node.sessions.transcripts.store import Key
 
@@ -24,25 +26,41 @@ _STARTED, _STATUS, _ENDED = "session.started", "session.status", "session.ended"
 _ON, _OFF = "health.on", "health.off"
 _OF_STATUS = {"agent", "session", "project", "status", "since", "source", "waiting_for", "health", "pid", "hooks_only"}
 _OF_CHECK = {"agent", "session", "check", "score", "since", "text"}
-"""Fields that are recalled; a row without them, as another version may write it, must not keep the node from starting."""
+"""Fields that are recalled; a row without them, as another version may write it, must not keep the node from starting.
+"""
 _HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "stuck")
 
 
 class SessionHistory:
-    """Writes the changes of sessions to the journal; what happened before ``start_ms`` to a session without rows is left out."""
+    """Writes the changes of sessions to the journal; what happened before ``start_ms`` to a session without rows is
+    left out.
+    """
 
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
         self._start_ms = start_ms
         since_ms = start_ms - RECALLED_MS
-        rows = [row for event in (_STARTED, _STATUS, _ENDED) for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS)]
-        ordered = (row.fields for row in sorted(rows, key=lambda row: row.number) if row.fields.keys() >= _OF_STATUS and row.fields["status"] in STATUSES)
-        self._written: dict[Key, Mapping[str, Any]] = {(fields["agent"], fields["session"]): fields for fields in ordered}
+        rows = [
+            row
+            for event in (_STARTED, _STATUS, _ENDED)
+            for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS)
+        ]
+        ordered = (
+            row.fields
+            for row in sorted(rows, key=lambda row: row.number)
+            if row.fields.keys() >= _OF_STATUS and row.fields["status"] in STATUSES
+        )
+        self._written: dict[Key, Mapping[str, Any]] = {
+            (fields["agent"], fields["session"]): fields for fields in ordered
+        }
         self._states: dict[Key, SessionState] = {}
 
     def recalled(self) -> dict[Key, Recalled]:
         """Return the last written state of each session."""
-        return {key: Recalled(_status(row), row["pid"], row["project"], row["hooks_only"]) for key, row in self._written.items()}
+        return {
+            key: Recalled(_status(row), row["pid"], row["project"], row["hooks_only"])
+            for key, row in self._written.items()
+        }
 
     def record(self, listed: Iterable[SessionState], now_ms: int) -> None:
         """Write a row for each session that has changed since the last call."""
@@ -53,7 +71,9 @@ class SessionHistory:
         for key in before.keys() - self._states.keys():
             old = self._written.pop(key, None)
             if old and old["status"] != "ended":  # It was closed unused, and so is not listed any more.
-                self._journal.record(_ENDED, **{**old, "status": "ended", "since": rfc3339(now_ms), "waiting_for": None, "health": []})
+                self._journal.record(
+                    _ENDED, **{**old, "status": "ended", "since": rfc3339(now_ms), "waiting_for": None, "health": []}
+                )
 
     def _record(self, key: Key, state: SessionState, before: SessionState | None) -> None:
         new, old = _fields(state), self._written.get(key)
@@ -80,27 +100,49 @@ class HealthHistory:
 
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
-        rows = [row for event in (_ON, _OFF) for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)]
-        last = {(row.fields["agent"], row.fields["session"], row.fields["check"]): row for row in sorted(rows, key=lambda row: row.number) if row.fields.keys() >= _OF_CHECK}
-        self._on: dict[tuple[str, str, str], Mapping[str, Any]] = {key: row.fields for key, row in last.items() if row.event == _ON}
+        rows = [
+            row
+            for event in (_ON, _OFF)
+            for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)
+        ]
+        last = {
+            (row.fields["agent"], row.fields["session"], row.fields["check"]): row
+            for row in sorted(rows, key=lambda row: row.number)
+            if row.fields.keys() >= _OF_CHECK
+        }
+        self._on: dict[tuple[str, str, str], Mapping[str, Any]] = {
+            key: row.fields for key, row in last.items() if row.event == _ON
+        }
 
     def recalled(self) -> dict[Key, list[Finding]]:
         """Return the checks that were last written as on."""
         found: dict[Key, list[Finding]] = {}
         for (agent, session, check), row in self._on.items():
             if check in SCORES:
-                found.setdefault((agent, session), []).append(Finding(check, row["score"], parse_rfc3339_ms(row["since"]) or 0, row["text"]))
+                found.setdefault((agent, session), []).append(
+                    Finding(check, row["score"], parse_rfc3339_ms(row["since"]) or 0, row["text"])
+                )
         return found
 
     def record(self, listed: Iterable[SessionState]) -> None:
         """Write a row for each check that has changed since the last call."""
-        on = {(state.body.agent, state.body.session, one.check): (state.body, one) for state in listed for one in state.body.findings if not one.hint}
+        on = {
+            (state.body.agent, state.body.session, one.check): (state.body, one)
+            for state in listed
+            for one in state.body.findings
+            if not one.hint
+        }
         for key in sorted(self._on.keys() - on.keys()):
             self._journal.record(_OFF, **self._on.pop(key))
         for key, (body, finding) in on.items():
             if key not in self._on:
                 project = None if body.project == NO_PROJECT else body.project
-                self._on[key] = {"agent": body.agent, "session": body.session, "project": project, **finding_row(finding)}
+                self._on[key] = {
+                    "agent": body.agent,
+                    "session": body.session,
+                    "project": project,
+                    **finding_row(finding),
+                }
                 self._journal.record(_ON, **self._on[key])
 
 
@@ -126,5 +168,7 @@ def _status(fields: Mapping[str, Any]) -> Status:
 
 
 def _gist(fields: Mapping[str, Any]) -> tuple[object, ...]:
-    """Return the part of a row whose change is worth a new one; without evidence, the time is merely that of the last line."""
+    """Return the part of a row whose change is worth a new one; without evidence, the time is merely that of the last
+    line.
+    """
     return fields["status"], fields["source"] == "age" or fields["since"], fields["health"]

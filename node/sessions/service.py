@@ -10,15 +10,15 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import OurFault
-from node.gate.compiled import write_session_facts
-from node.home.paths import Home
+from node.base.home.paths import Home
+from node.base.journal.journal import Journal
+from node.base.supervisor import contained, run_supervised
+from node.hooks.gate.compiled import write_session_facts
 from node.hooks.plugins.receipts import installed_since_ms
-from node.hooks.server import Hooks
-from node.journal.journal import Journal
+from node.hooks.server import Hooks, ObserverRank
 from node.sessions.history import HealthHistory, SessionHistory
 from node.sessions.status.summary import SessionState, health_words, published
 from node.sessions.watcher import Watcher, run_watch
-from node.supervisor import contained, run_supervised
 
 FACTS_PAUSE_S = 0.1
 """Least time between two writes of the gate's file of session figures."""
@@ -35,7 +35,7 @@ async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: H
     with contained("the history of sessions"):
         watcher.recall(history.recalled())
         watcher.recall_findings(health.recalled())
-    hooks.observe(watcher.observe)
+    hooks.observe(watcher.observe, ObserverRank.SESSIONS)
     watcher.expect_hooks(partial(installed_since_ms, home))
 
     async def record(changes: trio.MemoryReceiveChannel[None]) -> None:
@@ -54,7 +54,9 @@ async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
     written = None
     with watcher.changes() as changes:
         async for _ in changes:
-            while (facts := {(s.body.agent, s.body.session): _facts(s) for s in published(watcher.listed())}) != written:
+            while (
+                facts := {(s.body.agent, s.body.session): _facts(s) for s in published(watcher.listed())}
+            ) != written:
                 try:
                     await trio.to_thread.run_sync(write_session_facts, gate_dir, facts)
                     written = facts

@@ -1,7 +1,8 @@
 """Watches the agents' hook events, transcripts and processes, and reports changes to the list of sessions.
 
-A hook event updates its session at once. Each pass checks the processes, reads what is new in the transcripts, and computes the
-state of every session. The processes come first, so that the last lines of one that has ended are read before it is judged.
+A hook event updates its session at once. Each pass checks the processes, reads what is new in the transcripts, and
+computes the state of every session. The processes come first, so that the last lines of one that has ended are read
+before it is judged.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
-from node.agents.pricing import PRICES, PriceTable
+from node.base.agents.pricing import PRICES, PriceTable
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.sessions.processes.codex_openers import Openers
@@ -26,10 +27,10 @@ from node.sessions.processes.codex_retries import latest_retries
 from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.show import detail
-from node.sessions.status.checks import Finding
-from node.sessions.status.file_status import Life
+from node.sessions.status.health_checks import Finding
 from node.sessions.status.hook_state import HookState
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, RunningSession
+from node.sessions.status.status_rules import Life
 from node.sessions.status.summary import SessionBody, SessionState
 from node.sessions.transcripts import deleted_files, store
 from node.sessions.transcripts.ingest import Transcripts
@@ -87,6 +88,7 @@ class Watcher:
 
     Attributes:
         on_read: Called after each pass that has stored something or ended a long scan.
+        of_tasks: Lists the agents that run tasks here, which have no transcript in the agents' folders.
         extensions: Add fields to each listed session; after a change of their results, :meth:`announce` must be called.
     """
 
@@ -122,13 +124,16 @@ class Watcher:
         self._unread: set[Key] = set()
         self._moved: Collection[Key] = ()
         self.disk_trouble = ""
-        self.on_read: Callable[[], None] = lambda: None
+        self.on_read: list[Callable[[], None]] = []
+        self.of_tasks: Callable[[], list[SessionState]] = list
         self.extensions: list[Callable[[SessionState], SessionState]] = []
         self._load_since(self._listing.oldest_ms(clock().wall_ms))
 
     @property
     def trouble(self) -> str:
-        """Reason why sessions are missing from the list, or empty: an error of the disk, or a transcript that is left out."""
+        """Reason why sessions are missing from the list, or empty: an error of the disk, or a transcript that is left
+        out.
+        """
         return self.disk_trouble or self._transcripts.trouble
 
     @property
@@ -146,7 +151,11 @@ class Watcher:
         listed = self._listing.listed()
         for extend in self.extensions:
             listed = list(map(extend, listed))
-        return [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved] if self._moved else listed
+        return (
+            [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved]
+            if self._moved
+            else listed
+        )
 
     def repositories(self) -> dict[str, str]:
         """Return the identity of each work tree with a listed session, by its top folder."""
@@ -161,8 +170,13 @@ class Watcher:
         self._wake()
 
     def running(self) -> list[RunningSession]:
-        """List the sessions that have a process, as of the latest hook event; a terminal that was guessed is left out."""
-        return [replace(one, terminal_pid=None) if one.key in self._running.guessed else one for one in self._listing.running()]
+        """List the sessions that have a process, as of the latest hook event; a terminal that was guessed
+        is left out.
+        """
+        return [
+            replace(one, terminal_pid=None) if one.key in self._running.guessed else one
+            for one in self._listing.running()
+        ]
 
     def is_unplaced(self, agent: str, session: str) -> bool:
         """Tell whether a new session's terminal will be known in a moment."""
@@ -216,7 +230,11 @@ class Watcher:
 
     def pids(self) -> list[int]:
         """Return the process ids of running sessions, as of the last check."""
-        return [running.pid for running in self._running.processes.values() if running.pid is not None and running.life.state == "alive"]
+        return [
+            running.pid
+            for running in self._running.processes.values()
+            if running.pid is not None and running.life.state == "alive"
+        ]
 
     def list_since(self, at_ms: int) -> None:
         """Keep the sessions listed that were active or ended after a time, also beyond ``listed_h``."""
@@ -281,7 +299,9 @@ class Watcher:
         await self._database.write(lambda connection: store.take_decisions(connection, names, now_ms))
 
     async def erase_deleted(self) -> None:
-        """Remove the text of answers that were stored elsewhere, and then forgotten there, from the database's files."""
+        """Remove the text of answers that were stored elsewhere, and then forgotten there, from the
+        database's files.
+        """
         await self._database.write(deleted_files.drop_kept_texts)
         await self._database.erase_deleted()
 
@@ -326,7 +346,8 @@ class Watcher:
             scanning = self.progress is not None
             read = await self._transcripts.read(now)
             if read.files or read.deleted or scanning:
-                self.on_read()
+                for listener in self.on_read:
+                    listener()
             oldest_ms = self._listing.oldest_ms(now.wall_ms)
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
             if read.deleted:
@@ -359,7 +380,11 @@ class Watcher:
             await trio.sleep_until(earliest_s)
 
     def _in_turn(self) -> list[SessionBody]:
-        return [state.body for state in self.listed() if state.alive and state.body.status in ("working", "needs_you", "stuck")]
+        return [
+            state.body
+            for state in self.listed()
+            if state.alive and state.body.status in ("working", "needs_you", "stuck")
+        ]
 
     def _take_due(self, now: Now) -> bool:
         """Return whether the processes are to be checked, and reset a request for that."""
@@ -372,7 +397,9 @@ class Watcher:
         """Check the processes and the installed hooks."""
         self._looked_s = now.steady_s
         hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
-        thinking = [body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)]
+        thinking = [
+            body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)
+        ]
 
         def look() -> tuple[ProcessLook, dict[str, int]]:
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
@@ -414,9 +441,15 @@ class Watcher:
     def _note_running(self, look: ProcessLook, now: Now) -> None:
         self._running.update(look, self._session_of, now.wall_ms)
         found = self._running.processes
-        positions = (store.main_position(self._database.reader, *key) for key, process in found.items() if process.life.state == "alive")
+        positions = (
+            store.main_position(self._database.reader, *key)
+            for key, process in found.items()
+            if process.life.state == "alive"
+        )
         self._transcripts.follow(position.path for position in positions if position)
-        self._listing.note_running({key: (process.life, process.note) for key, process in found.items()}, self._clock().wall_ms)
+        self._listing.note_running(
+            {key: (process.life, process.note) for key, process in found.items()}, self._clock().wall_ms
+        )
 
     def _session_of(self, running: AgentProcess) -> Key | None:
         key = running.agent, running.session
@@ -433,13 +466,21 @@ class Watcher:
         edits, known = list(self._listing.recent_edits(now.wall_ms)), self._real_paths
         wanted = {(edit.path, folder) for edit, folder in edits}
         if wanted != known.keys():
-            known = await trio.to_thread.run_sync(lambda: {one: known[one] if one in known else work_tree_file(*one) for one in wanted})
+            known = await trio.to_thread.run_sync(
+                lambda: {one: known[one] if one in known else work_tree_file(*one) for one in wanted}
+            )
             self._real_paths = known
-        self._listing.note_edits((edit._replace(path=real) for edit, folder in edits if (real := known[edit.path, folder])), now.wall_ms)
+        self._listing.note_edits(
+            (edit._replace(path=real) for edit, folder in edits if (real := known[edit.path, folder])), now.wall_ms
+        )
 
     async def _read_places(self, now: Now) -> None:
         """Read project and branch of new folders, and again for those of running sessions."""
-        old = {cwd for cwd in self._listing.living_folders() if now.steady_s - self._places_read_s.get(cwd, 0) >= BRANCH_PERIOD_S}
+        old = {
+            cwd
+            for cwd in self._listing.living_folders()
+            if now.steady_s - self._places_read_s.get(cwd, 0) >= BRANCH_PERIOD_S
+        }
         wanted = old | (self._listing.folders() - self._places.keys())
         if not wanted:
             return

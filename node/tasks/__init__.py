@@ -1,6 +1,6 @@
-"""Tasks: commands and agents that this machine runs for others, or has others run.
+"""Commands and agents that run on another machine. It imports ``inbox`` and below.
 
-``requester`` and ``apply`` run on the machine that sends a task; ``worker``, ``agent`` and ``launcher`` on the
-machine that runs it. ``executor`` is a separate process for each task, which survives a restart of the node. Other
-machines are only reached through the interfaces in ``mesh.base.ports``.
+``requester`` and ``apply`` run on the machine that sends a task; ``worker``, ``agent`` and ``launcher`` on the one that
+runs it. ``executor`` is a process for each task, which survives a restart of the node. Start with
+``state/state_machine``.
 """

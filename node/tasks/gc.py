@@ -1,9 +1,10 @@
-"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days or when their output is too large, unused caches, and orphaned directories after the start.
+"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days or when their output is too large, unused
+caches, and orphaned directories after the start.
 
-A result that its requester has not fetched is kept longer; ``keep_d`` counts from the time it was fetched. Work
-that could not be collected is kept in the same way. A directory whose lock is held by an executor is never deleted,
-whatever the database or the clock say. Work that may exist nowhere else is set aside first; a directory without a record
-is judged by its content, since the database may have been restored or made anew.
+A result that its requester has not fetched is kept longer; ``keep_d`` counts from the time it was fetched. Work that
+could not be collected is kept in the same way. A directory whose lock is held by an executor is never deleted, whatever
+the database or the clock say. Work that may exist nowhere else is set aside first; a directory without a record is
+judged by its content, since the database may have been restored or made anew.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
-from node.system.cache import kept_at, remove_aside, superfluous
-from node.system.remove import remove_folder, remove_parts
+from node.base.system.cache import kept_at, remove_aside, superfluous
+from node.base.system.remove import remove_folder, remove_parts
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
@@ -70,10 +71,14 @@ async def _let_node_start(context: TaskContext) -> None:
 
 
 async def sweep_old(context: TaskContext) -> None:
-    """Delete tasks that ended long ago: first the directory, then the record, so that no directory is left without a record."""
+    """Delete tasks that ended long ago: first the directory, then the record, so that no directory is left without a
+    record.
+    """
     now_ms, keep_d = context.now_ms(), context.settings.keep_d
     kept = removed = 0
-    while found := context.store.expired(now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept):
+    while found := context.store.expired(
+        now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept
+    ):
         old = [task for task in found if not _is_in_use(context, task) and await _release(context, task)]
         await _delete(context, old)
         kept, removed = kept + len(found) - len(old), removed + len(old)
@@ -82,17 +87,33 @@ async def sweep_old(context: TaskContext) -> None:
 
 
 async def sweep_output(context: TaskContext) -> None:
-    """Delete the owner's tasks with large output, oldest ended first, until the output of all is within OUTPUT_BYTES_MAX.
+    """Delete the owner's tasks with large output, oldest ended first, until the output of all is within
+    OUTPUT_BYTES_MAX.
 
-    A task stays for a day, as with the lowest ``tasks.keep_d``, and while its directory has the only copy of its result.
+    A task stays for a day, as with the lowest ``tasks.keep_d``, and while its directory has the only copy of its
+    result.
     """
     each_max, kept = context.settings.output_bytes_max, 0
-    excess = sum(size for requester, size in context.store.output_bytes(each_max).items() if context.is_mine(requester)) - OUTPUT_BYTES_MAX
+    excess = (
+        sum(size for requester, size in context.store.output_bytes(each_max).items() if context.is_mine(requester))
+        - OUTPUT_BYTES_MAX
+    )
     while excess > 0 and (found := context.store.expired(context.now_ms() - DAY_MS, 0, kept, LARGE_BYTES)):
         old = []
         for task in found:
-            if excess > 0 and not _has_only_copy(task) and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task) and await _release(context, task):
-                _log.info("task %s is removed early: the output of all tasks exceeds %d GiB", task.text_id, OUTPUT_BYTES_MAX >> 30)
+            if (
+                excess > 0
+                and not _has_only_copy(task)
+                and task.spec.terminal is None
+                and context.is_mine(task.key.requester)
+                and not _is_in_use(context, task)
+                and await _release(context, task)
+            ):
+                _log.info(
+                    "task %s is removed early: the output of all tasks exceeds %d GiB",
+                    task.text_id,
+                    OUTPUT_BYTES_MAX >> 30,
+                )
                 old.append(task)
                 excess -= min(task.output_bytes, each_max)
         await _delete(context, old)
@@ -117,11 +138,15 @@ async def _release(context: TaskContext, task: Task) -> bool:
         is_untaken = bool(task.result_bytes) and not task.fetched_ms and context.is_mine(task.key.requester)
     else:
         is_untaken = _has_only_copy(task)
-    return not ((is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)) or await clear_work(context, folder, task.inode)
+    return not ((is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)) or await clear_work(
+        context, folder, task.inode
+    )
 
 
 def _was_not_collected(task: Task) -> bool:
-    """Return whether a task has ended without the step that collects its changes: it was a terminal, or a restore has ended it."""
+    """Return whether a task has ended without the step that collects its changes: it was a terminal, or a restore has
+    ended it.
+    """
     return task.key.side == WORKED and (task.spec.terminal is not None or task.reason == "restored")
 
 
@@ -135,20 +160,28 @@ async def _delete(context: TaskContext, tasks: list[Task]) -> None:
 
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
-    """Delete the ref with a task's result from the user's repository if the result was applied. Otherwise the ref may be the only copy, and it stays."""
+    """Delete the ref with a task's result from the user's repository if the result was applied. Otherwise the ref may
+    be the only copy, and it stays.
+    """
     if task.spec.terminal is not None and task.origin:
         with suppress(MeshError):
-            await context.own_git.run(["update-ref", "--no-deref", "-d", applied_ref_of(task.text_id)], cwd=Path(os.fsdecode(task.origin)))
+            await context.own_git.run(
+                ["update-ref", "--no-deref", "-d", applied_ref_of(task.text_id)], cwd=Path(os.fsdecode(task.origin))
+            )
     if task.result is None or not task.result.ref or Results(context).applied_in(task) is None:
         return
     try:
-        await context.own_git.run(["update-ref", "--no-deref", "-d", task.result.ref, task.result.tip], cwd=Path(os.fsdecode(task.origin)))
+        await context.own_git.run(
+            ["update-ref", "--no-deref", "-d", task.result.ref, task.result.tip], cwd=Path(os.fsdecode(task.origin))
+        )
     except MeshError as fault:
         _log.info("%s was not deleted: %s", task.result.ref, fault.message)
 
 
 async def sweep_caches(context: TaskContext) -> None:
-    """Delete repositories and dependency caches that were not used for long or exceed the size limit, but none that a task is using."""
+    """Delete repositories and dependency caches that were not used for long or exceed the size limit, but none that a
+    task is using.
+    """
     mirrors = context.mirrors
     await mirrors.clean_up(context.isolated_git, context.trees_in_use)
     in_use = context.trees_in_use()
@@ -165,7 +198,9 @@ async def sweep_caches(context: TaskContext) -> None:
     await remove_aside(mirrors.folder)
 
 
-async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+async def remove_orphans(
+    context: TaskContext, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+) -> None:
     """Delete directories of tasks that were never recorded, and working files of ended tasks that a crash left behind.
 
     Start this before channels are served: a task that is just being received has a directory but no record yet. It has
@@ -184,7 +219,9 @@ async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[N
             try:
                 await _remove_orphan(context, name)
             except (MeshError, OSError, trio.TooSlowError) as fault:
-                _log.warning("%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer")
+                _log.warning(
+                    "%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer"
+                )
         context.orphans.difference_update(batch)
     context.orphans.clear()  # An emptied set keeps its memory.
     for name in placed:
@@ -195,15 +232,25 @@ async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[N
 
 
 async def _remove_placed_orphan(context: TaskContext, name: str) -> None:
-    """Delete a directory in a cluster's folder if its task was never recorded, and else the working files of an ended task."""
+    """Delete a directory in a cluster's folder if its task was never recorded, and else the working files of an ended
+    task.
+    """
     folder = context.clusters.placed.get(name)
-    known = [task for task in context.store.find(name[:FOLDER_CHARS]) if task.key.side == WORKED and folder_name(task.key) == name]
+    known = [
+        task
+        for task in context.store.find(name[:FOLDER_CHARS])
+        if task.key.side == WORKED and folder_name(task.key) == name
+    ]
     if folder is not None and not await _may_clean(context, folder, known):
         return
     if folder is not None and not known:
         await remove_folder(folder)
         context.clusters.forget(name)
-    elif folder is not None and known[0].final and (left := await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True)):
+    elif (
+        folder is not None
+        and known[0].final
+        and (left := await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True))
+    ):
         await remove_parts(folder, left, known[0].inode)
 
 
@@ -216,7 +263,9 @@ async def _untidy(context: TaskContext, names: list[str]) -> list[str]:
 
     with trio.move_on_after(ORPHAN_S), suppress(MeshError, OSError):
         recorded = context.store.recorded_folders(names)
-        return await trio.to_thread.run_sync(lambda: [name for name in names if not (name in recorded and is_tidy(name))], abandon_on_cancel=True)
+        return await trio.to_thread.run_sync(
+            lambda: [name for name in names if not (name in recorded and is_tidy(name))], abandon_on_cancel=True
+        )
     return names
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
 import trio
@@ -13,17 +13,12 @@ import trio
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.terminals import (
-    PURPOSE_TERMINAL,
-    SET_ASIDE_NAMES_MAX,
-    TERMINAL_MESSAGES,
-    OrderDone,
-    OrderFailed,
-    TerminalOrder,
-)
-from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
-from node.tasks.state.channels import closing, serve_channels
-from node.tasks.state.task import truncate
+from mesh.base.printable import truncate
+from node.base.messages.terminals import SET_ASIDE_NAMES_MAX, TERMINAL_MESSAGES, OrderDone, OrderFailed, TerminalOrder
+from node.base.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
+from node.base.peers.channels import closing
+from node.base.peers.purposes import PURPOSE_TERMINAL
+from node.base.peers.serving import serve
 from node.terminals.host.changes import open_changes, version_of
 from node.terminals.host.host import TerminalHost
 from node.terminals.rights import END, SEE, TYPE
@@ -32,8 +27,6 @@ from node.terminals.terminal import NoSuchTerminal
 
 RIGHTS = {"rename": END, "kill": END, "rm": END, "restart": TYPE, "collect": SEE, "check": SEE}
 """The right that each order needs."""
-CHANNELS_MAX = 64
-"""Orders of other machines at a time; a further one is refused as busy."""
 REPLY_S = 360.0
 """Longest wait for the next message about an order; collecting a large tree takes longest."""
 
@@ -72,8 +65,9 @@ def error_of(reason: str, message: str, hint: str = "") -> MeshError:
 @asynccontextmanager
 async def open_order(terminals: Terminals, node: NodeId, order: TerminalOrder) -> AsyncIterator[Channel]:
     """Send an order to another machine, and yield the channel of its replies."""
+    channels, request = terminals.context.channels, TERMINAL_MESSAGES.encode(order)
     try:
-        channel = await terminals.context.channels.open_channel(node, PURPOSE_TERMINAL, TERMINAL_MESSAGES.encode(order), bulk=order.act == "collect")
+        channel = await channels.open_channel(node, PURPOSE_TERMINAL.number, request, bulk=order.act == "collect")
     except Unreachable:
         raise Unreachable(f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh peers") from None
     async with closing(channel):
@@ -100,29 +94,33 @@ class Orders:
     async def run(self) -> None:
         """Carry out the orders of other machines until cancelled."""
         context = self.terminals.context
-        await serve_channels(context.channels.incoming(range(PURPOSE_TERMINAL, PURPOSE_TERMINAL + 1)), context.directory, self._serve, CHANNELS_MAX)
+        await serve(context.channels, context.directory, PURPOSE_TERMINAL, self.serve)
 
-    async def _serve(self, incoming: Incoming) -> None:
+    async def serve(self, incoming: Incoming) -> None:
+        """Carry out the order of another machine."""
         channel = incoming.channel
-        with suppress(Unreachable, PeerFault):
-            async with closing(channel):
-                order = TERMINAL_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-                if not isinstance(order, TerminalOrder):
-                    raise PeerFault("an order for a terminal was expected")
-                reply: OrderDone | OrderFailed
-                try:
-                    reply = await (self._send_changes(order, channel) if order.act == "collect" else self._carry_out(order, channel.peer))
-                except MeshError as fault:
-                    reason = fault.reason if isinstance(fault, Refused) else fault.kind if isinstance(fault, Usage) else ""
-                    reply = OrderFailed(truncate(reason, 32), truncate(fault.message, 1024), truncate(fault.hint, 1024))
-                except OSError as error:
-                    _log.warning("an order for a terminal failed: %s", error)
-                    reply = OrderFailed("", f"the terminal's files cannot be used: {error.strerror}")
-                await channel.send(TERMINAL_MESSAGES.encode(reply))
+        order = TERMINAL_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if not isinstance(order, TerminalOrder):
+            raise PeerFault("an order for a terminal was expected")
+        reply: OrderDone | OrderFailed
+        try:
+            reply = await (
+                self._send_changes(order, channel) if order.act == "collect" else self._carry_out(order, channel.peer)
+            )
+        except MeshError as fault:
+            reason = fault.reason if isinstance(fault, Refused) else fault.kind if isinstance(fault, Usage) else ""
+            reply = OrderFailed(truncate(reason, 32), truncate(fault.message, 1024), truncate(fault.hint, 1024))
+        except OSError as error:
+            _log.warning("an order for a terminal failed: %s", error)
+            reply = OrderFailed("", f"the terminal's files cannot be used: {error.strerror}")
+        await channel.send(TERMINAL_MESSAGES.encode(reply))
 
     async def _carry_out(self, order: TerminalOrder, peer: NodeId) -> OrderDone:
         if order.act not in RIGHTS:
-            raise Refused(f"{self.terminals.context.directory.me.name} does not know this order; update hivemesh there", reason="kind")
+            raise Refused(
+                f"{self.terminals.context.directory.me.name} does not know this order; update hivemesh there",
+                reason="kind",
+            )
         id_ = self.terminals.check(RIGHTS[order.act], base32(order.terminal), peer).id
         if order.act == "rename":
             await self.host.rename(id_, order.name)
@@ -137,7 +135,9 @@ class Orders:
         return OrderDone()
 
     async def _send_changes(self, order: TerminalOrder, channel: Channel) -> OrderDone:
-        """Send the changes in a terminal's own tree to the machine that sent the tree, and record it once they are stored there."""
+        """Send the changes in a terminal's own tree to the machine that sent the tree, and record it once they are
+        stored there.
+        """
         terminal = self.terminals.check(RIGHTS[order.act], base32(order.terminal), channel.peer)
         task = self.terminals.task(terminal.id)
         if task.spec.tree is None or terminal.opener != channel.peer:

@@ -1,4 +1,6 @@
-"""Finds the pane that a user names: a terminal of ours, or a session in the user's own tmux, on any of the owner's machines."""
+"""Finds the pane that a user names: a terminal of ours, or a session in the user's own tmux, on any of the owner's
+machines.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,18 @@ SESSION_PREFIX = "session/"
 
 def outside_terminal(node: NodeId, agent: str, session: str, project: str, cwd: str = "") -> Terminal:
     """Describe the terminal of a running session that the user started, so that the same rights apply to it."""
-    return Terminal(SESSION_PREFIX + session, node, session[:8], agent, "running", node, project=project, cwd=cwd, session=session, has_session=True)
+    return Terminal(
+        SESSION_PREFIX + session,
+        node,
+        session[:8],
+        agent,
+        "running",
+        node,
+        project=project,
+        cwd=cwd,
+        session=session,
+        has_session=True,
+    )
 
 
 @dataclass(slots=True)
@@ -25,7 +38,8 @@ class Panes:
     """Finds terminals on the asking machine, and their panes on the machine that has them.
 
     Attributes:
-        outside: Lists the running sessions of all machines that are in no terminal of ours, by :func:`outside_terminal`.
+        outside: Lists the running sessions of all machines that are in no terminal of ours, by
+            :func:`outside_terminal`.
         own_pane: Returns the pane of a running terminal of this machine by its id; raises TmuxFailed.
         user_pane: Returns the pane of the user's own tmux in which a session of this machine runs, or None.
     """
@@ -45,7 +59,13 @@ class Panes:
         machine, _, typed = text.strip().rpartition(":")
         node = self.terminals.find_machine(machine).node if machine else None
         prefix = typed.casefold().removeprefix(SESSION_PREFIX)
-        found = [one for one in self.outside() if node in (None, one.node) and len(prefix) >= PREFIX_CHARS_MIN and one.session.casefold().startswith(prefix)]
+        found = [
+            one
+            for one in self.outside()
+            if node in (None, one.node)
+            and len(prefix) >= PREFIX_CHARS_MIN
+            and one.session.casefold().startswith(prefix)
+        ]
         try:
             terminal = self.terminals.find(text)
         except NoSuchTerminal:
@@ -84,8 +104,14 @@ class Panes:
         """
         if terminal.id.startswith(SESSION_PREFIX):
             if (pane := await self.user_pane(terminal)) is None:
-                raise Refused("that session runs neither in a terminal of HiveMesh nor in tmux", reason="no_pane", hint=f"hivemesh open {terminal.session}")
+                raise Refused(
+                    "that session runs neither in a terminal of HiveMesh nor in tmux",
+                    reason="no_pane",
+                    hint=f"hivemesh open {terminal.session}",
+                )
             return pane
         if not terminal.alive:
-            raise Refused(f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}")
+            raise Refused(
+                f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}"
+            )
         return await self.own_pane(terminal.id)

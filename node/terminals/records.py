@@ -1,7 +1,7 @@
 """Publishes this machine's terminals, and its settings about them, to the owner's other machines, and lists theirs.
 
-The records are sealed and have at most 512 bytes, so that released versions pass them on. Their keys are reused, because a withdrawn
-record counts against the quota too.
+The records are sealed and have at most 512 bytes, so that released versions pass them on. Their keys are reused,
+because a withdrawn record counts against the quota too.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Records, Sealer
+from mesh.base.printable import truncate
 from mesh.records.kinds import TERMINAL, TERMINAL_ACCESS
-from node.agents.transcript import one_line
-from node.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalBody
-from node.tasks.state.task import truncate
+from node.base.agents.transcript import one_line
+from node.base.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalBody
 from node.terminals.rights import Access
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
@@ -43,10 +43,25 @@ _log = logging.getLogger(__name__)
 def body_of(terminal: Terminal, redact: Callable[[str], str]) -> TerminalBody:
     """Return the published form of a terminal."""
     body = TerminalBody(
-        unbase32(terminal.id), terminal.name, terminal.agent, terminal.state, terminal.opener, terminal.project,
-        truncate(redact(terminal.cwd), 256), truncate(terminal.branch, 128), terminal.session, terminal.has_session, terminal.own_tree,
-        terminal.sandboxed, terminal.by_agent, terminal.attempt, terminal.attached, terminal.exit_code, terminal.created_ms, terminal.since_ms,
-    )  # fmt: skip
+        unbase32(terminal.id),
+        terminal.name,
+        terminal.agent,
+        terminal.state,
+        terminal.opener,
+        terminal.project,
+        truncate(redact(terminal.cwd), 256),
+        truncate(terminal.branch, 128),
+        terminal.session,
+        terminal.has_session,
+        terminal.own_tree,
+        terminal.sandboxed,
+        terminal.by_agent,
+        terminal.attempt,
+        terminal.attached,
+        terminal.exit_code,
+        terminal.created_ms,
+        terminal.since_ms,
+    )
     body = replace(body, cwd=_shortened(body.cwd, len(encode(body)) - BODY_BYTES_MAX))
     return replace(body, branch=_shortened(body.branch, len(encode(body)) - BODY_BYTES_MAX))
 
@@ -58,11 +73,26 @@ def _shortened(text: str, over_bytes: int) -> str:
 def terminal_from(body: TerminalBody, node: NodeId) -> Terminal:
     """Return the terminal of another machine; its texts lose their control characters."""
     return Terminal(
-        base32(body.id), node, one_line(body.name, 64), one_line(body.agent, 32), one_line(body.state, 16), NodeId(body.opener),
-        project=one_line(body.project, 64), cwd=one_line(body.cwd, 256), branch=one_line(body.branch, 128), session=one_line(body.session, 64),
-        has_session=body.has_session, own_tree=body.own_tree, sandboxed=body.sandboxed, by_agent=body.by_agent, attempt=body.attempt,
-        attached=body.attached, exit_code=body.exit_code, created_ms=body.created_ms, since_ms=body.since_ms,
-    )  # fmt: skip
+        base32(body.id),
+        node,
+        one_line(body.name, 64),
+        one_line(body.agent, 32),
+        one_line(body.state, 16),
+        NodeId(body.opener),
+        project=one_line(body.project, 64),
+        cwd=one_line(body.cwd, 256),
+        branch=one_line(body.branch, 128),
+        session=one_line(body.session, 64),
+        has_session=body.has_session,
+        own_tree=body.own_tree,
+        sandboxed=body.sandboxed,
+        by_agent=body.by_agent,
+        attempt=body.attempt,
+        attached=body.attached,
+        exit_code=body.exit_code,
+        created_ms=body.created_ms,
+        since_ms=body.since_ms,
+    )
 
 
 def assign_keys(published: Mapping[bytes, TerminalBody], bodies: Iterable[TerminalBody]) -> dict[bytes, TerminalBody]:
@@ -83,7 +113,9 @@ class TerminalRecords:
     redact: Callable[[str], str]
     _decoded: dict[tuple[NodeId, bytes], TerminalBody | AccessBody | None] = field(default_factory=dict)
 
-    def _read(self, kind: int, shape: type[_Body], author: NodeId | None = None) -> list[tuple[NodeId, bytes, _Body, int]]:
+    def _read(
+        self, kind: int, shape: type[_Body], author: NodeId | None = None
+    ) -> list[tuple[NodeId, bytes, _Body, int]]:
         """List author, key, body and time of arrival of the readable records of a kind."""
         found = []
         if len(self._decoded) > 4096:
@@ -105,14 +137,23 @@ class TerminalRecords:
     def remote(self) -> list[Terminal]:
         """List the terminals of the owner's other machines."""
         directory = self.terminals.context.directory
-        found = [terminal_from(body, node) for node, _, body, _ in self._read(TERMINAL, TerminalBody) if node != directory.me.node]
-        return sorted((one for one in found if (member := directory.member(one.node)) and member.is_in), key=lambda one: one.created_ms)
+        found = [
+            terminal_from(body, node)
+            for node, _, body, _ in self._read(TERMINAL, TerminalBody)
+            if node != directory.me.node
+        ]
+        return sorted(
+            (one for one in found if (member := directory.member(one.node)) and member.is_in),
+            key=lambda one: one.created_ms,
+        )
 
     def access(self) -> dict[NodeId, Access]:
         """Return the settings of all machines that have terminals, as far as they concern this one."""
         me = self.terminals.context.me
         read = self._read(TERMINAL_ACCESS, AccessBody)
-        found = {node: Access(body.allow, (me,) if me in body.answer_from or body.more else ()) for node, _, body, _ in read}
+        found = {
+            node: Access(body.allow, (me,) if me in body.answer_from or body.more else ()) for node, _, body, _ in read
+        }
         return found | {me: self.terminals.access()}
 
     async def run(self) -> None:
@@ -135,11 +176,19 @@ class TerminalRecords:
         settings = AccessBody(access.allow, access.answer_from[:ANSWERERS_MAX], len(access.answer_from) > ANSWERERS_MAX)
         await self._replace(TERMINAL_ACCESS, AccessBody, {_ACCESS_KEY: settings})
         published = {key: body for _, key, body, _ in self._read(TERMINAL, TerminalBody, context.me)}
-        await self._replace(TERMINAL, TerminalBody, assign_keys(published, (body_of(one, self.redact) for one in self.terminals.local())))
+        await self._replace(
+            TERMINAL,
+            TerminalBody,
+            assign_keys(published, (body_of(one, self.redact) for one in self.terminals.local())),
+        )
 
     async def _replace(self, kind: int, shape: type[_Body], wanted: Mapping[bytes, _Body]) -> None:
         context = self.terminals.context
-        fresh = {key: body for _, key, body, at_ms in self._read(kind, shape, context.me) if abs(context.now_ms() - at_ms) < REFRESH_MS}
+        fresh = {
+            key: body
+            for _, key, body, at_ms in self._read(kind, shape, context.me)
+            if abs(context.now_ms() - at_ms) < REFRESH_MS
+        }
         for key, body in wanted.items():
             if fresh.get(key) != body:
                 await self.records.publish(kind, key, self.sealer.seal(encode(body)))

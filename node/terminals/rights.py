@@ -1,6 +1,6 @@
 """Rights on an open terminal: one predicate, judged on the terminal's machine, from which the actions of rows come too.
 
-The right to open one is decided with the policy of tasks (:mod:`node.tasks.policy.decide`).
+The right to open one is decided with the policy of tasks (:mod:`node.tasks.policy`).
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
-from node.messages.terminals import SHELL
-from node.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.base.messages.terminals import SHELL
+from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.terminals.terminal import Terminal
 
 SEE = "see"
@@ -35,7 +35,9 @@ def machine_refusal(me: Member, sender: Member | None, access: Access) -> Refuse
     if sender is not None and sender.node == me.node:
         return None
     if may(SPEAK, me, sender).reason == "role":
-        return Refused(f"only its owner's machines with the role member can use the terminals of {me.name}", reason="role")
+        return Refused(
+            f"only its owner's machines with the role member can use the terminals of {me.name}", reason="role"
+        )
     if access.allow not in ("ask", "mine"):
         remedy = "to change that, type there: hivemesh config set terminals.allow ask"
         return Refused(f"the terminals of {me.name} are closed to other machines; {remedy}", reason="policy")
@@ -59,7 +61,13 @@ def refusal(act: str, terminal: Terminal, me: Member, sender: Member | None, acc
         return refused
     assert sender is not None
     of_agent = act == TYPE and (terminal.has_session or terminal.agent != SHELL)
-    if may(SPEAK, me, sender, RightSettings(access.answer_from, access.allow), shell_of=None if of_agent else terminal.opener):
+    if may(
+        SPEAK,
+        me,
+        sender,
+        RightSettings(access.answer_from, access.allow),
+        shell_of=None if of_agent else terminal.opener,
+    ):
         return None
     what = f"{_WORDS[act]} {'an agent' if of_agent else 'this terminal'} on {me.name}"
     return Refused(f"{sender.name} may not {what}; to let it, type there: {naming_command(sender)}", reason="not_named")

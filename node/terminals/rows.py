@@ -8,9 +8,9 @@ from typing import Any
 
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Member
-from node.agents.catalog import AGENTS
-from node.agents.transcript import one_line
-from node.peers.rights import naming_command
+from node.base.agents.catalog import AGENTS
+from node.base.agents.transcript import one_line
+from node.base.peers.rights import naming_command
 from node.sessions.status.summary import NO_PROJECT, SessionBody, fleet_row
 from node.terminals.panes import outside_terminal
 from node.terminals.rights import END, SEE, TYPE, Access, refusal
@@ -53,7 +53,12 @@ def with_terminals(rows: Sequence[Row], terminals: Sequence[Terminal], fleet: Fl
     found = [*((row, joined.get(at)) for at, row in enumerate(rows)), *alone]
     found.sort(key=lambda pair: ("shared_by" in pair[0], pair[0]["status"] == "ended"))
     return [
-        {**row, **_fields(terminal), "parent": fleet.parents.get(terminal.id if terminal else row["task"]), "actions": list(_actions(row, terminal, fleet))}
+        {
+            **row,
+            **_fields(terminal),
+            "parent": fleet.parents.get(terminal.id if terminal else row["task"]),
+            "actions": list(_actions(row, terminal, fleet)),
+        }
         for row, terminal in found
     ]
 
@@ -67,18 +72,47 @@ def _shows(terminal: Terminal, row: Row) -> bool:
 def _fields(terminal: Terminal | None) -> Mapping[str, object]:
     if terminal is None:
         return _NONE
-    return {"terminal": terminal.id, "terminal_name": terminal.name, "terminal_state": terminal.state, "attached": terminal.attached}
+    return {
+        "terminal": terminal.id,
+        "terminal_name": terminal.name,
+        "terminal_state": terminal.state,
+        "attached": terminal.attached,
+    }
 
 
 def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> Row:
     body = SessionBody(
-        "-", terminal.agent, terminal.project or NO_PROJECT, one_line(fleet.redact(terminal.cwd), 256), terminal.branch or None, None, None,
-        "unknown" if terminal.alive else "ended", terminal.since_ms, None, None, None, None, None, None, None, None,
-        ("died",) if terminal.state == "lost" else (), None, terminal.since_ms,
-    )  # fmt: skip
+        "-",
+        terminal.agent,
+        terminal.project or NO_PROJECT,
+        one_line(fleet.redact(terminal.cwd), 256),
+        terminal.branch or None,
+        None,
+        None,
+        "unknown" if terminal.alive else "ended",
+        terminal.since_ms,
+        None,
+        None,
+        None,
+        None,
+        None,
+        None,
+        None,
+        None,
+        ("died",) if terminal.state == "lost" else (),
+        None,
+        terminal.since_ms,
+    )
     near = member.node == fleet.me.node or member.linked
     stale = member.node != fleet.me.node and member.state != "live"
-    row = fleet_row(body, node=base32(member.node), node_name=member.name, heard_ms=fleet.now_ms if near else member.last_seen_ms, stale=stale, now_ms=fleet.now_ms)
+    row = fleet_row(
+        body,
+        node=base32(member.node),
+        node_name=member.name,
+        heard_ms=fleet.now_ms if near else member.last_seen_ms,
+        stale=stale,
+        now_ms=fleet.now_ms,
+    )
     return row | {"session": None}
 
 
@@ -101,9 +135,15 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         return away or (None if refused is None else refused.message)
 
     is_named = host.node == fleet.me.node or access is None or fleet.me.node in access.answer_from
-    unnamed = None if is_named else f"{fleet.me.name} may not speak for you on {host.name}; to let it, type there: {naming_command(fleet.me)}"
+    unnamed = (
+        None
+        if is_named
+        else f"{fleet.me.name} may not speak for you on {host.name}; to let it, type there: {naming_command(fleet.me)}"
+    )
     if not row["task"]:
-        yield _action("open", "Open", None, lacks(SEE) if row["status"] != "ended" or terminal else "the session has ended")
+        yield _action(
+            "open", "Open", None, lacks(SEE) if row["status"] != "ended" or terminal else "the session has ended"
+        )
     if row["session"]:
         yield _action("show", "Show the conversation", None, away)
     if row["status"] == "needs_you":
@@ -117,15 +157,24 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         yield from _terminal_actions(terminal, fleet.me.node, lacks)
 
 
-def _session_actions(row: Row, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]) -> Iterator[dict[str, str | None]]:
+def _session_actions(
+    row: Row, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]
+) -> Iterator[dict[str, str | None]]:
     if row["status"] != "ended":
         yield _action("say", "Send a message", "text", unnamed)
-        yield _action("compact", "Compact the conversation", "confirm", lacks(TYPE) or (None if row["status"] == "your_turn" else "its turn has not ended"))
+        yield _action(
+            "compact",
+            "Compact the conversation",
+            "confirm",
+            lacks(TYPE) or (None if row["status"] == "your_turn" else "its turn has not ended"),
+        )
     sandboxed = "a conversation that began in a sandbox stays there" if terminal and terminal.sandboxed else None
     yield _action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
 
 
-def _terminal_actions(terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]) -> Iterator[dict[str, str | None]]:
+def _terminal_actions(
+    terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]
+) -> Iterator[dict[str, str | None]]:
     if terminal.own_tree and terminal.opener == me:
         yield _action("diff", "Show the changes", None, lacks(SEE))
     yield _action("rename", "Rename", "text", lacks(END))

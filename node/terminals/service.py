@@ -1,4 +1,6 @@
-"""Directory of terminals: lists them from memory, finds the one that a user names, and checks rights on this machine's."""
+"""Directory of terminals: lists them from memory, finds the one that a user names, and checks rights on
+this machine's.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,8 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
-from node.control.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.wakeup import Wakeup
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task, TerminalState
@@ -36,9 +39,12 @@ class Terminals:
     """
 
     def __init__(
-        self, context: TaskContext, access: Callable[[], Access], find_machine: Callable[[str], Member],
+        self,
+        context: TaskContext,
+        access: Callable[[], Access],
+        find_machine: Callable[[str], Member],
         present_key: Callable[[NodeId], NodeId],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.context = context
         self.access = access
         self.find_machine = find_machine
@@ -48,7 +54,7 @@ class Terminals:
         self._tasks = {task.text_id: task for task in context.store.terminals(WORKED)}
         self._with_session: set[str] = set()
         self._awake: dict[str, ExitStack] = {}
-        self._changed = trio.Event()
+        self._changed = Wakeup()
         context.store.on_terminal = self._stored
 
     def _stored(self, task: Task) -> None:
@@ -60,18 +66,25 @@ class Terminals:
             self.wake()
 
     def changed(self) -> trio.Event:
-        """Return the event that the next change of a terminal here, or of the settings, sets. Read after this call, then wait."""
-        return self._changed
+        """Return the event that the next change of a terminal here, or of the settings, sets. Read after this call,
+        then wait.
+        """
+        return self._changed.next()
 
     def wake(self) -> None:
         """Wake all who wait for a change."""
         self._changed.set()
-        self._changed = trio.Event()
 
     def _terminal(self, task: Task) -> Terminal:
         me = self.context.me
         opener = me if task.key.requester == task.worker else self.present_key(task.key.requester)
-        return terminal_of(task, me, opener, has_session=task.text_id in self._with_session, attached=0 if task.final else self.viewers(task.text_id))
+        return terminal_of(
+            task,
+            me,
+            opener,
+            has_session=task.text_id in self._with_session,
+            attached=0 if task.final else self.viewers(task.text_id),
+        )
 
     def local(self) -> list[Terminal]:
         """List this machine's terminals, ended ones too, oldest first."""
@@ -97,11 +110,15 @@ class Terminals:
             NoSuchTerminal: There is none.
         """
         if id_ not in self._tasks:
-            raise NoSuchTerminal(f"{self.context.directory.me.name} no longer has that terminal", hint="see hivemesh fleet --all")
+            raise NoSuchTerminal(
+                f"{self.context.directory.me.name} no longer has that terminal", hint="see hivemesh fleet --all"
+            )
         return self._tasks[id_]
 
     def folder(self, id_: str) -> Path:
-        """Return the task folder of a terminal of this machine; ``tree`` and ``home`` in it are those of its sandbox."""
+        """Return the task folder of a terminal of this machine; ``tree`` and ``home`` in it are those of
+        its sandbox.
+        """
         return self.context.folder_of(self.task(id_).key)
 
     def machine_name(self, node: NodeId) -> str:
@@ -130,7 +147,9 @@ class Terminals:
             names = ", ".join(f"{self.machine_name(one.node)}:{one.name}" for one in found[:6])
             raise Usage(f"{text[:80]!r} matches {len(found)} terminals", hint=f"use one of: {names}")
         if agent is not None and not self.opened_by(found[0], agent):
-            raise Refused("an agent can use only the terminals that it opened", reason="agent_caller", hint=RUN_IT_YOURSELF)
+            raise Refused(
+                "an agent can use only the terminals that it opened", reason="agent_caller", hint=RUN_IT_YOURSELF
+            )
         return found[0]
 
     def opened_by(self, terminal: Terminal, agent: CallingAgent) -> bool:

@@ -10,8 +10,9 @@ from itertools import count
 
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
-from node.messages.terminals import NAME_BYTES_MAX, SHELL
-from node.tasks.state.task import Task, truncate
+from mesh.base.printable import truncate
+from node.base.messages.terminals import NAME_BYTES_MAX, SHELL
+from node.tasks.state.task import Task
 
 PREFIX_CHARS_MIN = 4
 """Characters of an id that find a terminal, so that a mistyped short name matches none."""
@@ -77,7 +78,12 @@ def terminal_of(task: Task, node: NodeId, opener: NodeId, *, has_session: bool, 
     assert spec is not None
     assert state is not None
     return Terminal(
-        task.text_id, node, state.name, spec.agent, task.state, opener,
+        task.text_id,
+        node,
+        state.name,
+        spec.agent,
+        task.state,
+        opener,
         project=state.project,
         cwd=os.fsdecode(state.cwd),
         worktree=os.fsdecode(state.worktree),
@@ -92,11 +98,13 @@ def terminal_of(task: Task, node: NodeId, opener: NodeId, *, has_session: bool, 
         exit_code=task.exit_code,
         created_ms=task.created_ms,
         since_ms=task.hops[-1].at_ms,
-    )  # fmt: skip
+    )
 
 
 def matching(text: str, terminals: Sequence[Terminal], here: NodeId) -> list[Terminal]:
-    """List the terminals that a text may mean. A whole id goes before a name, a name here before one elsewhere, that before a prefix."""
+    """List the terminals that a text may mean. A whole id goes before a name, a name here before one elsewhere, that
+    before a prefix.
+    """
     typed = text.strip().casefold()
     named = [one for one in terminals if one.name.casefold() == typed]
     prefix = typed if len(typed) >= PREFIX_CHARS_MIN else None
@@ -114,4 +122,6 @@ def free_name(wish: str, taken: Collection[str]) -> str:
     """Make a valid name of a text, with a number if another terminal has it."""
     stem = truncate(re.sub(r"[^\w./-]+", "-", wish).strip("-"), NAME_BYTES_MAX - 4) or SHELL
     folded = {name.casefold() for name in taken}
-    return next(name for number in count(1) if (name := stem if number == 1 else f"{stem}-{number}").casefold() not in folded)
+    return next(
+        name for number in count(1) if (name := stem if number == 1 else f"{stem}-{number}").casefold() not in folded
+    )

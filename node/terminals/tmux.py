@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import trio
 
 from mesh.base.errors import OurFault
-from node.system.key_frames import LATE_MS
+from node.base.system.late_keys import LATE_MS
 
 COMMAND_S = 20.0
 """Longest wait for a tmux command; then it fails."""
@@ -33,14 +33,18 @@ def find_tmux(environ: Mapping[str, str]) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Tmux:
-    """A tmux server, and the program that talks to it; only with ``may_start`` does a command start a server that is not running."""
+    """A tmux server, and the program that talks to it; only with ``may_start`` does a command start a server that is
+    not running.
+    """
 
     program: str
     socket: str
     may_start: bool = False
 
     def words(self, *arguments: str) -> list[str]:
-        """Return the command line of a client. An argument that ends in ``;`` separates commands, so pass no foreign text."""
+        """Return the command line of a client. An argument that ends in ``;`` separates commands, so pass no foreign
+        text.
+        """
         return [self.program, "-u", *(() if self.may_start else ("-N",)), "-S", self.socket, *arguments]
 
     async def run(self, *arguments: str, stdin: bytes = b"") -> bytes:
@@ -52,7 +56,13 @@ class Tmux:
         with trio.move_on_after(COMMAND_S):
             try:
                 done = await trio.run_process(
-                    self.words(*arguments), stdin=stdin or subprocess.DEVNULL, capture_stdout=True, capture_stderr=True, check=False, env=CLIENT_ENVIRON, cwd="/"
+                    self.words(*arguments),
+                    stdin=stdin or subprocess.DEVNULL,
+                    capture_stdout=True,
+                    capture_stderr=True,
+                    check=False,
+                    env=CLIENT_ENVIRON,
+                    cwd="/",
                 )
             except OSError as error:
                 raise TmuxFailed(f"tmux cannot be started: {error.strerror}", hint=INSTALL_HINT) from None
@@ -80,10 +90,12 @@ class Pane:
     own: bool
 
     async def write(self, commands: str) -> str:
-        """Run commands that write to the program, which hold no single quote; returns ``late`` or ``ended`` if tmux has left them out.
+        """Run commands that write to the program, which hold no single quote; returns ``late`` or ``ended`` if tmux has
+        left them out.
 
-        They go through stdin, since every user can read arguments. tmux itself checks that it gets to them in time, in whole
-        seconds, and that the program still runs: version 3.3a crashes at a paste into a pane whose program has ended.
+        They go through stdin, since every user can read arguments. tmux itself checks that it gets to them in time, in
+        whole seconds, and that the program still runs: version 3.3a crashes at a paste into a pane whose program has
+        ended.
 
         Raises:
             TmuxFailed: The pane is gone.

@@ -14,9 +14,9 @@ from contextlib import suppress
 
 import trio
 
-from node.control.protocol import peer_of
-from node.system.process_table import process_table
-from node.system.process_terminal import ancestors, is_confined, tty_of, unix_listeners
+from node.base.operations.protocol import peer_of
+from node.base.system.process_table import process_table
+from node.base.system.process_terminal import ancestors, is_confined, tty_of, unix_listeners
 from node.terminals.tmux import Pane, Tmux, TmuxFailed, find_tmux
 
 _FORMAT = "#{session_id} #{pane_id} #{pane_tty} #{session_attached}"
@@ -43,7 +43,9 @@ async def find_user_pane(pid: int, environ: Mapping[str, str]) -> Pane | None:
 
 
 def pane_with_untrusted(listing: bytes, tty: str) -> tuple[str, str] | None:
-    """Return the ids of session and pane with a terminal; of several sessions that share its window, one with clients."""
+    """Return the ids of session and pane with a terminal; of several sessions that share its window, one
+    with clients.
+    """
     rows = [row for row in _ROW.findall(listing.decode(errors="replace")) if row[2] == tty]
     return next(((session, pane) for session, pane, _, _ in sorted(rows, key=lambda row: row[3] == "0")), None)
 

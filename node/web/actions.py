@@ -18,8 +18,8 @@ def action(do: str, label: str, needs: str | None = None, refused: str | None = 
 def answer_refusal(rights: Collection[str], kind: str, do: str, *, has_words: bool = False) -> str | None:
     """Return why a token may not give an answer, or None.
 
-    With the right ``answer`` alone one may deny, and allow a tool call once. Words reach the agent as a ``say`` does, an
-    allowed task is work that starts, and any other yes lasts.
+    With the right ``answer`` alone one may deny, and allow a tool call once. Words reach the agent as a ``say`` does,
+    an allowed task is work that starts, and any other yes lasts.
 
     Args:
         rights: The token's rights.
@@ -29,7 +29,11 @@ def answer_refusal(rights: Collection[str], kind: str, do: str, *, has_words: bo
     """
     if "answer" not in rights:
         return "this token cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
-    needed = {"answer": "say", "always": "always", "allow": {"permission": "answer", "task": "work"}.get(kind, "always")}.get(do, "answer")
+    needed = {
+        "answer": "say",
+        "always": "always",
+        "allow": {"permission": "answer", "task": "work"}.get(kind, "always"),
+    }.get(do, "answer")
     if needed not in rights or (has_words and "say" not in rights):
         return "a device may only deny, or allow a tool call once; for more, use a machine of the mesh"
     return None
@@ -38,7 +42,9 @@ def answer_refusal(rights: Collection[str], kind: str, do: str, *, has_words: bo
 def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
     """Add its actions to an inbox item."""
     kind, how = row["kind"], row["how"] or "the machine that requested a task cannot approve it"
-    no_yes = None if row["can_answer"] and row["complete"] else how if not row["can_answer"] else "it is not shown in full"
+    no_yes = (
+        None if row["can_answer"] and row["complete"] else how if not row["can_answer"] else "it is not shown in full"
+    )
     may_deny = row["can_answer"] or how.startswith("hivemesh deny")
     offered = {
         "question": [("answer", "Answer", "text")],
@@ -48,19 +54,41 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
     }.get(kind, [("allow", "Accept", "confirm")])
     if row.get("mode") == "decision":
         first = [("allow", option.capitalize(), "confirm") for option in (row["options"] or ())[:1]]
-        actions = [action(do, label, needs, answer_refusal(rights, kind, do) or no_yes) for do, label, needs in (*first, ("answer", "Answer", "text"))]
+        actions = [
+            action(do, label, needs, answer_refusal(rights, kind, do) or no_yes)
+            for do, label, needs in (*first, ("answer", "Answer", "text"))
+        ]
         deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
-        return {**row, "actions": [*actions, action("deny", (row["options"] or ["deny"])[-1].capitalize(), "confirm", deny)]}
+        return {
+            **row,
+            "actions": [*actions, action("deny", (row["options"] or ["deny"])[-1].capitalize(), "confirm", deny)],
+        }
     actions = [action(do, label, needs, answer_refusal(rights, kind, do) or no_yes) for do, label, needs in offered]
     deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
-    return {**row, "actions": [*actions, action("deny", "Dismiss" if kind == "problem" else "Deny", "text" if "say" in rights else None, deny)]}
+    return {
+        **row,
+        "actions": [
+            *actions,
+            action("deny", "Dismiss" if kind == "problem" else "Deny", "text" if "say" in rights else None, deny),
+        ],
+    }
 
 
 def with_task_actions(row: Row) -> dict[str, Any]:
     """Add its actions to a task."""
-    actions = [] if row["state"] in FINAL else [action("cancel", "Cancel", "confirm", "it is being cancelled" if row.get("cancel_requested") else None)]
+    actions = (
+        []
+        if row["state"] in FINAL
+        else [action("cancel", "Cancel", "confirm", "it is being cancelled" if row.get("cancel_requested") else None)]
+    )
     if row["kind"] == "agent":
-        refused = "the agent is still working" if row["state"] not in FINAL else None if row["session"] else "its conversation was not kept"
+        refused = (
+            "the agent is still working"
+            if row["state"] not in FINAL
+            else None
+            if row["session"]
+            else "its conversation was not kept"
+        )
         actions.append(action("say", "Send a message", "text", refused))
     if (row.get("result") or {}).get("files_changed"):
         actions.append(action("diff", "Show the changes"))

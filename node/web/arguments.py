@@ -13,7 +13,13 @@ from mesh.base.errors import Usage
 from mesh.base.printable import one_line
 
 _TRUTH = {"1": True, "true": True, "": True, "0": False, "false": False}
-_WORDS: Mapping[type, str] = {str: "text", int: "a whole number", float: "a number", bool: "true or false", list: "a list of texts"}
+_WORDS: Mapping[type, str] = {
+    str: "text",
+    int: "a whole number",
+    float: "a number",
+    bool: "true or false",
+    list: "a list of texts",
+}
 
 
 def parse_query_untrusted(query: bytes, fields: Mapping[str, type]) -> dict[str, Any]:
@@ -52,7 +58,9 @@ def parse_body_untrusted(body: bytes, fields: Mapping[str, type]) -> dict[str, A
 def _checked(given: dict[str, Any], fields: Mapping[str, type]) -> dict[str, Any]:
     for name, value in given.items():
         if name not in fields:
-            raise Usage(f"there is no field {one_line(name, 40)!r}", hint=f"the fields are: {', '.join(fields) or 'none'}")
+            raise Usage(
+                f"there is no field {one_line(name, 40)!r}", hint=f"the fields are: {', '.join(fields) or 'none'}"
+            )
         if not _fits(value, fields[name]):
             raise Usage(f"{name} must be {_WORDS[fields[name]]}")
     return given

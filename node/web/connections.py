@@ -17,12 +17,12 @@ from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ConnectionState
 
-from node.supervisor import report_bug
-from node.system.processes import state_and_start
-from node.web.entrance import Entrance
-from node.web.peer import Peer, find_peer
+from node.base.supervisor import report_bug
+from node.base.system.processes import state_and_start
+from node.web.listener_rules import Entrance
 from node.web.request_filter import BODY_BYTES_MAX, Head, Invalid, read_head_untrusted
 from node.web.route import encode
+from node.web.socket_owner import Peer, find_peer
 from node.web.tokens import Token
 
 CONNECTIONS_MAX = 192
@@ -52,7 +52,11 @@ class Connection:
         self.entrance = entrance
         self.scope = trio.CancelScope(deadline=trio.current_time() + IDLE_S)
         self.socket = stream.socket
-        self._stream: trio.abc.Stream = stream if entrance.tls is None else trio.SSLStream(stream, entrance.tls, server_side=True, https_compatible=True)
+        self._stream: trio.abc.Stream = (
+            stream
+            if entrance.tls is None
+            else trio.SSLStream(stream, entrance.tls, server_side=True, https_compatible=True)
+        )
         self._client = stream.socket.getpeername()[:2]
         self._lookups = lookups
         self._buffer = b""
@@ -66,7 +70,9 @@ class Connection:
         if fresh or self._peer is None or not self._peer.pids or _running(self._peer) != self._peer:
             try:
                 addresses = self._client, self.socket.getsockname()[:2]
-                self._peer = _running(await trio.to_thread.run_sync(find_peer, *addresses, os.getuid(), limiter=self._lookups))
+                self._peer = _running(
+                    await trio.to_thread.run_sync(find_peer, *addresses, os.getuid(), limiter=self._lookups)
+                )
             except OSError:
                 self._peer = Peer("unknown")
         return Peer("remote") if self._peer.place == "foreign" and self.entrance.proxied else self._peer
@@ -91,7 +97,9 @@ class Connection:
         self._sending.cancel()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Wait for the next request and return its rebuilt bytes. A client that leaves cancels the work on its last one."""
+        """Wait for the next request and return its rebuilt bytes. A client that leaves cancels the work on its last
+        one.
+        """
         with suppress(trio.BrokenResourceError):
             if self._buffer or await self._receive():
                 await self._answered.wait()
@@ -123,8 +131,14 @@ class Connection:
 
     async def _refuse(self, invalid: Invalid) -> None:
         body = encode({"error": {"kind": "refused", "message": invalid.message, "hint": "", "reason": invalid.reason}})
-        head = f"HTTP/1.1 {invalid.status} {HTTPStatus(invalid.status).phrase}\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n"
-        await self.send_all(f"{head}x-content-type-options: nosniff\r\ncache-control: no-store\r\nconnection: close\r\n\r\n".encode() + body)
+        head = (
+            f"HTTP/1.1 {invalid.status} {HTTPStatus(invalid.status).phrase}\r\ncontent-type: application/json\r\n"
+            f"content-length: {len(body)}\r\n"
+        )
+        await self.send_all(
+            f"{head}x-content-type-options: nosniff\r\ncache-control: no-store\r\nconnection: close\r\n\r\n".encode()
+            + body
+        )
         await self.send_eof()
         left = 16 * BODY_BYTES_MAX
         with trio.move_on_after(LINGER_S):
@@ -132,7 +146,8 @@ class Connection:
                 left -= len(piece)
 
     async def send_part(self, data: bytes, *, chunked: bool) -> None:
-        """Send part of a body whose start hypercorn has sent; going through it would double the cost of an event for each page.
+        """Send part of a body whose start hypercorn has sent; going through it would double the cost of an event for
+        each page.
 
         If cancelled: the part is sent whole, or the connection is ended.
         """
@@ -210,7 +225,9 @@ class Connections:
         nursery.start_soon(self._serve, connection)
 
     async def _serve(self, connection: Connection) -> None:
-        server = TCPServer(self._app, self._config, self._context, ConnectionState({"connection": connection}), cast("Any", connection))
+        server = TCPServer(
+            self._app, self._config, self._context, ConnectionState({"connection": connection}), cast("Any", connection)
+        )
         try:
             with connection.scope:
                 async with trio.open_nursery() as nursery:

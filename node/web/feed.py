@@ -10,11 +10,11 @@ from typing import Any
 
 import trio
 
-from node.supervisor import contained
+from node.base.supervisor import contained
 from node.web.actions import with_item_actions, with_task_actions
 from node.web.operations import Operations
+from node.web.ports import Changes
 from node.web.route import Send, sse
-from node.web.server import Changes
 from node.web.tokens import RIGHTS
 
 TOPICS = ("status", "sessions", "inbox", "tasks", "peers", "workers", "topology", "hold", "lessons", "jobs")
@@ -29,7 +29,13 @@ WHOLE_BYTES = 1 << 20
 """Longest text of an inbox item that is fetched in full; a longer one stays cut, and cannot be allowed."""
 _GAPS_S = {"tasks": 0.1, "status": 2.0, "workers": 3.0, "lessons": 2.0, "jobs": 0.5}
 _CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s"})
-_KEYS = {"sessions": ("node", "agent", "session", "terminal"), "inbox": ("node", "id"), "tasks": ("task", "attempt"), "peers": ("node",), "workers": ("node",)}
+_KEYS = {
+    "sessions": ("node", "agent", "session", "terminal"),
+    "inbox": ("node", "id"),
+    "tasks": ("task", "attempt"),
+    "peers": ("node",),
+    "workers": ("node",),
+}
 
 _log = logging.getLogger(__name__)
 
@@ -50,7 +56,12 @@ class Topic:
 
     def whole(self) -> bytes:
         """Return the event for a listener that has nothing yet."""
-        return sse(self.name, {"reset": True, "put": list(self.sent.values()), "drop": [], "order": list(self.sent)} if self.name in _KEYS else self.sent)
+        return sse(
+            self.name,
+            {"reset": True, "put": list(self.sent.values()), "drop": [], "order": list(self.sent)}
+            if self.name in _KEYS
+            else self.sent,
+        )
 
     def update(self, found: Any, now_s: float) -> bytes | None:
         """Take the present value, and return the event that tells the difference; None if there is none."""
@@ -65,13 +76,23 @@ class Topic:
         if self.name not in _KEYS:
             self.sent = found if differs(before, found) else before
             return None if self.sent is before else self.whole()
-        rows = {(key := "/".join(str(row.get(part) or "") for part in _KEYS[self.name])): {**row, "key": key} for row in found}
+        rows = {
+            (key := "/".join(str(row.get(part) or "") for part in _KEYS[self.name])): {**row, "key": key}
+            for row in found
+        }
         self.sent = {key: row if differs((before or {}).get(key), row) else before[key] for key, row in rows.items()}
         if before is None:
             return self.whole()
         put = [row for key, row in self.sent.items() if row is not before.get(key)]
         order = None if list(rows) == list(before) else list(rows)
-        return None if not put and order is None else sse(self.name, {"reset": False, "put": put, "drop": [key for key in before if key not in rows], "order": order})
+        return (
+            None
+            if not put and order is None
+            else sse(
+                self.name,
+                {"reset": False, "put": put, "drop": [key for key in before if key not in rows], "order": order},
+            )
+        )
 
 
 @dataclass(eq=False, slots=True)
@@ -120,7 +141,10 @@ class Feed:
                     listener.tell(name, topic.whole())
             with listener.scope:
                 async for event in events:
-                    await send(event + b"".join(events.receive_nowait() for _ in range(events.statistics().current_buffer_used)))
+                    await send(
+                        event
+                        + b"".join(events.receive_nowait() for _ in range(events.statistics().current_buffer_used))
+                    )
         finally:
             self._listeners.remove(listener)
             for name in self._topics.keys() - {name for other in self._listeners for name in other.topics}:
@@ -162,7 +186,9 @@ class Feed:
                     await trio.sleep(_GAPS_S[name])
                     await changes.receive()
         else:
-            await self._poll(name, tasks if name == "tasks" else partial(run, "hold.status" if name == "hold" else name, {}), publish)
+            await self._poll(
+                name, tasks if name == "tasks" else partial(run, "hold.status" if name == "hold" else name, {}), publish
+            )
 
     async def _poll(self, name: str, read: Callable[[], Awaitable[object]], publish: Callable[[object], None]) -> None:
         wait_s = REFRESH_S

@@ -42,12 +42,54 @@ def job_routes() -> list[Route]:
     get, post, one = partial(Route, "GET"), partial(Route, "POST"), "/api/jobs/{job}"
     fields = {"step": str, "text": str}
     return [
-        get("/api/jobs", "read", _listed, "The jobs of all own machines that answer, newest first.", {"all": bool, "state": str}, reply="Job[]"),
-        get(one, "read", partial(_passed, "job.show"), "One job, with the checks and findings of its steps.", reply="Job"),
-        get(f"{one}/documents/{{document}}", "read", partial(_passed, "job.show"), "A job's plan, spec or report.", reply="Document"),
-        get(f"{one}/diff", "read", partial(_passed, "job.diff"), "The changes of a job or a step.", {"step": str}, reply="JobDiff"),
+        get(
+            "/api/jobs",
+            "read",
+            _listed,
+            "The jobs of all own machines that answer, newest first.",
+            {"all": bool, "state": str},
+            reply="Job[]",
+        ),
+        get(
+            one,
+            "read",
+            partial(_passed, "job.show"),
+            "One job, with the checks and findings of its steps.",
+            reply="Job",
+        ),
+        get(
+            f"{one}/documents/{{document}}",
+            "read",
+            partial(_passed, "job.show"),
+            "A job's plan, spec or report.",
+            reply="Document",
+        ),
+        get(
+            f"{one}/diff",
+            "read",
+            partial(_passed, "job.diff"),
+            "The changes of a job or a step.",
+            {"step": str},
+            reply="JobDiff",
+        ),
         post(f"{one}/cancel", "work", partial(_passed, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
-        *(post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job") for verb, (summary, needed) in _ORDERS.items()),
-        post(f"{one}/accept", "always", partial(_passed, "job.accept"), "Merge a ready job into its branch.", {"into": str, "yes_executes": bool}),
-        post(f"{one}/discard", "always", partial(_passed, "job.discard"), "End a job and drop its work.", {"text": str}, reply="Job"),
+        *(
+            post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job")
+            for verb, (summary, needed) in _ORDERS.items()
+        ),
+        post(
+            f"{one}/accept",
+            "always",
+            partial(_passed, "job.accept"),
+            "Merge a ready job into its branch.",
+            {"into": str, "yes_executes": bool},
+        ),
+        post(
+            f"{one}/discard",
+            "always",
+            partial(_passed, "job.discard"),
+            "End a job and drop its work.",
+            {"text": str},
+            reply="Job",
+        ),
     ]

@@ -1,4 +1,6 @@
-"""Routes of mail, roles and claims. Rules can name a role and a claim stops agents, so changing either needs a page's rights."""
+"""Routes of mail, roles and claims. Rules can name a role and a claim stops agents, so changing either needs a page's
+rights.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +20,49 @@ async def _messages(request: Request) -> object:
     found = await request.call("mail.read", {"all": True, "peek": True, "limit": MESSAGES_MAX})
     sent = await request.call("mail.sent", {"limit": MESSAGES_MAX})
     messages = {row["message"]: row for row in (*found["messages"], *sent["messages"])}
-    return {"messages": sorted(messages.values(), key=lambda row: row["created_at"], reverse=True), "more": found["more"] or sent["more"], "unheard": found["unheard"]}
+    return {
+        "messages": sorted(messages.values(), key=lambda row: row["created_at"], reverse=True),
+        "more": found["more"] or sent["more"],
+        "unheard": found["unheard"],
+    }
 
 
 def mail_routes() -> list[Route]:
     """Return their part of the table."""
     get, post = partial(Route, "GET"), partial(Route, "POST")
     return [
-        get("/api/mail", "read", _messages, "The open messages of all own machines and those sent from here, newest first; none counts as shown."),
-        post("/api/mail", "always", partial(_passed, "mail.send"), "Send a message to a role or session.", {"to": str, "text": str}, ("to", "text"), status=201),
+        get(
+            "/api/mail",
+            "read",
+            _messages,
+            "The open messages of all own machines and those sent from here, newest first; none counts as shown.",
+        ),
+        post(
+            "/api/mail",
+            "always",
+            partial(_passed, "mail.send"),
+            "Send a message to a role or session.",
+            {"to": str, "text": str},
+            ("to", "text"),
+            status=201,
+        ),
         get("/api/roles", "read", partial(_passed, "role.list"), "The roles of all own machines.", reply="Object[]"),
-        post("/api/roles/free", "always", partial(_passed, "role.free"), "Free a role.", {"role": str, "session": str}, ("role",)),
-        post("/api/sessions/{session}/role", "always", partial(_passed, "role.bind"), "Bind a role to a session.", {"role": str}, ("role",)),
+        post(
+            "/api/roles/free",
+            "always",
+            partial(_passed, "role.free"),
+            "Free a role.",
+            {"role": str, "session": str},
+            ("role",),
+        ),
+        post(
+            "/api/sessions/{session}/role",
+            "always",
+            partial(_passed, "role.bind"),
+            "Bind a role to a session.",
+            {"role": str},
+            ("role",),
+        ),
         get("/api/claims", "read", partial(_passed, "claim.list"), "The claims of all own machines."),
         post("/api/claims/{claim}/free", "always", partial(_passed, "claim.free"), "End a claim."),
     ]

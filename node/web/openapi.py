@@ -10,9 +10,12 @@ from node import VERSION
 from node.web.route import Route
 
 _FIELDS: dict[type, dict[str, Any]] = {
-    str: {"type": "string"}, int: {"type": "integer", "minimum": 0}, float: {"type": "number"}, bool: {"type": "boolean"},
+    str: {"type": "string"},
+    int: {"type": "integer", "minimum": 0},
+    float: {"type": "number"},
+    bool: {"type": "boolean"},
     list: {"type": "array", "items": {"type": "string"}},
-}  # fmt: skip
+}
 _MEDIA = {"Events": "text/event-stream", "Text": "text/plain"}
 _SHAPES = {
     "Object": "",
@@ -20,30 +23,47 @@ _SHAPES = {
     "Fault": "kind:string message:string hint:string",
     "Action": "do:string label:string needs:string? refused:string?",
     "Token": "id:string kind:string name:string rights:string[] subject:string? created_at:string expires_at:string?",
-    "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? last_seen_s:integer? "
+    "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? "
+    "last_seen_s:integer? "
     "addresses:string[] version:string? may:string[]",
-    "Worker": "node:string name:string worker_id:string self:boolean mine:boolean owner:string state:string version:string? sessions:integer? "
-    "running:integer? slots:integer? actions:Action[]",
+    "Worker": (
+        "node:string name:string worker_id:string self:boolean mine:boolean owner:string state:string version:string? "
+        "sessions:integer? "
+        "running:integer? slots:integer? actions:Action[]"
+    ),
     "Topology": "nodes:Object[] links:Link[]",
     "Link": "from:string to:string kind:string via:string[] rtt_ms:number?",
     "Project": "key:string project:string folder:string branch:string?",
-    "Session": "node:string name:string session:string? agent:string project:string? cwd:string? branch:string? model:string? status:string "
-    "since:string? waiting_for:string? tokens:Object cost_usd:number? context_pct:number? health:string[] task:string? age_s:number? stale:boolean",
+    "Session": (
+        "node:string name:string session:string? agent:string project:string? cwd:string? branch:string? model:string? "
+        "status:string "
+        "since:string? waiting_for:string? tokens:Object cost_usd:number? context_pct:number? health:string[] "
+        "task:string? age_s:number? stale:boolean"
+    ),
     "Task": "task:string attempt:integer node:string name:string state:string kind:string actions:Action[]",
     "Output": "pieces:Piece[] gaps:Object[] next:integer done:boolean",
     "Piece": "stream:string offset:integer",
     "Diff": "diff:string cut:boolean notes:string[]",
-    "InboxItem": "id:string node:string name:string kind:string session:string? task:string? what:string command:string digest:string since:string "
-    "complete:boolean can_answer:boolean actions:Action[]",
-    "Job": "job:string node:string name:string project:string text:string state:string round:integer steps:Step[] inbox:string[] left_s:integer? "
+    "InboxItem": (
+        "id:string node:string name:string kind:string session:string? task:string? what:string command:string "
+        "digest:string since:string "
+        "complete:boolean can_answer:boolean actions:Action[]"
+    ),
+    "Job": "job:string node:string name:string project:string text:string state:string round:integer steps:Step[] "
+    "inbox:string[] left_s:integer? "
     "budget_usd:number? cost_usd:number? tokens:integer actions:Action[]",
-    "Step": "step:string title:string state:string after:string[] task:string? attempt:integer name:string? agent:string? model:string? "
-    "checks:Object[] findings:Object[] cost_usd:number? reason:string? actions:Action[]",
+    "Step": (
+        "step:string title:string state:string after:string[] task:string? attempt:integer name:string? agent:string? "
+        "model:string? "
+        "checks:Object[] findings:Object[] cost_usd:number? reason:string? actions:Action[]"
+    ),
     "Document": "job:string document:string text:string",
     "JobDiff": "job:string diff:string cut:boolean files:Object[]",
     "Lesson": "lesson:string scope:string category:string state:string score:number actions:Action[]",
 }
-"""The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. docs/CLI.md has the others."""
+"""The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. docs/CLI.md has the
+others.
+"""
 
 
 def _schema(kind: str) -> dict[str, Any]:
@@ -56,24 +76,48 @@ def _schema(kind: str) -> dict[str, Any]:
 
 def _object(shape: str) -> dict[str, Any]:
     fields = dict(word.split(":") for word in shape.split())
-    return {"type": "object", "properties": {name: _schema(kind) for name, kind in fields.items()}, "required": list(fields)}
+    return {
+        "type": "object",
+        "properties": {name: _schema(kind) for name, kind in fields.items()},
+        "required": list(fields),
+    }
 
 
 def _operation(route: Route) -> dict[str, Any]:
-    parameters = [{"name": name, "in": "path", "required": True, "schema": _FIELDS[str]} for name in re.findall(r"{(\w+)}", route.path)]
-    content = {_MEDIA.get(route.reply, "application/json"): {"schema": _FIELDS[str] if route.reply in _MEDIA else _schema(route.reply)}}
+    parameters = [
+        {"name": name, "in": "path", "required": True, "schema": _FIELDS[str]}
+        for name in re.findall(r"{(\w+)}", route.path)
+    ]
+    content = {
+        _MEDIA.get(route.reply, "application/json"): {
+            "schema": _FIELDS[str] if route.reply in _MEDIA else _schema(route.reply)
+        }
+    }
     found: dict[str, Any] = {
         "operationId": "_".join([route.method.lower(), *re.findall(r"\w+", route.path.removeprefix("/api"))]),
         "summary": route.summary,
         "security": [] if route.right is None else [{"bearer": [route.right] if route.right else []}],
         "parameters": parameters,
-        "responses": {str(route.status): {"description": "Done.", "content": content}, "default": {"$ref": "#/components/responses/Error"}},
+        "responses": {
+            str(route.status): {"description": "Done.", "content": content},
+            "default": {"$ref": "#/components/responses/Error"},
+        },
     }
     if route.method == "GET":
-        parameters += [{"name": name, "in": "query", "required": name in route.required, "schema": _FIELDS[kind]} for name, kind in route.fields.items()]
+        parameters += [
+            {"name": name, "in": "query", "required": name in route.required, "schema": _FIELDS[kind]}
+            for name, kind in route.fields.items()
+        ]
     else:
-        body = {"type": "object", "properties": {name: _FIELDS[kind] for name, kind in route.fields.items()}, "required": list(route.required)}
-        found["requestBody"] = {"required": bool(route.required), "content": {"application/json": {"schema": body | {"additionalProperties": False}}}}
+        body = {
+            "type": "object",
+            "properties": {name: _FIELDS[kind] for name, kind in route.fields.items()},
+            "required": list(route.required),
+        }
+        found["requestBody"] = {
+            "required": bool(route.required),
+            "content": {"application/json": {"schema": body | {"additionalProperties": False}}},
+        }
     return found
 
 
@@ -84,11 +128,17 @@ def openapi_document(routes: Iterable[Route]) -> dict[str, Any]:
         paths.setdefault(route.path, {})[route.method.lower()] = _operation(route)
     return {
         "openapi": "3.1.0",
-        "info": {"title": "HiveMesh node", "version": VERSION, "description": "Fields may be added to every object, and are never renamed."},
+        "info": {
+            "title": "HiveMesh node",
+            "version": VERSION,
+            "description": "Fields may be added to every object, and are never renamed.",
+        },
         "paths": paths,
         "components": {
             "schemas": {name: _object(shape) for name, shape in _SHAPES.items()},
-            "responses": {"Error": {"description": "Not done.", "content": {"application/json": {"schema": _schema("Error")}}}},
+            "responses": {
+                "Error": {"description": "Not done.", "content": {"application/json": {"schema": _schema("Error")}}}
+            },
             "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}},
         },
     }

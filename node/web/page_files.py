@@ -37,7 +37,9 @@ def read_page(folder: Path = FOLDER) -> dict[str, PageFile]:
         name = path.relative_to(folder).as_posix()
         if path.suffix in _TYPES and _NAME.fullmatch(name):
             body = path.read_bytes()
-            files[f"/page/{name}"] = file = PageFile(_TYPES[path.suffix], body, gzip.compress(body, mtime=0), f'W/"{hashlib.sha256(body).hexdigest()[:16]}"')
+            files[f"/page/{name}"] = file = PageFile(
+                _TYPES[path.suffix], body, gzip.compress(body, mtime=0), f'W/"{hashlib.sha256(body).hexdigest()[:16]}"'
+            )
             if path.suffix == ".html":
                 files["/" if name == "index.html" else f"/{path.stem}"] = file
     return files

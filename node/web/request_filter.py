@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from node.web.entrance import Entrance
+from node.web.listener_rules import Entrance
 from query.server.request_filter import (
     HEAD_BYTES_MAX,
     HEADERS_MAX,
@@ -66,7 +66,11 @@ def read_head_untrusted(data: bytes, entrance: Entrance) -> Head | Invalid | Non
     if request is None or not _TARGET.fullmatch(request[2]):
         return Invalid()
     if isinstance(headers, Rejected):
-        return Invalid(message=f"the header {headers.detail} is repeated or not supported") if headers.detail else Invalid()
+        return (
+            Invalid(message=f"the header {headers.detail} is repeated or not supported")
+            if headers.detail
+            else Invalid()
+        )
     if refusal := _foreign(request[1], request[2], headers, entrance):
         return refusal
     if request[1] not in (b"GET", b"HEAD", b"POST"):
@@ -83,7 +87,9 @@ def read_head_untrusted(data: bytes, entrance: Entrance) -> Head | Invalid | Non
 
 
 def _foreign(method: bytes, target: bytes, headers: dict[bytes, bytes], entrance: Entrance) -> Invalid | None:
-    """Refuse what another site makes a browser send. Ports count, since an agent's server on another port is the same site."""
+    """Refuse what another site makes a browser send. Ports count, since an agent's server on another port is the same
+    site.
+    """
     host = headers.get(b"host", b"").decode("latin-1").lower()
     if not entrance.allows_host(host):
         return Invalid(403, "host", "this host name is not one of the node's")

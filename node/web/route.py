@@ -7,7 +7,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.web.operations import OnEvent, Operations
+from node.base.operations.call import OnEvent
+from node.web.operations import Operations
 from node.web.tokens import Token
 
 Send = Callable[[bytes], Awaitable[None]]
@@ -54,13 +55,15 @@ class Request:
     pids: tuple[int, ...]
     operations: Operations
 
-    async def call(self, verb: str, args: Mapping[str, object] | None = None, on_event: OnEvent | None = None) -> Any:
+    async def call(
+        self, operation: str, args: Mapping[str, object] | None = None, on_event: OnEvent | None = None
+    ) -> Any:
         """Run an operation of the control socket, with its caller check.
 
         Raises:
             MeshError: The operation was refused or failed.
         """
-        return await self.operations.run(verb, args or {}, self.pids, on_event)
+        return await self.operations.run(operation, args or {}, self.pids, on_event)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +74,8 @@ class Route:
         path: With ``{name}`` for each variable part.
         right: The right that the token needs; empty if any token will do, None if there need be none.
         handler: Returns JSON values, ``Raw`` or ``Stream``; a route without a token has none.
-        fields: Types of the fields of the query, or of a POST's body: ``str``, ``int``, ``float``, ``bool`` or ``list`` (of texts).
+        fields: Types of the fields of the query, or of a POST's body: ``str``, ``int``, ``float``, ``bool`` or ``list``
+            (of texts).
         required: Fields that must be given.
         reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list of such.
     """

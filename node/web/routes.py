@@ -19,8 +19,8 @@ from node.web.actions import answer_refusal, with_item_actions, with_lesson_acti
 from node.web.feed import TOPICS, WHOLE_BYTES, Feed
 from node.web.job_routes import job_routes
 from node.web.mail_routes import mail_routes
+from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream
-from node.web.server import WebParts
 
 OUTPUT_BYTES_MAX = 256 << 10
 """Bytes of output in one reply; the client asks again from ``next``."""
@@ -35,29 +35,44 @@ _AGREEMENTS = {"needs_yes": "may_share", "untracked": "may_send", "setup": "may_
 Handler = Callable[[Request], Awaitable[object]]
 
 
-def _passed(verb: str, finish: Callable[[Any], object] | None = None, **fixed: object) -> Handler:
-    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its rows."""
+def _passed(operation: str, finish: Callable[[Any], object] | None = None, **fixed: object) -> Handler:
+    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its
+    rows.
+    """
 
     async def handler(request: Request) -> object:
-        found = await request.call(verb, {**request.args, **fixed})
+        found = await request.call(operation, {**request.args, **fixed})
         return found if finish is None else [finish(row) for row in found] if isinstance(found, list) else finish(found)
 
     return handler
 
 
 async def _inbox(request: Request) -> object:
-    return [with_item_actions(row, request.rights) for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES, "unseen": True})]
+    return [
+        with_item_actions(row, request.rights)
+        for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES, "unseen": True})
+    ]
 
 
 async def _answer(request: Request) -> object:
     args = request.args
     request.operations.check("answer", args, request.pids)
-    do = "always" if args.get("always") or args.get("mode") not in (None, "", "manual") else "answer" if args["answer"] not in ("allow", "deny") else args["answer"]
+    do = (
+        "always"
+        if args.get("always") or args.get("mode") not in (None, "", "manual")
+        else "answer"
+        if args["answer"] not in ("allow", "deny")
+        else args["answer"]
+    )
     rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
     if refusal := answer_refusal(request.rights, row["kind"], do, has_words=bool(args.get("reason"))):
-        raise Refused(refusal, reason="rights") if rows else Usage("there is no such open request", hint="it may have been answered or have expired")
+        raise (
+            Refused(refusal, reason="rights")
+            if rows
+            else Usage("there is no such open request", hint="it may have been answered or have expired")
+        )
     return await request.call("answer", {**args, "id": row["id"]})
 
 
@@ -68,7 +83,10 @@ async def _say_to_session(request: Request) -> object:
         raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
     if row["task"]:
         raise Usage("this is the agent of a task", hint=f"when it has ended, use /api/tasks/{row['task'][:12]}/say")
-    return await request.call("session.say", {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": request.args["text"]})
+    return await request.call(
+        "session.say",
+        {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": request.args["text"]},
+    )
 
 
 async def _start_task(request: Request) -> object:
@@ -85,7 +103,12 @@ async def _start_task(request: Request) -> object:
     if (named := args.pop("project", None)) is not None:
         projects = [row for row in await request.call("projects") if named in (row["key"], row["project"])]
         if len(projects) != 1:
-            raise Usage("several folders have this project; name one by its key" if projects else "there is no such project here", hint="see /api/projects")
+            raise Usage(
+                "several folders have this project; name one by its key"
+                if projects
+                else "there is no such project here",
+                hint="see /api/projects",
+            )
         args |= {"cwd": projects[0]["folder"], "tree": True}
     notes: list[str] = []
 
@@ -93,7 +116,9 @@ async def _start_task(request: Request) -> object:
         if event["kind"] in ("note", "untracked"):
             notes.append(event.get("text") or f"untracked files that were sent along: {event['count']}")
 
-    return with_task_actions(await request.call("run" if "argv" in args else "delegate", {**args, "detach": True}, note)) | {"notes": notes}
+    return with_task_actions(
+        await request.call("run" if "argv" in args else "delegate", {**args, "detach": True}, note)
+    ) | {"notes": notes}
 
 
 @dataclass(slots=True)
@@ -115,7 +140,11 @@ class Output:
             self.next = event["to"]
             return
         data = event["data"][: self.left_bytes]
-        if not (self.pieces and self.pieces[-1][0] == event["stream"] and self.pieces[-1][1] + len(self.pieces[-1][2]) == event["offset"]):
+        if not (
+            self.pieces
+            and self.pieces[-1][0] == event["stream"]
+            and self.pieces[-1][1] + len(self.pieces[-1][2]) == event["offset"]
+        ):
             self.pieces.append((event["stream"], event["offset"], bytearray()))
         self.pieces[-1][2].extend(data)
         self.next, self.left_bytes = event["offset"] + len(data), self.left_bytes - len(data)
@@ -131,7 +160,12 @@ class Output:
                 self.next -= len(data) - whole
                 del data[whole:]
         pieces = [{"stream": stream, "offset": offset, **_data(data)} for stream, offset, data in self.pieces if data]
-        return {"pieces": pieces, "gaps": self.gaps, "next": self.next, "done": task["state"] in FINAL and self.next >= task["output_bytes"]}
+        return {
+            "pieces": pieces,
+            "gaps": self.gaps,
+            "next": self.next,
+            "done": task["state"] in FINAL and self.next >= task["output_bytes"],
+        }
 
 
 def _data(data: bytearray) -> dict[str, str]:
@@ -143,7 +177,9 @@ def _data(data: bytearray) -> dict[str, str]:
 
 async def _output(request: Request) -> object:
     named, offset = {"task": request.args["task"]}, request.args.get("offset", 0)
-    task = await request.call("output.wait", {**named, "since": offset, "wait_s": min(request.args.get("wait", 0), WAIT_S_MAX)})
+    task = await request.call(
+        "output.wait", {**named, "since": offset, "wait_s": min(request.args.get("wait", 0), WAIT_S_MAX)}
+    )
     with trio.CancelScope() as scope:
         output = Output(offset, scope)
         await request.call("logs", {**named, "since": offset}, output.take)
@@ -156,12 +192,15 @@ async def _spend(request: Request) -> object:
 
 
 async def _lessons(request: Request) -> object:
-    return [with_lesson_actions(row) for row in (await request.call("hive.lessons", request.args))[: request.args.get("limit")]]
+    return [
+        with_lesson_actions(row)
+        for row in (await request.call("hive.lessons", request.args))[: request.args.get("limit")]
+    ]
 
 
-async def _lesson(verb: str, request: Request) -> object:
+async def _lesson(operation: str, request: Request) -> object:
     args = {"lessons": [request.args["lesson"]], "contents": [request.args.get("content", "")]}
-    return with_lesson_actions((await request.call(verb, args))[0])
+    return with_lesson_actions((await request.call(operation, args))[0])
 
 
 async def _events(feed: Feed, request: Request) -> object:
@@ -193,7 +232,17 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         return {}
 
     get, post, text = partial(Route, "GET"), partial(Route, "POST"), {"text": str}
-    task = {"node": str, "prompt": str, "argv": list, "project": str, "agent": str, "model": str, "effort": str, "budget_usd": float, "timeout": str}
+    task = {
+        "node": str,
+        "prompt": str,
+        "argv": list,
+        "project": str,
+        "agent": str,
+        "model": str,
+        "effort": str,
+        "budget_usd": float,
+        "timeout": str,
+    }
     task |= {"agreed": list, "yes": bool}
     answer = {"answer": str, "digest": str, "reason": str, "always": bool, "mode": str, "secret": bool}
     sessions = {"all": bool, "project": str, "node": str, "status": str}
@@ -202,32 +251,136 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post("/api/logout", "", logout, "Revoke the token of this page or device."),
         get("/api/status", "read", _passed("status"), "This node, as `status` shows it."),
         get("/api/peers", "read", _passed("peers"), "The other machines.", reply="Peer[]"),
-        get("/api/workers", "read", _passed("workers"), "All machines, this one first, with their sessions and tasks counted.", reply="Worker[]"),
+        get(
+            "/api/workers",
+            "read",
+            _passed("workers"),
+            "All machines, this one first, with their sessions and tasks counted.",
+            reply="Worker[]",
+        ),
         get("/api/topology", "read", _passed("topology"), "Machines and the links between them.", reply="Topology"),
         get("/api/hold", "read", _passed("hold.status"), "The holds in force."),
-        get("/api/spend", "read", _spend, "Cost, tokens and sessions by project, node, model or day.", {"by": str, "days": int}),
-        get("/api/projects", "read", _passed("projects"), "Repositories whose tree a task can take along.", reply="Project[]"),
+        get(
+            "/api/spend",
+            "read",
+            _spend,
+            "Cost, tokens and sessions by project, node, model or day.",
+            {"by": str, "days": int},
+        ),
+        get(
+            "/api/projects",
+            "read",
+            _passed("projects"),
+            "Repositories whose tree a task can take along.",
+            reply="Project[]",
+        ),
         get("/api/sessions", "read", _passed("fleet"), "The sessions of all machines.", sessions, reply="Session[]"),
         get("/api/sessions/{session}", "read", _passed("session.show"), "One session."),
-        get("/api/sessions/{session}/turns", "read", _passed("session.turns"), "The last turns of a session.", {"count": int}, reply="Object[]"),
-        get("/api/sessions/{session}/diff", "read", _passed("session.diff"), "The uncommitted changes in a session's work tree.", reply="Diff"),
+        get(
+            "/api/sessions/{session}/turns",
+            "read",
+            _passed("session.turns"),
+            "The last turns of a session.",
+            {"count": int},
+            reply="Object[]",
+        ),
+        get(
+            "/api/sessions/{session}/diff",
+            "read",
+            _passed("session.diff"),
+            "The uncommitted changes in a session's work tree.",
+            reply="Diff",
+        ),
         post("/api/sessions/{session}/say", "say", _say_to_session, "Send a message to a session.", text, ("text",)),
-        get("/api/tasks", "read", _passed("tasks", with_task_actions), "The tasks, newest first.", {"all": bool}, reply="Task[]"),
-        post("/api/tasks", "work", _start_task, "Start a command or an agent on another machine.", task, ("node",), "Task", 201),
+        get(
+            "/api/tasks",
+            "read",
+            _passed("tasks", with_task_actions),
+            "The tasks, newest first.",
+            {"all": bool},
+            reply="Task[]",
+        ),
+        post(
+            "/api/tasks",
+            "work",
+            _start_task,
+            "Start a command or an agent on another machine.",
+            task,
+            ("node",),
+            "Task",
+            201,
+        ),
         get("/api/tasks/{task}", "read", _passed("task", with_task_actions), "One task.", reply="Task"),
-        get("/api/tasks/{task}/output", "read", _output, "A task's output from an offset on.", {"offset": int, "wait": int}, reply="Output"),
+        get(
+            "/api/tasks/{task}/output",
+            "read",
+            _output,
+            "A task's output from an offset on.",
+            {"offset": int, "wait": int},
+            reply="Output",
+        ),
         get("/api/tasks/{task}/diff", "read", _passed("diff.text"), "The changes that a task made.", reply="Diff"),
         post("/api/tasks/{task}/cancel", "work", _passed("cancel", with_task_actions), "Cancel a task.", reply="Task"),
-        post("/api/tasks/{task}/say", "work", _passed("say", with_task_actions, detach=True), "Continue an agent's task as a new one.", text, ("text",), "Task", 201),
+        post(
+            "/api/tasks/{task}/say",
+            "work",
+            _passed("say", with_task_actions, detach=True),
+            "Continue an agent's task as a new one.",
+            text,
+            ("text",),
+            "Task",
+            201,
+        ),
         *job_routes(),
         *mail_routes(),
         get("/api/inbox", "read", _inbox, "The requests that wait for a person.", reply="InboxItem[]"),
-        post("/api/inbox/{id}", "answer", _answer, "Answer the request that has this digest.", answer, ("answer", "digest")),
-        get("/api/hive/lessons", "read", _lessons, "The lessons, strongest first.", {"category": str, "project": str, "limit": int}, reply="Lesson[]"),
-        get("/api/hive/lessons/{lesson}", "read", partial(_lesson, "hive.contents"), "One lesson, with the hash of its content.", reply="Lesson"),
-        post("/api/hive/lessons/{lesson}/accept", "teach", partial(_lesson, "hive.accept"), "Accept the lesson that has this content.", {"content": str}, ("content",), "Lesson"),
-        post("/api/hive/lessons/{lesson}/forget", "teach", partial(_lesson, "hive.forget"), "Forget a lesson on all own machines.", reply="Lesson"),
-        get("/api/events", "read", partial(_events, feed), "Changes, as server-sent events.", {"topics": str}, reply="Events"),
+        post(
+            "/api/inbox/{id}",
+            "answer",
+            _answer,
+            "Answer the request that has this digest.",
+            answer,
+            ("answer", "digest"),
+        ),
+        get(
+            "/api/hive/lessons",
+            "read",
+            _lessons,
+            "The lessons, strongest first.",
+            {"category": str, "project": str, "limit": int},
+            reply="Lesson[]",
+        ),
+        get(
+            "/api/hive/lessons/{lesson}",
+            "read",
+            partial(_lesson, "hive.contents"),
+            "One lesson, with the hash of its content.",
+            reply="Lesson",
+        ),
+        post(
+            "/api/hive/lessons/{lesson}/accept",
+            "teach",
+            partial(_lesson, "hive.accept"),
+            "Accept the lesson that has this content.",
+            {"content": str},
+            ("content",),
+            "Lesson",
+        ),
+        post(
+            "/api/hive/lessons/{lesson}/forget",
+            "teach",
+            partial(_lesson, "hive.forget"),
+            "Forget a lesson on all own machines.",
+            reply="Lesson",
+        ),
+        get(
+            "/api/events",
+            "read",
+            partial(_events, feed),
+            "Changes, as server-sent events.",
+            {"topics": str},
+            reply="Events",
+        ),
         get("/metrics", "metrics", metrics, "Metrics in the text format of Prometheus.", reply="Text"),
         *parts.routes,
     ]

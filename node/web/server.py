@@ -1,51 +1,31 @@
-"""Listeners of the HTTP interface. The web framework is loaded at the first connection, so a node that serves none does not pay for it."""
+"""Listeners of the HTTP interface.
+
+The web framework is loaded at the first connection, so a node that serves none does not pay for it.
+"""
 
 from __future__ import annotations
 
-import importlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractContextManager
-from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 import trio
 
-from node.supervisor import contained, require_own_files
-from node.web.entrance import Entrance
-from node.web.operations import Operations
-from node.web.route import Route
-from node.web.tokens import TokenStore
+from node.base.supervisor import contained, require_own_files
+from node.web.listener_rules import Entrance
+from node.web.ports import WebParts
+
+if TYPE_CHECKING:
+    from node.web.service import Service
 
 ACCEPT_PAUSE_S = 0.5
-
-Changes = Callable[[], AbstractContextManager[trio.MemoryReceiveChannel[None]]]
-"""Opens a channel that is notified of changes."""
 
 _log = logging.getLogger(__name__)
 
 
-class _Service(Protocol):
-    async def run(self) -> None: ...
+def _load_service(parts: WebParts) -> Service:
+    from node.web.service import Service
 
-    async def accept(self, stream: trio.SocketStream, entrance: Entrance, nursery: trio.Nursery) -> None: ...
-
-
-@dataclass(frozen=True, slots=True)
-class WebParts:
-    """The parts of the node that the HTTP interface uses.
-
-    Attributes:
-        changes: Notifications for the topics of ``node.web.feed``, by their names.
-        metrics: Returns the body of ``/metrics``.
-        routes: Routes besides those of ``node.web.routes``; they are read at the first connection.
-    """
-
-    tokens: TokenStore
-    operations: Operations
-    changes: Mapping[str, Changes]
-    metrics: Callable[[], Awaitable[bytes]]
-    routes: list[Route] = field(default_factory=list)
+    return Service(parts)
 
 
 class WebServer:
@@ -60,7 +40,7 @@ class WebServer:
         self.routes = parts.routes
         self.local_url = ""
         self._parts = parts
-        self._service: _Service | None = None
+        self._service: Service | None = None
         self._loading = trio.Lock()
         self._loaded = trio.Event()
 
@@ -86,11 +66,10 @@ class WebServer:
                     await trio.aclose_forcefully(stream)
                     await trio.sleep(ACCEPT_PAUSE_S)
 
-    async def _load(self) -> _Service:
+    async def _load(self) -> Service:
         async with self._loading:
             if self._service is None:
                 require_own_files()
-                self._service = await trio.to_thread.run_sync(lambda: importlib.import_module("node.web.service").Service(self._parts))
+                self._service = await trio.to_thread.run_sync(_load_service, self._parts)
                 self._loaded.set()
-            assert self._service is not None
             return self._service

@@ -1,7 +1,7 @@
 """Web application of the HTTP interface: checks token, caller and rights of each request, and runs its route.
 
-There are no cookies and no CORS headers. The order of the checks keeps the costly one, the search for the calling process,
-behind the token.
+There are no cookies and no CORS headers. The order of the checks keeps the costly one, the search for the calling
+process, behind the token.
 """
 
 from __future__ import annotations
@@ -18,22 +18,24 @@ from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage, outside
-from node.control.caller import RUN_IT_YOURSELF
+from node.base.operations.caller import RUN_IT_YOURSELF
 from node.web.arguments import parse_body_untrusted, parse_query_untrusted
 from node.web.connections import Connection, Connections
 from node.web.feed import Feed
 from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
-from node.web.peer import Peer
+from node.web.ports import WebParts
 from node.web.request_filter import BODY_BYTES_MAX
 from node.web.route import Raw, Request, Route, Send, Stream, encode, sse
 from node.web.routes import make_routes, me
-from node.web.server import WebParts
+from node.web.socket_owner import Peer
 from node.web.tokens import PERSONS_RIGHTS, RIGHTS, Token
 
 POLICY = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; manifest-src 'self'; "
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    "manifest-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; "
+    "trusted-types 'none'"
 )
 HEADERS = {
     "content-security-policy": POLICY,
@@ -90,14 +92,37 @@ class Service:
         self._feed = Feed(parts.operations, parts.changes)
         self._streams: list[Token] = []
         self.app = app = QuartTrio(__name__, static_folder=None, template_folder=None)
-        app.config.update(MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False)
+        app.config.update(
+            MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False
+        )
         app.url_map.merge_slashes = False
         public: tuple[tuple[Route, _Run], ...] = (
-            (Route("POST", "/api/login", None, None, "Exchange a single-use code for a token.", {"code": str}, ("code",), "Token"), self._login),
-            (Route("GET", "/healthz", None, None, "A sign that the node runs."), partial(_constant, lambda: {"ok": True})),
-            (Route("GET", "/api/openapi.json", None, None, "This document."), partial(_constant, lambda: openapi_document(self.routes))),
+            (
+                Route(
+                    "POST",
+                    "/api/login",
+                    None,
+                    None,
+                    "Exchange a single-use code for a token.",
+                    {"code": str},
+                    ("code",),
+                    "Token",
+                ),
+                self._login,
+            ),
+            (
+                Route("GET", "/healthz", None, None, "A sign that the node runs."),
+                partial(_constant, lambda: {"ok": True}),
+            ),
+            (
+                Route("GET", "/api/openapi.json", None, None, "This document."),
+                partial(_constant, lambda: openapi_document(self.routes)),
+            ),
         )
-        served: list[tuple[Route, _Run]] = [*((route, self._authorized) for route in make_routes(parts, self._feed)), *public]
+        served: list[tuple[Route, _Run]] = [
+            *((route, self._authorized) for route in make_routes(parts, self._feed)),
+            *public,
+        ]
         self.routes: list[Route] = [route for route, _ in served]
         for route, run in served:
             rule = route.path.replace("{", "<").replace("}", ">")
@@ -123,7 +148,11 @@ class Service:
         try:
             await self.app.asgi_app(scope, receive, send_whole)  # type: ignore[arg-type]
             if exchange.stream is not None:
-                await self._run_stream(*exchange.stream, partial(exchange.connection.send_part, chunked=scope["http_version"] == "1.1"), send)
+                await self._run_stream(
+                    *exchange.stream,
+                    partial(exchange.connection.send_part, chunked=scope["http_version"] == "1.1"),
+                    send,
+                )
         finally:
             if exchange.stream is not None:
                 self._streams.remove(exchange.stream[1])
@@ -161,14 +190,24 @@ class Service:
                 if trio.current_time() >= sent_s + HEARTBEAT_S:
                     await send_body(_COMMENT)
             nursery.cancel_scope.cancel()
-        await send({"type": "http.response.body", "body": b"" if tokens.is_valid(token) else sse("end", {"reason": "revoked"}), "more_body": False})
+        await send(
+            {
+                "type": "http.response.body",
+                "body": b"" if tokens.is_valid(token) else sse("end", {"reason": "revoked"}),
+                "more_body": False,
+            }
+        )
 
     async def _login(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
         connection, tokens = exchange.connection, self._parts.tokens
         ticket = tokens.take_code_untrusted((await _arguments(route, in_path))["code"])
         if ticket is None or ticket.kind not in connection.entrance.kinds:
             await trio.sleep(GUESS_PAUSE_S)
-            raise _Unauthorized("this link was used or is too old", reason="code", hint="get a new one: hivemesh dashboard, or hivemesh phone")
+            raise _Unauthorized(
+                "this link was used or is too old",
+                reason="code",
+                hint="get a new one: hivemesh dashboard, or hivemesh phone",
+            )
         peer = await connection.peer(fresh=True)
         _refuse_unknown(peer)
         self._parts.operations.check("dashboard", {}, peer.pids)
@@ -185,7 +224,11 @@ class Service:
             await trio.sleep(GUESS_PAUSE_S if secret else 0)
             raise _no_token()
         if route.right and route.right not in RIGHTS[token.kind]:
-            hint = "use the page that `hivemesh dashboard` opens, or the command line" if route.right in PERSONS_RIGHTS else "see: hivemesh dashboard token --help"
+            hint = (
+                "use the page that `hivemesh dashboard` opens, or the command line"
+                if route.right in PERSONS_RIGHTS
+                else "see: hivemesh dashboard token --help"
+            )
             raise Refused(f"a token of the kind {token.kind} lacks the right {route.right}", reason="rights", hint=hint)
         args = await _arguments(route, in_path)
         # Metrics are counts, and their reader is mostly another user's service.
@@ -193,14 +236,24 @@ class Service:
         _refuse_unknown(peer)
         rights = rights_of(token.kind, peer, private=connection.entrance.private)
         if route.right and route.right not in rights:
-            raise Refused("others can read this connection, so it cannot speak for you", reason="plain_http", hint="use ssh -L, or hivemesh phone")
+            raise Refused(
+                "others can read this connection, so it cannot speak for you",
+                reason="plain_http",
+                hint="use ssh -L, or hivemesh phone",
+            )
         connection.note_use(token)
         assert route.handler is not None
-        found = await route.handler(Request(token, rights, args, peer.pids, self._parts.operations)) if tokens.is_valid(token) else None
+        found = (
+            await route.handler(Request(token, rights, args, peer.pids, self._parts.operations))
+            if tokens.is_valid(token)
+            else None
+        )
         if found is None or (route.method == "GET" and not tokens.is_valid(token)):
             raise _no_token()
         if isinstance(found, Stream) and quart.request.method != "HEAD":
-            if len(self._streams) >= STREAMS_MAX or (token.kind in ("device", "watch") and self._streams.count(token) >= STREAMS_OF_LINK_MAX):
+            if len(self._streams) >= STREAMS_MAX or (
+                token.kind in ("device", "watch") and self._streams.count(token) >= STREAMS_OF_LINK_MAX
+            ):
                 raise Refused("too many pages are open", reason="limit", hint="close some of them")
             self._streams.append(token)
             exchange.stream = found, token
@@ -208,14 +261,24 @@ class Service:
 
 
 def _no_token() -> _Unauthorized:
-    return _Unauthorized("this needs a valid token in the header Authorization", reason="token", hint="for a page: hivemesh dashboard; for a script: hivemesh help http")
+    return _Unauthorized(
+        "this needs a valid token in the header Authorization",
+        reason="token",
+        hint="for a page: hivemesh dashboard; for a script: hivemesh help http",
+    )
 
 
 def _refuse_unknown(peer: Peer) -> None:
     if peer.place == "foreign":
-        raise Refused("this connection comes from another user of the node's machine", reason="caller_unknown", hint="connect as the user who runs the node")
+        raise Refused(
+            "this connection comes from another user of the node's machine",
+            reason="caller_unknown",
+            hint="connect as the user who runs the node",
+        )
     if peer.place == "unknown":
-        raise Refused("the process behind this connection cannot be identified", reason="caller_unknown", hint=RUN_IT_YOURSELF)
+        raise Refused(
+            "the process behind this connection cannot be identified", reason="caller_unknown", hint=RUN_IT_YOURSELF
+        )
 
 
 async def _constant(make: Callable[[], object], route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
@@ -250,7 +313,13 @@ async def _view(route: Route, run: _Run, /, **in_path: str) -> quart.Response:
 
 
 def _reply(status: int, found: object, more: Mapping[str, str] | None = None) -> quart.Response:
-    raw = found if isinstance(found, Raw) else Raw(b"", "text/event-stream") if isinstance(found, Stream) else Raw(encode(found), "application/json")
+    raw = (
+        found
+        if isinstance(found, Raw)
+        else Raw(b"", "text/event-stream")
+        if isinstance(found, Stream)
+        else Raw(encode(found), "application/json")
+    )
     response = quart.Response(raw.body, status, {**HEADERS, **(more or {})}, content_type=raw.content_type)
     if isinstance(found, Stream):
         del response.headers["content-length"]
@@ -266,7 +335,12 @@ def _error(status: int, error: MeshError) -> quart.Response:
 async def _failed(error: HTTPException) -> quart.Response:
     """Reply to an error of the web framework, which has logged a fault of the node already."""
     if (error.code or 500) >= 500:
-        return _error(500, OurFault("the request failed because of an error in the node", hint="see its log; hivemesh doctor shows the file"))
+        return _error(
+            500,
+            OurFault(
+                "the request failed because of an error in the node", hint="see its log; hivemesh doctor shows the file"
+            ),
+        )
     return _error(error.code or 404, Usage("there is no such route for this method", hint="see /api/openapi.json"))
 
 

@@ -1,8 +1,9 @@
 """Bearer tokens of the HTTP interface, their rights, and the single-use codes that a page exchanges for one.
 
-Only hashes are kept. Tokens of pages and the token in ``run/api.token`` end with the process, so a program that takes the
-port while the node is down gains nothing by them. The others are stored in a file that names the change time of a second,
-empty file. No copy keeps that time, so a token that was revoked does not come back with an older copy of the home.
+Only hashes are kept. Tokens of pages and the token in ``run/api.token`` end with the process, so a program that takes
+the port while the node is down gains nothing by them. The others are stored in a file that names the change time of a
+second, empty file. No copy keeps that time, so a token that was revoked does not come back with an older copy of the
+home.
 """
 
 from __future__ import annotations
@@ -21,10 +22,11 @@ from pathlib import Path
 import trio
 
 from mesh.base.clock import Now, rfc3339
-from mesh.base.disk import sync_to_disk
 from mesh.base.errors import OurFault, Refused, Usage
-from node.daemon.restore_mark import ACCEPT_HINT
-from node.system.files import read_plain
+from node.base.storage.restore_mark import ACCEPT_HINT
+from node.base.system.disk import replace_file, sync_path
+from node.base.system.files import read_plain
+from node.base.wakeup import Wakeup
 
 RIGHTS: Mapping[str, frozenset[str]] = {
     "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach"}),
@@ -86,7 +88,14 @@ class Token:
     def json(self) -> dict[str, object]:
         """Convert the token to the JSON object that scripts rely on."""
         times = {"created_at": rfc3339(self.created_ms), "expires_at": rfc3339(self.expires_ms)}
-        return {"id": self.id, "kind": self.kind, "name": self.name, "rights": sorted(RIGHTS[self.kind]), "subject": self.subject or None, **times}
+        return {
+            "id": self.id,
+            "kind": self.kind,
+            "name": self.name,
+            "rights": sorted(RIGHTS[self.kind]),
+            "subject": self.subject or None,
+            **times,
+        }
 
 
 def _digest(secret: str) -> str:
@@ -94,14 +103,28 @@ def _digest(secret: str) -> str:
 
 
 def parse_tokens_untrusted(data: bytes) -> tuple[str, int, list[Token]]:
-    """Parse the file of tokens into the name of its anchor, the anchor's change time and the tokens; an invalid file has none."""
+    """Parse the file of tokens into the name of its anchor, the anchor's change time and the tokens; an invalid file
+    has none.
+    """
     try:
         found = json.loads(data)
         tokens = [
-            Token(str(id_), str(digest), str(kind), str(name), str(subject), int(created_ms), None if expires_ms is None else int(expires_ms))
+            Token(
+                str(id_),
+                str(digest),
+                str(kind),
+                str(name),
+                str(subject),
+                int(created_ms),
+                None if expires_ms is None else int(expires_ms),
+            )
             for id_, digest, kind, name, subject, created_ms, expires_ms in found["tokens"]
         ]
-        return os.path.basename(found["anchor"]), int(found["changed_ns"]), [token for token in tokens if token.kind in RIGHTS]
+        return (
+            os.path.basename(found["anchor"]),
+            int(found["changed_ns"]),
+            [token for token in tokens if token.kind in RIGHTS],
+        )
     except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
         return "", 0, []
 
@@ -117,31 +140,26 @@ def _read(folder: Path) -> list[Token]:
 
 
 def _write(folder: Path, tokens: Iterable[Token]) -> None:
-    anchor, part = folder / f"anchor-{secrets.token_hex(8)}", folder / "tokens.json.new"
+    anchor = folder / f"anchor-{secrets.token_hex(8)}"
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
         anchor.touch(0o600)
-        _sync(anchor)
-        content = {"anchor": anchor.name, "changed_ns": anchor.stat().st_ctime_ns, "tokens": [astuple(token)[:-1] for token in tokens]}
-        with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w", encoding="ascii") as file:
-            json.dump(content, file)
-        _sync(part)
-        part.replace(folder / "tokens.json")
-        _sync(folder)
+        sync_path(anchor)
+        content = {
+            "anchor": anchor.name,
+            "changed_ns": anchor.stat().st_ctime_ns,
+            "tokens": [astuple(token)[:-1] for token in tokens],
+        }
+        replace_file(folder / "tokens.json", json.dumps(content).encode(), durable=True)
         for old in set(folder.glob("anchor-*")) - {anchor}:
             old.unlink()
-        _sync(folder)
-        _sync(folder.parent)
+        sync_path(folder)
+        sync_path(folder.parent)
     except OSError as error:
-        raise OurFault(f"the tokens in {folder} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from None
-
-
-def _sync(path: Path) -> None:
-    handle = os.open(path, os.O_RDONLY)
-    try:
-        sync_to_disk(handle)
-    finally:
-        os.close(handle)
+        raise OurFault(
+            f"the tokens in {folder} cannot be written: {error.strerror}",
+            hint="check the folder's permissions and the disk",
+        ) from None
 
 
 class TokenStore:
@@ -158,8 +176,10 @@ class TokenStore:
         used_ms: Time of the last use since the node started, by the id of the token.
     """
 
-    def __init__(self, folder: Path, clock: Callable[[], Now], is_restored: Callable[[], bool], record: Callable[..., None]) -> None:
-        self.changed = trio.Event()
+    def __init__(
+        self, folder: Path, clock: Callable[[], Now], is_restored: Callable[[], bool], record: Callable[..., None]
+    ) -> None:
+        self.changed = Wakeup()
         self.used_ms: dict[str, int] = {}
         self._folder = folder
         self._clock = clock
@@ -191,8 +211,7 @@ class TokenStore:
     async def wait_ended(self, token: Token) -> None:
         """Wait until a token is revoked or expires."""
         while self.is_valid(token):
-            with trio.move_on_after(max(0.0, min(self._left_s(token), LOOK_S))):
-                await self.changed.wait()
+            await self.changed.wait(max(0.0, min(self._left_s(token), LOOK_S)))
 
     def new_code(self, ticket: Ticket, valid_s: float) -> str:
         """Return a code that can be exchanged for a token once, within ``valid_s``.
@@ -209,7 +228,9 @@ class TokenStore:
 
     def has_code(self, kind: str) -> bool:
         """Return whether a code for a token of this kind can still be used."""
-        return any(ticket.kind == kind and self._clock().wall_ms < until_ms for ticket, until_ms in self._codes.values())
+        return any(
+            ticket.kind == kind and self._clock().wall_ms < until_ms for ticket, until_ms in self._codes.values()
+        )
 
     def take_code_untrusted(self, code: str) -> Ticket | None:
         """Use up a code; None if it is unknown, used or too old."""
@@ -220,14 +241,22 @@ class TokenStore:
         if not 0 < len(ticket.name) <= NAME_CHARS_MAX or not ticket.name.isprintable():
             raise Usage(f"a token's name must have 1 to {NAME_CHARS_MAX} printable characters")
         if ticket.kind != "page" and self._is_restored():
-            raise Refused("this home was restored from a backup, and makes no tokens for now", reason="restored", hint=ACCEPT_HINT)
+            raise Refused(
+                "this home was restored from a backup, and makes no tokens for now", reason="restored", hint=ACCEPT_HINT
+            )
         if ticket.kind != "page" and len(self.listed(ticket.kind)) >= TOKENS_MAX:
-            raise Refused(f"there are already {TOKENS_MAX} tokens of this kind", reason="limit", hint="revoke some; see: hivemesh dashboard tokens")
+            raise Refused(
+                f"there are already {TOKENS_MAX} tokens of this kind",
+                reason="limit",
+                hint="revoke some; see: hivemesh dashboard tokens",
+            )
 
     def _make(self, ticket: Ticket, secret: str, *, stored: bool) -> Token:
         now_ms = self._clock().wall_ms
         expires_ms = None if ticket.life_s is None else now_ms + int(1000 * ticket.life_s)
-        return Token(secrets.token_hex(4), _digest(secret), ticket.kind, ticket.name, ticket.subject, now_ms, expires_ms, stored)
+        return Token(
+            secrets.token_hex(4), _digest(secret), ticket.kind, ticket.name, ticket.subject, now_ms, expires_ms, stored
+        )
 
     def accept_for_run(self, ticket: Ticket, secret: str) -> None:
         """Accept a secret as a token until the node stops."""
@@ -259,7 +288,9 @@ class TokenStore:
         """
         found = [token for token in self.listed() if token.kind in kinds and named in (token.id, token.name)]
         if not found:
-            raise Usage(f"no token has the id or name {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh dashboard tokens")
+            raise Usage(
+                f"no token has the id or name {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh dashboard tokens"
+            )
         await self._remove(found)
         return found
 
@@ -273,7 +304,10 @@ class TokenStore:
 
     async def _remove(self, tokens: list[Token]) -> None:
         async with self._writing:
-            await self._keep([token for token in self._tokens.values() if token not in tokens], write=any(token.stored for token in tokens))
+            await self._keep(
+                [token for token in self._tokens.values() if token not in tokens],
+                write=any(token.stored for token in tokens),
+            )
         for token in tokens:
             self._record("token.revoked", token=token.id, kind=token.kind, name=token.name)
 
@@ -284,7 +318,6 @@ class TokenStore:
         self._tokens = {token.digest: token for token in tokens}
         self.used_ms = {token.id: self.used_ms[token.id] for token in tokens if token.id in self.used_ms}
         self.changed.set()
-        self.changed = trio.Event()
 
 
 def new_secret() -> str:

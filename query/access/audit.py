@@ -63,7 +63,8 @@ class Row:
         at_ms: Time in milliseconds since 1970.
         grant: Id of the grant, or empty if the token was invalid.
         project: Project of the request, or empty.
-        operation: That of a request, such as ``ask``; ``grant``, ``rotate``, ``revoke``, ``reset-clock``; ANSWERS, CUT or ACCEPT.
+        operation: That of a request, such as ``ask``; ``grant``, ``rotate``, ``revoke``, ``reset-clock``; ANSWERS, CUT
+            or ACCEPT.
         outcome: ``done`` or ``denied``.
         reason: Code of the reason, or empty.
         question: The question, escaped by :func:`escaped`.
@@ -159,9 +160,18 @@ def link(key: bytes, before: bytes, row: Row) -> bytes:
         32 bytes.
     """
     parts = (
-        before, str(row.number).encode(), str(row.at_ms).encode(), row.grant, row.project.encode(), row.operation.encode(),
-        row.outcome.encode(), row.reason.encode(), row.question.encode(), row.remote, str(row.quiet).encode(),
-    )  # fmt: skip
+        before,
+        str(row.number).encode(),
+        str(row.at_ms).encode(),
+        row.grant,
+        row.project.encode(),
+        row.operation.encode(),
+        row.outcome.encode(),
+        row.reason.encode(),
+        row.question.encode(),
+        row.remote,
+        str(row.quiet).encode(),
+    )
     return digest(*parts, key=key, person=b"hivemesh-audit")
 
 
@@ -183,7 +193,11 @@ def verify(key: bytes, stored: Iterable[Sequence[Any]], rows_max: int) -> Verdic
     for values in stored:
         *fields, before, stated = values
         row = Row(*fields)
-        if not is_row(values) or (count and head != (row.number - 1, before)) or not same(link(key, before, row), stated):
+        if (
+            not is_row(values)
+            or (count and head != (row.number - 1, before))
+            or not same(link(key, before, row), stated)
+        ):
             return Verdict(count, head, row.number, cuts)
         count, head = count + 1, Head(row.number, stated)
         if row.operation == CUT:
@@ -210,9 +224,14 @@ def head_from_untrusted(key: bytes, text: bytes) -> Head | None:
 
 def answers_text(answers: Iterable[Answer]) -> str:
     """Format the text of an ANSWERS row."""
-    return "\n".join(f"{one.number} {one.took_ms:.1f} {one.commit} {' '.join(one.spans[:SPANS_MAX])}" for one in answers)
+    return "\n".join(
+        f"{one.number} {one.took_ms:.1f} {one.commit} {' '.join(one.spans[:SPANS_MAX])}" for one in answers
+    )
 
 
 def answers_from(text: str) -> Iterator[Answer]:
     """Parse the text of an ANSWERS row."""
-    return (Answer(int(number), float(took_ms), commit, spans.split()) for number, took_ms, commit, spans in _ANSWER.findall(text))
+    return (
+        Answer(int(number), float(took_ms), commit, spans.split())
+        for number, took_ms, commit, spans in _ANSWER.findall(text)
+    )

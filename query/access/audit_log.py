@@ -43,7 +43,9 @@ class AuditLog:
         try:
             self._file = open(os.open(head_path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b", buffering=0)  # noqa: SIM115 - until close
         except OSError as error:
-            raise OurFault(f"{head_path} cannot be opened: {error.strerror}", hint="check the folder's permissions and the disk") from error
+            raise OurFault(
+                f"{head_path} cannot be opened: {error.strerror}", hint="check the folder's permissions and the disk"
+            ) from error
         self._path = head_path
         self._key = key
         self._written = (Head(-1, b""), b"")
@@ -86,20 +88,43 @@ class AuditLog:
         """Return whether the log contains a head that ``source`` has kept, and append a ``cut`` row if not."""
         if head == self.head or contains(connection, head):
             return True
-        self.append(connection, wall_ms, b"", "", audit.CUT, text=f"row {head.number}, known from {source}, was missing")
+        self.append(
+            connection, wall_ms, b"", "", audit.CUT, text=f"row {head.number}, known from {source}, was missing"
+        )
         return False
 
     def append(
-        self, connection: Connection, wall_ms: int, grant: bytes, project: str, operation: str,
-        *, reason: str = "", text: str = "", remote: bytes = b"",
-    ) -> int:  # fmt: skip
+        self,
+        connection: Connection,
+        wall_ms: int,
+        grant: bytes,
+        project: str,
+        operation: str,
+        *,
+        reason: str = "",
+        text: str = "",
+        remote: bytes = b"",
+    ) -> int:
         """Append a row and return its number; a reason makes it a refusal, and ``text`` must be escaped already."""
         quiet = 0 if operation == audit.ANSWERS else self.unwritten
         self.unwritten -= quiet
         number, before = self.head.number + 1, self.head.link
-        fields = (number, wall_ms, grant, project, operation, "denied" if reason else "done", reason, text, remote, quiet)
+        fields = (
+            number,
+            wall_ms,
+            grant,
+            project,
+            operation,
+            "denied" if reason else "done",
+            reason,
+            text,
+            remote,
+            quiet,
+        )
         self.head = Head(number, audit.link(self._key, before, Row(*fields)))
-        connection.execute("INSERT INTO audit VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*fields, before, self.head.link))
+        connection.execute(
+            "INSERT INTO audit VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*fields, before, self.head.link)
+        )
         return number
 
     def finish(self, connection: Connection) -> Head:
@@ -146,13 +171,17 @@ def contains(connection: Connection, head: Head) -> bool:
 def newest_rows(connection: Connection, limit: int, grant: bytes | None) -> list[Row]:
     """List the newest requests and changes, of one grant or of all, newest first."""
     where = "operation != ?1 AND (?2 IS NULL OR grant_id = ?2)"
-    found = connection.execute(f"SELECT {_COLUMNS} FROM audit WHERE {where} ORDER BY number DESC LIMIT ?3", (audit.ANSWERS, grant, limit))
+    found = connection.execute(
+        f"SELECT {_COLUMNS} FROM audit WHERE {where} ORDER BY number DESC LIMIT ?3", (audit.ANSWERS, grant, limit)
+    )
     return [Row(*fields) for fields in found if audit.is_row(fields)]
 
 
 def answers_after(connection: Connection, number: int) -> Iterator[audit.Answer]:
     """List the answers that were recorded behind a row."""
-    for (text,) in connection.execute("SELECT question FROM audit WHERE number > ? AND operation = ?", (number, audit.ANSWERS)):
+    for (text,) in connection.execute(
+        "SELECT question FROM audit WHERE number > ? AND operation = ?", (number, audit.ANSWERS)
+    ):
         yield from audit.answers_from(str(text))
 
 

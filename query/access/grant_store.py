@@ -43,7 +43,9 @@ PARENTS_MAX = 3
 ANSWERS_WAITING_MAX = 64
 """Summaries of answers that wait in memory; then they are written at once."""
 GATHER_S = 0.02
-"""Seconds that a request waits for others to share its transaction, while the server is busy; an idle one does not wait."""
+"""Seconds that a request waits for others to share its transaction, while the server is busy; an idle one does not
+wait.
+"""
 UPKEEP_S = 1.0
 """Seconds after a request until a server has recorded its answer and synchronised the database with the disk."""
 KEEP_EXPIRED_MS = 400 * grants.DAY_MS
@@ -65,9 +67,11 @@ class Register:
     """Database of the grants of one installation.
 
     Args:
-        path: ``grants.db``, in an existing folder. ``grants.pepper`` and ``grants.head`` are created beside it the first time.
+        path: ``grants.db``, in an existing folder. ``grants.pepper`` and ``grants.head`` are created beside it the
+            first time.
         entropy: Source of random bytes.
-        serving: Commits do not wait for the disk. They survive a kill at once, and a power cut after :meth:`run_upkeep`.
+        serving: Commits do not wait for the disk. They survive a kill at once, and a power cut after
+            :meth:`run_upkeep`.
 
     Raises:
         Damaged: The database is damaged, or it contains grants and the pepper file is missing or too short.
@@ -109,15 +113,28 @@ class Register:
 
         if _inode(self._database.path) != self._inode:
             # SQLite would go on with the deleted file, and the node and the server would not see each other's changes.
-            raise OurFault(f"{self._database.path} was removed or replaced while in use", hint="restart the node and `hivemesh query serve`")
+            raise OurFault(
+                f"{self._database.path} was removed or replaced while in use",
+                hint="restart the node and `hivemesh query serve`",
+            )
         result, head = self._database.write_now(logged)
         self._log.anchor(head)
         return result
 
     def grant(
-        self, project: str, scopes: Sequence[str], *, label: str = "", life_s: int | None = None, until_ms: int | None = None,
-        rate_per_min: int | None = None, per_day: int | None = None, parent: GrantId | None = None, serve_at: str | None = None, now: Now,
-    ) -> tuple[GrantRow, str]:  # fmt: skip
+        self,
+        project: str,
+        scopes: Sequence[str],
+        *,
+        label: str = "",
+        life_s: int | None = None,
+        until_ms: int | None = None,
+        rate_per_min: int | None = None,
+        per_day: int | None = None,
+        parent: GrantId | None = None,
+        serve_at: str | None = None,
+        now: Now,
+    ) -> tuple[GrantRow, str]:
         """Create a grant that lets one outsider ask about one project. It is on disk when this returns; blocks.
 
         A limit that is None gets its default, or the parent's limit if that is lower.
@@ -157,14 +174,37 @@ class Register:
             )
             grants.check_limits((expires_ms - wall_ms) // 1000, budget.rate_per_min, budget.per_day)
             hashed = grants.secret_hash(self._pepper, token.secret)
-            row = GrantRow(token.grant, hashed, project, chosen, label, wall_ms, expires_ms, serve_at, budget, 0, None, None, "", parent)
+            row = GrantRow(
+                token.grant,
+                hashed,
+                project,
+                chosen,
+                label,
+                wall_ms,
+                expires_ms,
+                serve_at,
+                budget,
+                0,
+                None,
+                None,
+                "",
+                parent,
+            )
             if above:
                 check_child(row, above)
                 if len(tables.budgets_of(connection, above.grant)) > PARENTS_MAX:
-                    raise Refused(f"a grant can have at most {PARENTS_MAX} grants above it", reason="limit", hint="choose a higher parent")
+                    raise Refused(
+                        f"a grant can have at most {PARENTS_MAX} grants above it",
+                        reason="limit",
+                        hint="choose a higher parent",
+                    )
             tables.delete_expired(connection, wall_ms - KEEP_EXPIRED_MS)
             if tables.count_active(connection, wall_ms) >= GRANTS_MAX:
-                raise Refused(f"{GRANTS_MAX} grants are active already", reason="limit", hint="revoke one: hivemesh access revoke ID")
+                raise Refused(
+                    f"{GRANTS_MAX} grants are active already",
+                    reason="limit",
+                    hint="revoke one: hivemesh access revoke ID",
+                )
             tables.insert_grant(connection, row)
             self._log.append(connection, wall_ms, token.grant, project, "grant")
             return row
@@ -219,7 +259,9 @@ class Register:
         )
 
     def reset_clock(self, now: Now) -> int | None:
-        """Judge grants by the clock again after it went back; returns the time that was in use, or None if it was the clock's."""
+        """Judge grants by the clock again after it went back; returns the time that was in use, or None if it was the
+        clock's.
+        """
 
         def work(connection: Connection) -> int | None:
             if (believed_ms := _tick(connection, now)) == now.wall_ms:
@@ -274,13 +316,17 @@ class Register:
         import trio
 
         await trio.lowlevel.checkpoint()
-        return self._write(now, lambda connection: self._revoke(connection, body.grant, body.reason, now, published=True))
+        return self._write(
+            now, lambda connection: self._revoke(connection, body.grant, body.reason, now, published=True)
+        )
 
     def _revoke(self, connection: Connection, grant: bytes, reason: str, now: Now, *, published: bool) -> bool:
         wall_ms = _tick(connection, now)
         held = tables.one_grant(connection, grant)
         if held is None and tables.count_foreign(connection) >= FOREIGN_REVOCATIONS_MAX:
-            raise Refused("there are too many revocations of unknown grants", reason="limit", hint="see: hivemesh doctor")
+            raise Refused(
+                "there are too many revocations of unknown grants", reason="limit", hint="see: hivemesh doctor"
+            )
         short = reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
         if not tables.insert_revocation(connection, grant, wall_ms, short, published=published):
             return False
@@ -292,13 +338,21 @@ class Register:
     def endings(self) -> dict[Ending, int]:
         """List the revocation and the last rotation of each grant, with the grant's expiry in milliseconds."""
         rows = self.list()
-        found: dict[Ending, int] = {RevocationBody(row.grant): row.expires_ms for row in rows if row.revoked_ms is not None}
+        found: dict[Ending, int] = {
+            RevocationBody(row.grant): row.expires_ms for row in rows if row.revoked_ms is not None
+        }
         return found | {row.rotation: row.expires_ms for row in rows if row.rotation}
 
     def apply_endings(self, endings: Iterable[Ending], now: Now) -> None:
         """Apply those of this machine's own revocations and rotations that a restored database lacks; blocks."""
-        rotated_ms: dict[bytes, int] = {row.grant: row.rotation.rotated_ms if row.rotation else 0 for row in self.list() if row.revoked_ms is None}
-        missing = [end for end in endings if end.grant in rotated_ms and (isinstance(end, RevocationBody) or end.rotated_ms > rotated_ms[end.grant])]
+        rotated_ms: dict[bytes, int] = {
+            row.grant: row.rotation.rotated_ms if row.rotation else 0 for row in self.list() if row.revoked_ms is None
+        }
+        missing = [
+            end
+            for end in endings
+            if end.grant in rotated_ms and (isinstance(end, RevocationBody) or end.rotated_ms > rotated_ms[end.grant])
+        ]
 
         def work(connection: Connection) -> None:
             for end in missing:
@@ -334,8 +388,8 @@ class Register:
     async def authorise_and_charge_untrusted(self, attempt: AccessAttempt, now: Now) -> Permit | Denied:
         """Decide about one question, count it and write the audit row, in one transaction.
 
-        Requests that arrive together share the transaction. It runs in the event loop: every request needs it anyway, and
-        a thread would cost more than the statements.
+        Requests that arrive together share the transaction. It runs in the event loop: every request needs it anyway,
+        and a thread would cost more than the statements.
 
         Args:
             attempt: The outsider's request.
@@ -361,7 +415,10 @@ class Register:
             self._batch = None
             batch.done.set()  # The others resume after the transaction, also if it raises.
             try:
-                batch.decided = self._write(now, lambda connection: [self._meter.decide(connection, one, at.wall_ms) for one, at in batch.attempts])
+                batch.decided = self._write(
+                    now,
+                    lambda connection: [self._meter.decide(connection, one, at.wall_ms) for one, at in batch.attempts],
+                )
             except MeshError as error:
                 batch.decided = error
             else:
@@ -372,8 +429,12 @@ class Register:
         return batch.decided[place]
 
     def predict(self, holder: Token | GrantId, project: str | None, scope: str | None, now: Now) -> Denied | None:
-        """Tell how a request with a token, or with a grant's current token, would be refused; nothing is charged or logged."""
-        return self._database.read(lambda connection: self._meter.predict(connection, holder, project, scope, now.wall_ms))
+        """Tell how a request with a token, or with a grant's current token, would be refused; nothing is charged or
+        logged.
+        """
+        return self._database.read(
+            lambda connection: self._meter.predict(connection, holder, project, scope, now.wall_ms)
+        )
 
     def note_answer(self, permit: Permit, commit: str, span_ids: Sequence[str], took_ms: float) -> None:
         """Keep the summary of an answer for the audit log, which gets it within UPKEEP_S."""
@@ -389,7 +450,9 @@ class Register:
             return
         text, self._answers, now = audit.answers_text(self._answers), [], read_clock()
         try:
-            self._write(now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ANSWERS, text=text))
+            self._write(
+                now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ANSWERS, text=text)
+            )
         except MeshError as error:
             _LOG.warning("the audit log lacks the quotes of some answers: %s", error.message)
 
@@ -398,7 +461,9 @@ class Register:
             self._used.set()
 
     async def run_upkeep(self) -> None:
-        """Record answers and bring commits to the disk shortly after requests, until cancelled; an idle server is not woken."""
+        """Record answers and bring commits to the disk shortly after requests, until cancelled; an idle server is not
+        woken.
+        """
         import trio
 
         self._used = trio.Event()
@@ -430,7 +495,11 @@ class Register:
         rows = {row.number: row for row in reversed(self.audit_rows(limit, grant))}
         labels: dict[bytes, str] = {row.grant: row.label for row in self.list()}
         answers = self._database.read(
-            lambda connection: {one.number: one for one in audit_log.answers_after(connection, min(rows, default=0)) if one.number in rows}
+            lambda connection: {
+                one.number: one
+                for one in audit_log.answers_after(connection, min(rows, default=0))
+                if one.number in rows
+            }
         )
         return [row.as_json(labels.get(row.grant), answers.get(number)) for number, row in rows.items()]
 
@@ -440,9 +509,15 @@ class Register:
         return audit.head_text(self._audit_key, head) if head.number else None
 
     def require_head(self, text: bytes, source: str, now: Now) -> bool | None:
-        """Return whether the audit log has a head that ``source`` has kept, and record a cut if not; None for no head of this log."""
+        """Return whether the audit log has a head that ``source`` has kept, and record a cut if not; None for no head
+        of this log.
+        """
         head = audit.head_from_untrusted(self._audit_key, text)
-        return None if head is None else self._write(now, lambda connection: self._log.require(connection, head, source, now.wall_ms))
+        return (
+            None
+            if head is None
+            else self._write(now, lambda connection: self._log.require(connection, head, source, now.wall_ms))
+        )
 
     def verify_audit(self, now: Now) -> audit.Verdict:
         """Compare the audit log with its anchor file, and check every row."""
@@ -486,5 +561,9 @@ def _active(connection: Connection, grant: GrantId, wall_ms: int) -> GrantRow:
     row = tables.one_grant(connection, grant)
     state = row.state(wall_ms) if row else "unknown"
     if row is None or state != "active":
-        raise Refused(f"the grant {base32(grant)} is {state}", reason=state, hint="create a new one: hivemesh access grant PROJECT")
+        raise Refused(
+            f"the grant {base32(grant)} is {state}",
+            reason=state,
+            hint="create a new one: hivemesh access grant PROJECT",
+        )
     return row

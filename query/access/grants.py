@@ -36,7 +36,10 @@ def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
         Usage: No grant has this id or label, or several have it.
     """
     text = without_secrets(text)
-    prefix, label = text.replace("-", "").strip().lower().removeprefix("gr_"), unicodedata.normalize("NFC", text).strip().casefold()
+    prefix, label = (
+        text.replace("-", "").strip().lower().removeprefix("gr_"),
+        unicodedata.normalize("NFC", text).strip().casefold(),
+    )
     names = list(known)
     by_id = [name for name in names if len(prefix) >= PREFIX_CHARS_MIN and base32(name.grant).startswith(prefix)]
     by_label = [name for name in names if label and name.label.casefold() == label]
@@ -45,10 +48,15 @@ def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
         return next(iter(found)).grant
     listing = "list the grants with: hivemesh access list"
     if found:
-        candidates = ", ".join(f"{base32(name.grant)} ({name.label})" if name.label else base32(name.grant) for name in list(found)[:5])
+        candidates = ", ".join(
+            f"{base32(name.grant)} ({name.label})" if name.label else base32(name.grant) for name in list(found)[:5]
+        )
         raise Usage(f"several grants have the id or label {text[:80]!r}: {candidates}", hint="give more of the id")
     if len(prefix) < PREFIX_CHARS_MIN:
-        raise Usage(f"no grant has the label {text[:80]!r}; give its label or at least {PREFIX_CHARS_MIN} characters of its id", hint=listing)
+        raise Usage(
+            f"no grant has the label {text[:80]!r}; give its label or at least {PREFIX_CHARS_MIN} characters of its id",
+            hint=listing,
+        )
     raise Usage(f"no grant has the id or label {text[:80]!r}", hint=listing)
 
 
@@ -124,9 +132,17 @@ class GrantRow:
             serve_at: 16 bytes, id of the machine that answers the questions.
         """
         return GrantBody(
-            self.grant, self.hash, self.project, self.scopes, self.expires_ms // 1000, self.budget.rate_per_min,
-            self.budget.per_day, serve_at, self.label, self.parent or b"",
-        )  # fmt: skip
+            self.grant,
+            self.hash,
+            self.project,
+            self.scopes,
+            self.expires_ms // 1000,
+            self.budget.rate_per_min,
+            self.budget.per_day,
+            serve_at,
+            self.label,
+            self.parent or b"",
+        )
 
 
 def check_child(child: GrantRow, parent: GrantRow) -> None:
@@ -139,7 +155,10 @@ def check_child(child: GrantRow, parent: GrantRow) -> None:
         (child.project != parent.project, f"is for the project {parent.project}"),
         (not set(child.scopes) <= set(parent.scopes), f"has only the scope {', '.join(parent.scopes)}"),
         (child.expires_ms > parent.expires_ms, f"expires at {rfc3339(parent.expires_ms)}"),
-        (child.budget.rate_per_min > parent.budget.rate_per_min, f"allows {parent.budget.rate_per_min} questions a minute"),
+        (
+            child.budget.rate_per_min > parent.budget.rate_per_min,
+            f"allows {parent.budget.rate_per_min} questions a minute",
+        ),
         (child.budget.per_day > parent.budget.per_day, f"allows {parent.budget.per_day} questions a day"),
     )
     for is_exceeded, limit in limits:

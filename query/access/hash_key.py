@@ -25,7 +25,10 @@ def open_pepper(path: Path, entropy: Entropy, *, may_make: bool) -> bytes:
         Damaged: The file is missing although hashes depend on it, or has the wrong length.
         OurFault: The file cannot be read or written.
     """
-    hint = "restore it from a backup, or move grants.db away too and create new grants: without this file no token can be checked"
+    hint = (
+        "restore it from a backup, or move grants.db away too and create new grants: "
+        "without this file no token can be checked"
+    )
     try:
         if not path.exists():
             if not may_make:
@@ -33,7 +36,9 @@ def open_pepper(path: Path, entropy: Entropy, *, may_make: bool) -> bytes:
             _make(path, entropy(KEY_BYTES))
         pepper = path.read_bytes()
     except OSError as error:
-        raise OurFault(f"{path} cannot be read: {error.strerror}", hint="check the folder's permissions and the disk") from error
+        raise OurFault(
+            f"{path} cannot be read: {error.strerror}", hint="check the folder's permissions and the disk"
+        ) from error
     if len(pepper) != KEY_BYTES or not any(pepper):  # A disk that has lost a block reads it as zeros.
         raise Damaged(f"{path} is not a key of {KEY_BYTES} bytes", path=str(path), hint=hint)
     return pepper

@@ -28,13 +28,19 @@ from query.access.token import (
 )
 
 DENIED_PER_MIN = 60
-"""Refused requests per minute, of one address or grant, that are written to the audit log; the others are only counted."""
+"""Refused requests per minute, of one address or grant, that are written to the audit log; the others are only counted.
+"""
 UNCHARGED_PER_DAY = 100
-"""Refused requests per day, of one address or grant, that are written to the audit log; the same for a grant's free requests."""
+"""Refused requests per day, of one address or grant, that are written to the audit log; the same for a grant's free
+requests.
+"""
 ANONYMOUS_PER_DAY = 250
-"""Requests per day without the secret of any grant that are written to the audit log; so they need over a year to fill it."""
+"""Requests per day without the secret of any grant that are written to the audit log; so they need over a year to fill
+it.
+"""
 FREE_PER_MIN = 120
-"""Free requests per minute, grant and server process, unless the grant's rate is higher; further ones get status 429."""
+"""Free requests per minute, grant and server process, unless the grant's rate is higher; further ones get status 429.
+"""
 SOURCES_MAX = 1_024
 """Addresses and grants whose refused or free requests are counted separately; beyond it the least recent is dropped."""
 
@@ -108,7 +114,9 @@ class Meter:
         self._write_denial(connection, wall_ms, grant, attempt, denied.reason, remote)
         return denied
 
-    def predict(self, connection: Connection, holder: Token | GrantId, project: str | None, scope: str | None, clock_ms: int) -> Denied | None:
+    def predict(
+        self, connection: Connection, holder: Token | GrantId, project: str | None, scope: str | None, clock_ms: int
+    ) -> Denied | None:
         """Tell how a request would be refused, and change nothing; an id stands for the grant's current token."""
         grant = holder.grant if isinstance(holder, Token) else holder
         terms = tables.terms_of(connection, grant, self._decoy)
@@ -136,27 +144,40 @@ class Meter:
         own = after[0]
         return replace(own, parents_left=min(one.per_day - one.used for one in after[1:])) if after[1:] else own
 
-    def _write_use(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, project: str, remote: bytes) -> int:
-        """Write an allowed request to the audit log; returns its row's number, or 0 for a free request that is only counted."""
+    def _write_use(
+        self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, project: str, remote: bytes
+    ) -> int:
+        """Write an allowed request to the audit log; returns its row's number, or 0 for a free request that is only
+        counted.
+        """
         if attempt.is_free and self._free_rows.count(grant, UNCHARGED_PER_DAY, wall_ms):
             self._log.unwritten += 1
             return 0
-        return self._log.append(connection, wall_ms, grant, project, attempt.operation, text=audit.escaped(attempt.question), remote=remote)
+        return self._log.append(
+            connection, wall_ms, grant, project, attempt.operation, text=audit.escaped(attempt.question), remote=remote
+        )
 
-    def _write_denial(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes) -> None:
+    def _write_denial(
+        self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes
+    ) -> None:
         """Write a refused request to the audit log; only count it if its source is refused too often.
 
-        A request with a grant's secret is not counted by its address: behind a proxy, any stranger could keep it out of the log.
+        A request with a grant's secret is not counted by its address: behind a proxy, any stranger could keep it out of
+        the log.
         """
         if grant:
             wait = self._by_grant.count(grant, DENIED_PER_MIN, wall_ms)
         else:
-            wait = self._by_address.count(remote, DENIED_PER_MIN, wall_ms) or self._anonymous.count(b"", ANONYMOUS_PER_DAY, wall_ms)
+            wait = self._by_address.count(remote, DENIED_PER_MIN, wall_ms) or self._anonymous.count(
+                b"", ANONYMOUS_PER_DAY, wall_ms
+            )
         if wait:
             self._log.unwritten += 1
             return
         project, text = audit.escaped(attempt.project or "", 64), audit.escaped(attempt.question)
-        self._log.append(connection, wall_ms, grant, project, attempt.operation, reason=reason, text=text, remote=remote)
+        self._log.append(
+            connection, wall_ms, grant, project, attempt.operation, reason=reason, text=text, remote=remote
+        )
 
 
 def _fault(terms: tables.Terms, hashed: bytes, project: str | None, scope: str | None, wall_ms: int) -> str | None:
@@ -166,7 +187,8 @@ def _fault(terms: tables.Terms, hashed: bytes, project: str | None, scope: str |
         proven=is_current or is_previous,
         revoked=bool(terms.is_revoked),
         expired=wall_ms >= terms.expires_ms,
-        rotated=not is_current and (not terms.overlap_ends_ms or max(wall_ms, terms.newest_ms) >= terms.overlap_ends_ms),
+        rotated=not is_current
+        and (not terms.overlap_ends_ms or max(wall_ms, terms.newest_ms) >= terms.overlap_ends_ms),
         held=bool(terms.is_held),
         granted=(terms.project, tuple(terms.scopes.split())),
         wanted=(project, scope or None),

@@ -45,7 +45,11 @@ def merge_revocation_file(register: Register, path: Path, now: Now) -> None:
             before = b""
             with suppress(FileNotFoundError), path.open("rb") as file:
                 before = file.read(FILE_BYTES_MAX)
-            kept = {end: int(expires) for expires, text in _LINE.findall(before) if (end := ending_from_untrusted(bytes.fromhex(text.decode())))}
+            kept = {
+                end: int(expires)
+                for expires, text in _LINE.findall(before)
+                if (end := ending_from_untrusted(bytes.fromhex(text.decode())))
+            }
             register.apply_endings(kept, now)
             if (after := _content(kept | register.endings())) != before:
                 _replace(path, after)
@@ -53,11 +57,15 @@ def merge_revocation_file(register: Register, path: Path, now: Now) -> None:
         finally:
             os.close(folder)
     except OSError as error:
-        raise OurFault(f"{path} cannot be updated: {error.strerror}", hint="check the folder's permissions and the disk") from error
+        raise OurFault(
+            f"{path} cannot be updated: {error.strerror}", hint="check the folder's permissions and the disk"
+        ) from error
 
 
 def _content(endings: dict[Ending, int]) -> bytes:
-    """Format the revocation and the last rotation of each grant; also of an expired one, because the clock may be wrong."""
+    """Format the revocation and the last rotation of each grant; also of an expired one, because the clock may be
+    wrong.
+    """
     ordered = sorted(endings, key=lambda end: end.rotated_ms if isinstance(end, RotationBody) else 0)
     last = {(end.grant, type(end)): (endings[end], encode(end).hex()) for end in ordered}
     return "".join(f"{expires_ms} {text}\n" for expires_ms, text in sorted(last.values())[-LINES_MAX:]).encode()

@@ -26,7 +26,7 @@ SCHEMA = (
       quiet INTEGER NOT NULL, before BLOB NOT NULL, link BLOB NOT NULL);
     CREATE TABLE clock(one INTEGER PRIMARY KEY CHECK(one = 1), newest_ms INTEGER NOT NULL);
     INSERT INTO clock VALUES(1, 0);
-    """,
+    """,  # noqa: E501
     "ALTER TABLE clock ADD COLUMN held INTEGER NOT NULL DEFAULT 0;",
     """
     ALTER TABLE permission ADD COLUMN parent BLOB;
@@ -37,7 +37,8 @@ SCHEMA = (
     """,
 )
 _COLUMNS = (
-    "permission.id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at, day, used, due_us, uses, last_ms,"
+    "permission.id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at, day, used, due_us, "
+    "uses, last_ms,"
     " revocation.at_ms, revocation.reason, parent, rotated_ms, previous_hash, overlap_ends_ms"
 )
 _ROWS = f"SELECT {_COLUMNS} FROM permission LEFT JOIN revocation ON revocation.id = permission.id"
@@ -60,7 +61,8 @@ class Terms(NamedTuple):
 def terms_of(connection: Connection, grant: bytes, decoy: bytes) -> Terms:
     """Read the terms of a grant; an unknown one gives a row of the same shape, with the decoy as its hashes."""
     statement = (
-        "SELECT ifnull(hash, ?2), ifnull(previous_hash, ?2), ifnull(overlap_ends_ms, 0), ifnull(project, ''), ifnull(scopes, 'none'),"
+        "SELECT ifnull(hash, ?2), ifnull(previous_hash, ?2), ifnull(overlap_ends_ms, 0), ifnull(project, ''), "
+        "ifnull(scopes, 'none'),"
         " ifnull(expires_ms, newest_ms), EXISTS(SELECT 1 FROM revocation WHERE id = ?1), newest_ms, held"
         " FROM clock LEFT JOIN permission ON id = ?1"
     )
@@ -86,12 +88,27 @@ def store_use(connection: Connection, grant: bytes, budget: Budget, wall_ms: int
 
 
 def _row(values: Sequence[Any]) -> GrantRow:
-    grant, hashed, project, scopes, label, created, expires, rate, budget, serve_at, day, used, due, uses, last = values[:15]
+    grant, hashed, project, scopes, label, created, expires, rate, budget, serve_at, day, used, due, uses, last = (
+        values[:15]
+    )
     revoked, reason, parent, rotated, previous, overlap_ends = values[15:]
     return GrantRow(
-        GrantId(grant), hashed, project, tuple(scopes.split()), label, created, expires, serve_at, Budget(rate, budget, day, used, due),
-        uses, last, revoked, reason or "", parent, RotationBody(grant, rotated, hashed, previous, overlap_ends) if rotated else None,
-    )  # fmt: skip
+        GrantId(grant),
+        hashed,
+        project,
+        tuple(scopes.split()),
+        label,
+        created,
+        expires,
+        serve_at,
+        Budget(rate, budget, day, used, due),
+        uses,
+        last,
+        revoked,
+        reason or "",
+        parent,
+        RotationBody(grant, rotated, hashed, previous, overlap_ends) if rotated else None,
+    )
 
 
 def all_grants(connection: Connection) -> list[GrantRow]:
@@ -113,20 +130,38 @@ def children_of(connection: Connection, grant: bytes) -> list[bytes]:
 def insert_grant(connection: Connection, row: GrantRow) -> None:
     """Store a new grant."""
     connection.execute(
-        "INSERT INTO permission(id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at, parent)"
+        "INSERT INTO permission(id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at, "
+        "parent)"
         " VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        (row.grant, row.hash, row.project, " ".join(row.scopes), row.label, row.created_ms, row.expires_ms,
-         row.budget.rate_per_min, row.budget.per_day, row.serve_at, row.parent),
-    )  # fmt: skip
+        (
+            row.grant,
+            row.hash,
+            row.project,
+            " ".join(row.scopes),
+            row.label,
+            row.created_ms,
+            row.expires_ms,
+            row.budget.rate_per_min,
+            row.budget.per_day,
+            row.serve_at,
+            row.parent,
+        ),
+    )
 
 
 def insert_revocation(connection: Connection, grant: bytes, wall_ms: int, reason: str, *, published: bool) -> bool:
     """Store a revocation; False if the grant has one already."""
-    return bool(connection.execute("INSERT OR IGNORE INTO revocation VALUES(?, ?, ?, ?) RETURNING 1", (grant, wall_ms, reason, published)).get)
+    return bool(
+        connection.execute(
+            "INSERT OR IGNORE INTO revocation VALUES(?, ?, ?, ?) RETURNING 1", (grant, wall_ms, reason, published)
+        ).get
+    )
 
 
 def store_rotation(connection: Connection, body: RotationBody) -> str | None:
-    """Store a rotation, and return the grant's project; None if the grant is unknown or has this or a later rotation."""
+    """Store a rotation, and return the grant's project; None if the grant is unknown or has this or a later
+    rotation.
+    """
     project: str | None = connection.execute(
         "UPDATE permission SET rotated_ms = ?1, hash = ?2, previous_hash = ?3, overlap_ends_ms = ?4"
         " WHERE id = ?5 AND rotated_ms < ?1 RETURNING project",
@@ -138,7 +173,10 @@ def store_rotation(connection: Connection, body: RotationBody) -> str | None:
 def unpublished(connection: Connection) -> tuple[list[GrantRow], list[RevocationBody]]:
     """List the grants and revocations that are not marked as published."""
     rows = [_row(values) for values in connection.execute(f"{_ROWS} WHERE permission.published = 0")]
-    return rows, [RevocationBody(*values) for values in connection.execute("SELECT id, reason FROM revocation WHERE published = 0")]
+    return rows, [
+        RevocationBody(*values)
+        for values in connection.execute("SELECT id, reason FROM revocation WHERE published = 0")
+    ]
 
 
 def mark_published(connection: Connection, granted: Iterable[bytes], revoked: Iterable[bytes]) -> None:
@@ -161,13 +199,18 @@ def reset_clock(connection: Connection, wall_ms: int) -> None:
     """Move all times on record that are later than ``wall_ms`` back, so that no token lasts longer than was meant."""
     connection.execute("UPDATE clock SET newest_ms = ?", (wall_ms,))
     connection.execute(
-        "UPDATE permission SET day = min(day, ?2), due_us = min(due_us, ?1 * 1000), last_ms = min(last_ms, ?1)", (wall_ms, wall_ms // DAY_MS)
+        "UPDATE permission SET day = min(day, ?2), due_us = min(due_us, ?1 * 1000), last_ms = min(last_ms, ?1)",
+        (wall_ms, wall_ms // DAY_MS),
     )
     connection.execute(
-        "UPDATE permission SET expires_ms = expires_ms - created_ms + ?1, created_ms = ?1, published = 0 WHERE created_ms > ?1", (wall_ms,)
+        "UPDATE permission SET expires_ms = expires_ms - created_ms + ?1, created_ms = ?1, "
+        "published = 0 WHERE created_ms > ?1",
+        (wall_ms,),
     )
     # Of two copies of a rotation the later one applies, so its time must not go back.
-    connection.execute("UPDATE permission SET overlap_ends_ms = 0, rotated_ms = rotated_ms + 1 WHERE rotated_ms > ?", (wall_ms,))
+    connection.execute(
+        "UPDATE permission SET overlap_ends_ms = 0, rotated_ms = rotated_ms + 1 WHERE rotated_ms > ?", (wall_ms,)
+    )
 
 
 def store_held(connection: Connection, on: bool) -> None:
@@ -177,7 +220,11 @@ def store_held(connection: Connection, on: bool) -> None:
 
 def count_active(connection: Connection, wall_ms: int) -> int:
     """Count the grants that are neither expired nor revoked."""
-    return int(connection.execute("SELECT count(*) FROM permission WHERE expires_ms > ? AND id NOT IN (SELECT id FROM revocation)", (wall_ms,)).get)
+    return int(
+        connection.execute(
+            "SELECT count(*) FROM permission WHERE expires_ms > ? AND id NOT IN (SELECT id FROM revocation)", (wall_ms,)
+        ).get
+    )
 
 
 def count_foreign(connection: Connection) -> int:

@@ -12,11 +12,12 @@ import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from mesh.base.clock import parse_duration_s, parse_rfc3339_ms
+from mesh.base.clock import parse_rfc3339_ms
 from mesh.base.crypto import Entropy, digest
 from mesh.base.errors import Usage
 from mesh.base.names import GRANT_ID_BYTES, GrantId, base32, unbase32
 from mesh.base.printable import one_line
+from mesh.base.quantities import parse_duration_s
 from query.access.messages import LABEL_BYTES_MAX, PER_DAY_MAX, RATE_PER_MIN_MAX
 
 SECRET_BYTES = 32
@@ -241,16 +242,26 @@ def charge(budget: Budget, wall_ms: int) -> Budget | Wait:
 
 
 def on_day(budget: Budget, wall_ms: int) -> Budget:
-    """Return a budget as of a time. Its day never goes back, or requests that overtake each other at midnight would refill it."""
+    """Return a budget as of a time. Its day never goes back, or requests that overtake each other at midnight would
+    refill it.
+    """
     day = wall_ms // DAY_MS
     return budget if day <= budget.day else Budget(budget.rate_per_min, budget.per_day, day, 0, budget.due_us)
 
 
 def charge_all(budgets: Sequence[Budget], wall_ms: int) -> list[Budget] | Wait:
-    """Count one question against the budget of a grant, which is first, and those of its parents; or return the longest wait."""
+    """Count one question against the budget of a grant, which is first, and those of its parents; or return the longest
+    wait.
+    """
     after = [charge(budget, wall_ms) for budget in budgets]
-    waits = [Wait(f"parent_{one.reason}", one.retry_after_s) if at else one for at, one in enumerate(after) if isinstance(one, Wait)]
-    return max(waits, key=lambda wait: wait.retry_after_s) if waits else [one for one in after if isinstance(one, Budget)]
+    waits = [
+        Wait(f"parent_{one.reason}", one.retry_after_s) if at else one
+        for at, one in enumerate(after)
+        if isinstance(one, Wait)
+    ]
+    return (
+        max(waits, key=lambda wait: wait.retry_after_s) if waits else [one for one in after if isinstance(one, Budget)]
+    )
 
 
 def believed_ms(wall_ms: int, newest_ms: int) -> int:
@@ -264,10 +275,18 @@ def believed_ms(wall_ms: int, newest_ms: int) -> int:
 
 
 def fault(
-    *, known: bool, proven: bool, revoked: bool, expired: bool, rotated: bool = False, held: bool = False,
-    granted: tuple[str, tuple[str, ...]], wanted: tuple[str | None, str | None],
-) -> str | None:  # fmt: skip
-    """Check whether a grant allows a request; the reason is for the owner's audit log and is never sent to the outsider.
+    *,
+    known: bool,
+    proven: bool,
+    revoked: bool,
+    expired: bool,
+    rotated: bool = False,
+    held: bool = False,
+    granted: tuple[str, tuple[str, ...]],
+    wanted: tuple[str | None, str | None],
+) -> str | None:
+    """Check whether a grant allows a request; the reason is for the owner's audit log and is never sent to the
+    outsider.
 
     Args:
         known: The id belongs to a grant.

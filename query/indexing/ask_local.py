@@ -23,7 +23,13 @@ only and therefore not part of an answer."""
 
 
 def ask_local(
-    index_dir: Path, project: str, question: str, limit: int, *, on_stale: OnStale = None, reranker: Reranker | None = None
+    index_dir: Path,
+    project: str,
+    question: str,
+    limit: int,
+    *,
+    on_stale: OnStale = None,
+    reranker: Reranker | None = None,
 ) -> dict[str, Any]:
     """Answer the owner's question from a project's index. Blocks; for commands.
 
@@ -53,7 +59,12 @@ def ask_local(
 
 
 def judge_local(
-    index_dir: Path, cases: Sequence[Case], project: str | None, *, on_stale: OnStale = None, reranker: Reranker | None = None
+    index_dir: Path,
+    cases: Sequence[Case],
+    project: str | None,
+    *,
+    on_stale: OnStale = None,
+    reranker: Reranker | None = None,
 ) -> list[Judged]:
     """Ask questions with known answers, each of its own project. Blocks.
 
@@ -95,10 +106,16 @@ def _index_of(index_dir: Path, project: str, reranker: Reranker | None = None) -
 
 
 def _check(index_dir: Path, meta: IndexMeta, on_stale: OnStale) -> bool | None:
-    """Return whether an index is stale, and report the command that updates it; it has ``PATH`` if the repository is gone."""
+    """Return whether an index is stale, and report the command that updates it; it has ``PATH`` if the repository is
+    gone.
+    """
     stale = check_stale(index_dir, meta)
     if on_stale is not None and (stale or not meta.is_current):
         path = shlex.quote(meta.repository) if Path(meta.repository).is_dir() else "PATH"
-        reason = f"of commit {meta.commit[:12]}, but HEAD has changed" if stale else "from an older version, which finds less"
+        reason = (
+            f"of commit {meta.commit[:12]}, but HEAD has changed"
+            if stale
+            else "from an older version, which finds less"
+        )
         on_stale(f"the index is {reason}. To update it: hivemesh query index {path} --project {meta.project}")
     return stale

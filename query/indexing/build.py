@@ -49,12 +49,16 @@ def read_ledger(files: ProjectFiles) -> Ledger | None:
     """Read the ledger of a project; None if it is missing or damaged."""
     try:
         stored = Ledger(*read_json(files.ledger))
-        return stored._replace(excluded=dict(stored.excluded), read={path: Outcome._make(row) for path, row in stored.read.items()})
+        return stored._replace(
+            excluded=dict(stored.excluded), read={path: Outcome._make(row) for path, row in stored.read.items()}
+        )
     except (TypeError, ValueError, AttributeError):
         return None
 
 
-def build_index(git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progress | None, *, rebuild: bool) -> tuple[Ledger, int]:
+def build_index(
+    git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progress | None, *, rebuild: bool
+) -> tuple[Ledger, int]:
     """Bring an index to ``meta.commit``; the caller holds the project's lock.
 
     The ledger is written last and names the index file's state. After a crash in between, or if anything else has
@@ -67,7 +71,11 @@ def build_index(git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progr
     def attempt(*, reuse: bool) -> tuple[Ledger, int]:
         with closing(ParserPool()) as pool, open_blobs(git) as blobs:
             old = read_ledger(files) if reuse else None
-            if old and (old.version, old.index_state, old.repository) != (VERSION, files.index_state(), meta.repository):
+            if old and (old.version, old.index_state, old.repository) != (
+                VERSION,
+                files.index_state(),
+                meta.repository,
+            ):
                 old = None
             if old and sum(outcome.spans for outcome in old.read.values()) >= SPANS_MAX:
                 old = None
@@ -89,15 +97,21 @@ class _Run:
         self._excluded = excluded_files(entries, self._rules, blobs, old)
         self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
         known = old.read if old else {}
-        self._read = {path: one for path, one in known.items() if self._shas.get(path) == one.sha and one.reason not in _PASSING}
+        self._read = {
+            path: one for path, one in known.items() if self._shas.get(path) == one.sha and one.reason not in _PASSING
+        }
         changed = {path: sha for path, sha in self._shas.items() if path not in self._read}
         sizes = blob_sizes(git, list(changed.values()))
         for path, sha in changed.items():
             if sha not in sizes or sizes[sha] > FILE_BYTES_MAX:
                 self._read[path] = Outcome(sha, "too_large" if sha in sizes else "missing")
         kept = {path: one.number for path, one in self._read.items() if one.spans}
-        self._numbers = number_files(sorted(path for path in self._shas if path in kept or path not in self._read), kept)
-        self._removed = sorted(path for path, one in known.items() if one.spans and (path not in kept or path in self._numbers))
+        self._numbers = number_files(
+            sorted(path for path in self._shas if path in kept or path not in self._read), kept
+        )
+        self._removed = sorted(
+            path for path, one in known.items() if one.spans and (path not in kept or path in self._numbers)
+        )
 
     def write(self, files: ProjectFiles, pool: ParserPool, progress: Progress | None) -> tuple[Ledger, int]:
         meta, added = self._meta, self._added(pool.screen_all(self._contents()), progress)
@@ -105,18 +119,24 @@ class _Run:
             write_index(files.index, meta, added)
         elif self._numbers or self._removed or self._old.commit != meta.commit:
             update_index(files.index, meta, self._removed, added)
-        ledger = Ledger(meta.repository, meta.commit, files.index_state(), VERSION, self._rules, self._excluded, self._read)
+        ledger = Ledger(
+            meta.repository, meta.commit, files.index_state(), VERSION, self._rules, self._excluded, self._read
+        )
         check_ignores(files, meta.repository, self._entries, self._rules, self._blobs)
         write_json(files.ledger, ledger)
         return ledger, len(self._numbers)
 
     def _contents(self) -> Iterator[tuple[str, bytes]]:
-        for path, blob in zip(self._numbers, self._blobs.read_all(self._shas[path] for path in self._numbers), strict=True):
+        for path, blob in zip(
+            self._numbers, self._blobs.read_all(self._shas[path] for path in self._numbers), strict=True
+        ):
             if blob is None:
                 raise OurFault(f"git cannot read the blob {self._shas[path]}", hint="check the repository: git fsck")
             yield path, blob
 
-    def _added(self, results: Iterator[tuple[str, bytes, Screened]], progress: Progress | None) -> Iterator[IndexedFile]:
+    def _added(
+        self, results: Iterator[tuple[str, bytes, Screened]], progress: Progress | None
+    ) -> Iterator[IndexedFile]:
         """Yield the files to write, and record the outcome of each file that is read."""
         room = SPANS_MAX - sum(one.spans for path, one in self._read.items() if path not in self._numbers)
         for done, (path, blob, found) in enumerate(results, 1):
@@ -125,7 +145,9 @@ class _Run:
             spans, sha, number = found.spans[:room], self._shas[path], self._numbers[path]
             room -= len(spans)
             over_limit = found.over_limit + len(found.spans) - len(spans)
-            self._read[path] = Outcome(sha, found.reason, number, len(spans), found.secret_lines, over_limit, found.cause)
+            self._read[path] = Outcome(
+                sha, found.reason, number, len(spans), found.secret_lines, over_limit, found.cause
+            )
             if spans:
                 yield IndexedFile(path, sha, blob, spans, found.encoding, number)
             if progress:

@@ -1,4 +1,6 @@
-"""Character encodings of indexed files. Quotes are decoded text, while citations count and hash the bytes of the blob."""
+"""Character encodings of indexed files. Quotes are decoded text, while citations count and hash the bytes
+of the blob.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +10,19 @@ import re
 from collections.abc import Iterable, Iterator
 
 _MARKS = (
-    (codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF32_LE, "utf-32-le"), (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be"),
-)  # fmt: skip
+    (codecs.BOM_UTF8, "utf-8"),
+    (codecs.BOM_UTF32_LE, "utf-32-le"),
+    (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"),
+    (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
 _DECLARED = (
-    rb"(?i)coding[:=] {0,4}(iso-?8859-\d\d?|latin-?\d|(?:cp|windows-)125\d|koi8-[ru]|shift[-_]jis|cp9(?:32|49|50)|euc[-_](?:jp|kr)"
+    rb"(?i)coding[:=] {0,4}(iso-?8859-\d\d?|latin-?\d|(?:cp|windows-)125\d|koi8-[ru]|shift[-_]jis|cp9(?:32|49|50)|"
+    rb"euc[-_](?:jp|kr)"
     rb"|gbk|gb2312|gb18030|big5)\b"
 )
-"""Declaration as Python and editors write it. Only encodings without state count, because a quote is decoded by itself."""
+"""Declaration as Python and editors write it. Only encodings without state count, because a quote is decoded by itself.
+"""
 
 
 def decode_untrusted(data: bytes) -> tuple[str, str] | None:

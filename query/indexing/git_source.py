@@ -1,4 +1,5 @@
-"""Reads the committed files of a repository with git, at HEAD, without executing anything that the repository configures.
+"""Reads the committed files of a repository with git, at HEAD, without executing anything that the repository
+configures.
 
 The work tree is never read, so uncommitted text cannot be quoted. Git runs with fixed arguments and environment, and
 without hooks, filters, text conversions, replacement objects, optional locks or network access. ``cat-file`` and
@@ -68,14 +69,24 @@ def run_git(repository: Path, *arguments: str, lines: Iterable[str] = ()) -> byt
     given = "".join(f"{line}\n" for line in lines).encode()
     try:
         done = subprocess.run(
-            _command(repository, *arguments), env=_environment(), input=given, capture_output=True, timeout=GIT_TIMEOUT_S, check=False
+            _command(repository, *arguments),
+            env=_environment(),
+            input=given,
+            capture_output=True,
+            timeout=GIT_TIMEOUT_S,
+            check=False,
         )
     except FileNotFoundError:
         raise OurFault("git is not installed", hint="install git; hivemesh doctor shows how") from None
     except subprocess.TimeoutExpired:
-        raise OurFault(f"git did not finish within {GIT_TIMEOUT_S} s", hint="check the disk that the repository is on") from None
+        raise OurFault(
+            f"git did not finish within {GIT_TIMEOUT_S} s", hint="check the disk that the repository is on"
+        ) from None
     if done.returncode > 1 or done.returncode < 0:
-        reason = one_line(done.stderr.decode(errors="replace"), 300).removeprefix("fatal: ") or f"it ended with {done.returncode}"
+        reason = (
+            one_line(done.stderr.decode(errors="replace"), 300).removeprefix("fatal: ")
+            or f"it ended with {done.returncode}"
+        )
         raise OurFault(f"git cannot read the repository {repository}: {reason}", hint="check the repository: git fsck")
     return done.stdout if done.returncode == 0 else None
 
@@ -114,13 +125,18 @@ def locate(path: Path) -> tuple[Path, Path]:
         start = path.resolve(strict=True)
         os.scandir(start).close()
     except PermissionError:
-        raise Usage(f"{path} cannot be read by this user", hint="ask its owner for read access, or index a clone of your own") from None
+        raise Usage(
+            f"{path} cannot be read by this user", hint="ask its owner for read access, or index a clone of your own"
+        ) from None
     except OSError:
         raise Usage(f"{path} is not a folder", hint="give a folder of a git repository") from None
     for folder in (start, *start.parents):
         if git := git_folder_of(folder):
             return (folder.parent if folder.name == ".git" else folder), git
-    raise Usage(f"{path} is not in a git repository", hint="only committed files are indexed: run git init, add and commit first")
+    raise Usage(
+        f"{path} is not in a git repository",
+        hint="only committed files are indexed: run git init, add and commit first",
+    )
 
 
 def git_folder_of(root: Path) -> Path | None:
@@ -143,13 +159,18 @@ def _linked(link: Path) -> Path:
         raise Usage(f"{link} cannot be read: {error.strerror}", hint="check its permissions") from None
     git = link.parent / os.fsdecode(text.removeprefix(b"gitdir: ").rstrip(b"\r\n"))
     if not _is_git_folder(git):
-        raise Usage(f"{link} names the git folder {git}, which is missing or cannot be read", hint="if the repository was moved: git worktree repair")
+        raise Usage(
+            f"{link} names the git folder {git}, which is missing or cannot be read",
+            hint="if the repository was moved: git worktree repair",
+        )
     return git.resolve()
 
 
 def _is_git_folder(folder: Path) -> bool:
     """Return whether a folder is a repository, or the part of one that belongs to a linked work tree."""
-    return os.path.lexists(folder / "HEAD") and (os.path.isdir(folder / "objects") or os.path.isfile(folder / "commondir"))
+    return os.path.lexists(folder / "HEAD") and (
+        os.path.isdir(folder / "objects") or os.path.isfile(folder / "commondir")
+    )
 
 
 def common_folder(repository: Path) -> Path:
@@ -212,14 +233,19 @@ def list_tree(repository: Path, commit: str) -> list[Entry]:
         timer = threading.Timer(GIT_TIMEOUT_S, process.kill)
         timer.start()
         try:
-            # A few small trees that contain each other can list billions of files, so the limits apply while git writes.
+            # A few small trees that contain each other can list billions of files, so the limits apply while git
+            # writes.
             while piece := process.stdout.read(1 << 20):
                 pieces.append(piece)
                 count, size = count + piece.count(b"\0"), size + len(piece)
                 if size > LISTING_BYTES_MAX or count > ENTRIES_MAX:
-                    raise OurFault(f"the repository has more than {ENTRIES_MAX} files", hint="index a smaller repository")
+                    raise OurFault(
+                        f"the repository has more than {ENTRIES_MAX} files", hint="index a smaller repository"
+                    )
             if process.wait():
-                raise OurFault(f"git cannot list the files of the repository {repository}", hint="check the repository: git fsck")
+                raise OurFault(
+                    f"git cannot list the files of the repository {repository}", hint="check the repository: git fsck"
+                )
         finally:
             timer.cancel()
     lines = (line.partition("\t") for line in b"".join(pieces).decode(errors="surrogateescape").split("\0")[:-1])
@@ -253,7 +279,11 @@ def open_blobs(repository: Path) -> Iterator[BlobReader]:
 @contextmanager
 def _open_git(repository: Path, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
     process = subprocess.Popen(
-        _command(repository, *arguments), env=_environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+        _command(repository, *arguments),
+        env=_environment(),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
     )
     try:
         yield process
@@ -300,7 +330,9 @@ class BlobReader:
                 self._input.write("".join(f"{sha}\n" for sha in batch).encode("ascii"))
                 self._input.flush()
             except BrokenPipeError:
-                raise OurFault("git ended while the repository was read", hint="check the repository: git fsck") from None
+                raise OurFault(
+                    "git ended while the repository was read", hint="check the repository: git fsck"
+                ) from None
             for _ in batch:
                 yield self._receive()
 

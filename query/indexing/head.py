@@ -22,7 +22,9 @@ def read_head(root: Path, git: Path) -> tuple[str | None, Stamp]:
     looked up by the branch's name, so that a checkout in between cannot pass another branch off as this one.
     """
     common = common_folder(git)
-    files = file_states([git / "HEAD", *(folder / "reftable/tables.list" for folder in (git, common) if (folder / "reftable").is_dir())])
+    files = file_states(
+        [git / "HEAD", *(folder / "reftable/tables.list" for folder in (git, common) if (folder / "reftable").is_dir())]
+    )
     if (root / ".git").is_file():
         files |= file_states([root / ".git"])
     branch = head_branch(git)

@@ -25,7 +25,16 @@ STEPS_MAX = 2_000_000
 IGNORE_FILE = ".queryignore"
 ATTRIBUTES_FILE = ".gitattributes"
 _ATTRIBUTES = {"linguist-generated": "generated", "export-ignore": "export_ignored", "query-ignore": "ignored"}
-_CLASSES = {"digit": "0-9", "alpha": "a-zA-Z", "alnum": "a-zA-Z0-9", "upper": "A-Z", "lower": "a-z", "xdigit": "0-9a-fA-F", "space": " ", "blank": " "}
+_CLASSES = {
+    "digit": "0-9",
+    "alpha": "a-zA-Z",
+    "alnum": "a-zA-Z0-9",
+    "upper": "A-Z",
+    "lower": "a-z",
+    "xdigit": "0-9a-fA-F",
+    "space": " ",
+    "blank": " ",
+}
 _ATTRIBUTE_LINE = re.compile(r'(?:"((?:[^"\\]|\\.)*+)"|(\S+))(.*)')
 
 
@@ -99,7 +108,9 @@ def parse_pattern_untrusted(line: str, *, any_case: bool = False) -> Pattern | N
 
 
 def parse_ignore_line(line: str) -> Pattern | None:
-    """Parse a line of ``.queryignore``. A backslash before a letter escapes nothing: it separates folders, as on Windows."""
+    """Parse a line of ``.queryignore``. A backslash before a letter escapes nothing: it separates folders, as on
+    Windows.
+    """
     return parse_pattern_untrusted(re.sub(r"\\(?=\w|$)", "/", line), any_case=True)
 
 
@@ -107,7 +118,9 @@ def _glob(piece: str) -> str:
     """Translate the parts of git's globs that ``fnmatch`` lacks: backslashes, ``[^a]`` and named classes."""
     for name, members in _CLASSES.items():
         piece = piece.replace(f"[:{name}:]", members)
-    return re.sub(r"\\(.)|\[\^", lambda found: "[!" if not found[1] else f"[{found[1]}]" if found[1] in "*?[" else found[1], piece)
+    return re.sub(
+        r"\\(.)|\[\^", lambda found: "[!" if not found[1] else f"[{found[1]}]" if found[1] in "*?[" else found[1], piece
+    )
 
 
 def _parts(path: str) -> tuple[str, ...]:
@@ -115,7 +128,12 @@ def _parts(path: str) -> tuple[str, ...]:
 
 
 def _is_usable(line: str) -> bool:
-    return len(line) <= PATTERN_CHARS_MAX and line.count("/") < PATTERN_PARTS_MAX and "\0" not in line and "\ufffd" not in line
+    return (
+        len(line) <= PATTERN_CHARS_MAX
+        and line.count("/") < PATTERN_PARTS_MAX
+        and "\0" not in line
+        and "\ufffd" not in line
+    )
 
 
 class Exclusions:
@@ -133,7 +151,11 @@ class Exclusions:
         macros: dict[str, dict[str, bool]] = {}
         for path in sorted(files, key=lambda name: (name.count("/"), name)):
             base, text = _parts(path)[:-1], files[path]
-            lines = [line for line in map(str.strip, (text or "").replace("\ufeff", "").splitlines()) if line and line[0] != "#"]
+            lines = [
+                line
+                for line in map(str.strip, (text or "").replace("\ufeff", "").splitlines())
+                if line and line[0] != "#"
+            ]
             is_ignore_file = path.endswith(IGNORE_FILE)
             rows = [] if is_ignore_file else list(_attribute_lines(lines, macros))
             globs = lines if is_ignore_file else [glob for glob, _ in rows]
@@ -153,16 +175,22 @@ class Exclusions:
             path: Path of the file from the root of the repository.
 
         Returns:
-            ``ignored``, ``generated``, ``export_ignored``, ``bad_ignore_file`` or None. Deeper files and later lines take precedence.
+            ``ignored``, ``generated``, ``export_ignored``, ``bad_ignore_file`` or None. Deeper files and later lines
+            take precedence.
         """
         parts = _parts(path)
         folders = [parts[:depth] for depth in range(len(parts))]
-        if self._unreadable.intersection(folders) or sum(self._sizes[folder] for folder in folders) * len(parts) ** 2 > STEPS_MAX:
+        if (
+            self._unreadable.intersection(folders)
+            or sum(self._sizes[folder] for folder in folders) * len(parts) ** 2 > STEPS_MAX
+        ):
             return "bad_ignore_file"
         return "ignored" if self._is_ignored(parts) else self._attribute_reason(parts)
 
     def _is_ignored(self, parts: tuple[str, ...]) -> bool:
-        """Decide as git does, for the file and each folder above it; but ``!`` may name a path inside an ignored folder."""
+        """Decide as git does, for the file and each folder above it; but ``!`` may name a path inside an ignored
+        folder.
+        """
         ignored: set[int] = set()
         for depth in range(len(parts)):
             for pattern in self._ignores.get(parts[:depth], ()):
@@ -185,7 +213,9 @@ class Exclusions:
 
 
 def _attribute_lines(lines: list[str], macros: dict[str, dict[str, bool]]) -> Iterator[tuple[str, dict[str, bool]]]:
-    """Yield pattern and values of each line that sets a supported attribute; definitions of macros are added to ``macros``."""
+    """Yield pattern and values of each line that sets a supported attribute; definitions of macros are added to
+    ``macros``.
+    """
     for line in sorted(lines, key=lambda line: not line.startswith("[attr]")):
         found = _ATTRIBUTE_LINE.match(line)
         if not found or line.startswith("!"):
@@ -204,5 +234,9 @@ def _attribute_lines(lines: list[str], macros: dict[str, dict[str, bool]]) -> It
 
 def _unquoted(text: str) -> str:
     """Resolve the escapes of a pattern in quotes, where git writes bytes as octal numbers."""
-    raw = re.sub(rb'\\(?:([0-3][0-7]{2})|(["\\]))', lambda found: found[2] or bytes([int(found[1], 8)]), text.encode(errors="replace"))
+    raw = re.sub(
+        rb'\\(?:([0-3][0-7]{2})|(["\\]))',
+        lambda found: found[2] or bytes([int(found[1], 8)]),
+        text.encode(errors="replace"),
+    )
     return raw.decode(errors="replace")

@@ -1,6 +1,7 @@
 """Warnings about ``.queryignore`` files that do not keep out of an index what they seem to name.
 
-The indexer stores its findings in a small file, so that the node can repeat them without git. It imports this module, which stays light.
+The indexer stores its findings in a small file, so that the node can repeat them without git. It imports this module,
+which stays light.
 """
 
 from __future__ import annotations
@@ -36,7 +37,9 @@ def lines_digest(text: str) -> str:
 
 
 def store_findings(files: ProjectFiles, repository: str, digests: Mapping[str, str], findings: list[str]) -> None:
-    """Store the :func:`lines_digest` of each ignore file by its path, empty for one that was not indexed, and the findings about the commit."""
+    """Store the :func:`lines_digest` of each ignore file by its path, empty for one that was not indexed, and the
+    findings about the commit.
+    """
     write_json(files.ignores, {"repository": repository, "digests": dict(digests), "findings": findings})
 
 
@@ -44,7 +47,10 @@ def _work_tree_digest(path: str) -> str | None:
     """Return None for anything but a plain file."""
     from query.indexing.encoding import decode_untrusted
 
-    with suppress(OSError, ValueError), open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK | os.O_NOFOLLOW)) as file:
+    with (
+        suppress(OSError, ValueError),
+        open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK | os.O_NOFOLLOW)) as file,
+    ):
         if stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             decoded = decode_untrusted(data := file.read(FILE_BYTES_MAX))
             return lines_digest(decoded[0] if decoded else data.decode(errors="replace"))
@@ -56,7 +62,11 @@ def work_tree_files(repository: str, folders: Iterable[str]) -> list[str]:
     found: list[str] = []
     for folder in folders:
         with suppress(OSError, ValueError):
-            found += [os.path.join(folder, name) for name in sorted(os.listdir(os.path.join(repository, folder))) if _MISNAMED.fullmatch(name)]
+            found += [
+                os.path.join(folder, name)
+                for name in sorted(os.listdir(os.path.join(repository, folder)))
+                if _MISNAMED.fullmatch(name)
+            ]
     return found
 
 
@@ -77,10 +87,18 @@ def index_warnings(index_dir: Path, project: str) -> list[str]:
             state = "has changes that are" if digests.get(path) else "is"
             found.append(f"{path} {state} not in force: only the committed file counts; commit it, and index again")
     found = [one_line(str(text), 600) for text in (*found, *findings)]
-    return found if len(found) <= NAMED_MAX else [*found[:NAMED_MAX], f"{len(found) - NAMED_MAX} more lines of ignore files exclude nothing"]
+    return (
+        found
+        if len(found) <= NAMED_MAX
+        else [*found[:NAMED_MAX], f"{len(found) - NAMED_MAX} more lines of ignore files exclude nothing"]
+    )
 
 
 def stored_warnings(index_dir: Path) -> list[str]:
     """Return one warning of ``status`` for each index; it quotes no line, because the names in those are private."""
     projects = [project for project in indexed_projects(index_dir) if index_warnings(index_dir, project)]
-    return [f"the index of {project} may have files that {IGNORE_FILE} is meant to exclude; see: hivemesh query status {project}" for project in projects]
+    return [
+        f"the index of {project} may have files that {IGNORE_FILE} is meant to exclude; see: "
+        f"hivemesh query status {project}"
+        for project in projects
+    ]

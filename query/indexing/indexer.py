@@ -68,10 +68,17 @@ class IndexReport:
 
 
 def index_repository(
-    path: Path, project: str | None, index_dir: Path, progress: Progress | None = None, *, rebuild: bool = False,
-    follow: bool = False, on_wait: Callable[[], None] | None = None, vector_progress: Progress | None = None,
+    path: Path,
+    project: str | None,
+    index_dir: Path,
+    progress: Progress | None = None,
+    *,
+    rebuild: bool = False,
+    follow: bool = False,
+    on_wait: Callable[[], None] | None = None,
+    vector_progress: Progress | None = None,
     admit: Callable[[str, Path], None] | None = None,
-) -> IndexReport:  # fmt: skip
+) -> IndexReport:
     """Index the committed files of a repository.
 
     Args:
@@ -143,7 +150,10 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
         chosen = watched or (meta.repository, files.followed_branch(meta.repository))
         if branch and chosen == (meta.repository, branch) and stamp.commit not in ("", meta.commit):
             if not commit_of(git, meta.commit):
-                raise Usage(f"{root} lacks the indexed commit, so it may be another repository now; run there: hivemesh query index --project {project}")
+                raise Usage(
+                    f"{root} lacks the indexed commit, so it may be another repository now; run there: "
+                    f"hivemesh query index --project {project}"
+                )
             return _index(git, files, branch, stamp, began_s, None, rebuild=False)
         write_json(files.stamp, stamp)
         if chosen[1]:
@@ -177,7 +187,14 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
     """
     files = _existing(index_dir, project)
     with files.open_lock(on_wait):
-        for path in (vectors_path(index_dir, files.project), files.index, files.follow, files.stamp, files.ledger, files.ignores):
+        for path in (
+            vectors_path(index_dir, files.project),
+            files.index,
+            files.follow,
+            files.stamp,
+            files.ledger,
+            files.ignores,
+        ):
             remove_leftovers(path)
             _delete(path)
 
@@ -185,7 +202,9 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
 def _existing(index_dir: Path, project: str) -> ProjectFiles:
     files = ProjectFiles(index_dir, typed_project(project))
     if not files.index_state() and not os.path.exists(files.ledger):
-        raise Usage(f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status")
+        raise Usage(
+            f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status"
+        )
     return files
 
 
@@ -196,15 +215,32 @@ def _delete(path: Path) -> None:
 
 
 def _index(
-    git: Path, files: ProjectFiles, branch: str | None, stamp: Stamp, began_s: float, progress: Progress | None, *, rebuild: bool,
+    git: Path,
+    files: ProjectFiles,
+    branch: str | None,
+    stamp: Stamp,
+    began_s: float,
+    progress: Progress | None,
+    *,
+    rebuild: bool,
     vector_progress: Progress | None = None,
-) -> IndexReport:  # fmt: skip
+) -> IndexReport:
     for path in (files.index, files.ledger):
         remove_leftovers(path)
-    ledger, read = build_index(git, files, IndexMeta(files.project, stamp.commit, stamp.repository, 0), progress, rebuild=rebuild)
+    ledger, read = build_index(
+        git, files, IndexMeta(files.project, stamp.commit, stamp.repository, 0), progress, rebuild=rebuild
+    )
     write_json(files.stamp, stamp)
     warning = refresh_vectors(files.index_dir, files.project, vector_progress)
     return IndexReport(
-        files.project, stamp.commit, *ledger.counts(), round((time.monotonic() - began_s) * 1000), str(files.index), read,
-        stamp.repository, branch, files.followed_branch(stamp.repository), warning,
-    )  # fmt: skip
+        files.project,
+        stamp.commit,
+        *ledger.counts(),
+        round((time.monotonic() - began_s) * 1000),
+        str(files.index),
+        read,
+        stamp.repository,
+        branch,
+        files.followed_branch(stamp.repository),
+        warning,
+    )

@@ -101,8 +101,16 @@ class Ledger(NamedTuple):
         """Count the files and spans."""
         skipped, outcomes = Counter(self.left_out().values()), self.read.values()
         total = len(self.excluded) + len(outcomes)
-        dropped = Counter(limit=sum(one.over_limit for one in outcomes), secret=sum(len(one.secret_lines) for one in outcomes))
-        return Counts(total, total - skipped.total(), sum(one.spans for one in outcomes), dict(sorted(skipped.items())), dict(+dropped))
+        dropped = Counter(
+            limit=sum(one.over_limit for one in outcomes), secret=sum(len(one.secret_lines) for one in outcomes)
+        )
+        return Counts(
+            total,
+            total - skipped.total(),
+            sum(one.spans for one in outcomes),
+            dict(sorted(skipped.items())),
+            dict(+dropped),
+        )
 
 
 class Counts(NamedTuple):

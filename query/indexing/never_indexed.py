@@ -13,7 +13,9 @@ import unicodedata
 PATH_BYTES_MAX = 1_024
 """Bytes of a file's path; a file with a longer one is not indexed."""
 
-_DATA_EXTENSIONS = frozenset(("", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".txt", ".text", ".csv", ".xml", ".properties"))
+_DATA_EXTENSIONS = frozenset(
+    ("", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".txt", ".text", ".csv", ".xml", ".properties")
+)
 
 _FOLDERS = """
 .git .ssh .gnupg .aws .azure .gcloud .kube .docker .terraform .vagrant .password-store .claude .claudectl .codex .cursor
@@ -34,11 +36,16 @@ _DATA_NAMES = """
 secret* secrets* credential* token* cookies* *transcript* *[-_.]secret.* *[-_.]secrets.* *[-_.]token.* *[-_.]credentials.* creds.*
 key.* keys.* *apikey* *api[-_]key* *private[-_]key* *access[-_]key* *license[-_]key* *recovery[-_]code* *backup[-_]code*
 mnemonic.* *seed[-_]phrase* wallet.* pass.* pw.* pwd.* passwd.* logins.* env.* *.env.* *.log.* *.pem.* *.key.*
-"""
+"""  # noqa: E501
 _DOCS_FOLDERS = frozenset(("doc", "docs"))
-"""Folders in whose subfolders a text file that is named after passwords is a page about them; elsewhere it counts as a list of them."""
+"""Folders in whose subfolders a text file that is named after passwords is a page about them; elsewhere it counts as a
+list of them.
+"""
 
-_HIDDEN = re.compile("[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f\ufe00-\ufe0f\ufeff]")
+_HIDDEN = re.compile(
+    "[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f\ufe00-\ufe0f"
+    "\ufeff]"
+)
 
 
 def _one_of(patterns: str) -> re.Pattern[str]:

@@ -24,9 +24,13 @@ PARSE_CPU_S_MAX = 20.0
 PROCESSES_MAX = 4
 """Parser processes of one run."""
 AHEAD = 64
-"""Files that are handed to the parsers before the first result is taken; also the files that justify one more process."""
+"""Files that are handed to the parsers before the first result is taken; also the files that justify one more process.
+"""
 
-_CODE = "import sys; sys.path[:] = sys.argv[2:]; from query.indexing import parser_process as p; p.serve(float(sys.argv[1]))"
+_CODE = (
+    "import sys; sys.path[:] = sys.argv[2:]; from query.indexing import parser_process as p; "
+    "p.serve(float(sys.argv[1]))"
+)
 _HINT = "install HiveMesh again; an existing index stays in use"
 
 _Reply = queue.SimpleQueue[Screened | OurFault]
@@ -96,7 +100,9 @@ class _Parser:
         paths = [str(Path(__file__).parents[2]), *filter(None, sys.path)]
         words = [sys.executable, "-I", "-S", "-c", _CODE, str(PARSE_CPU_S_MAX), *paths]
         try:
-            self._process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+            self._process = subprocess.Popen(
+                words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+            )
         except OSError as error:
             raise OurFault(f"the parser cannot be started: {error.strerror}") from None
         assert self._process.stdin
@@ -131,7 +137,9 @@ class _Parser:
             found = json.loads(self._output.readline())
             if isinstance(found, str):
                 raise OurFault(f"a parser is not installed: {found}", hint=_HINT)
-            spans = [Span(kind, heading, tuple(trail), start, end) for kind, heading, trail, start, end in found["spans"]]
+            spans = [
+                Span(kind, heading, tuple(trail), start, end) for kind, heading, trail, start, end in found["spans"]
+            ]
             return Screened(**found | {"spans": spans})
         except (OSError, ValueError, TypeError, KeyError):
             return Screened("parser_timeout" if self._stop() == -signal.SIGPROF else "parser_crashed")

@@ -39,7 +39,10 @@ def serve(cpu_s_max: float) -> None:
             _send(str(error))
             return
         _set_timers(0)
-        _send(found._asdict() | {"spans": [(span.kind, span.heading, span.trail, span.start, span.end) for span in found.spans]})
+        _send(
+            found._asdict()
+            | {"spans": [(span.kind, span.heading, span.trail, span.start, span.end) for span in found.spans]}
+        )
 
 
 def _set_timers(cpu_s: float) -> None:

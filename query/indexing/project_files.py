@@ -1,4 +1,6 @@
-"""Files that belong to one project's index, and the lock for changing them. The node imports this module, so it stays light."""
+"""Files that belong to one project's index, and the lock for changing them. The node imports this module, so it stays
+light.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,9 @@ from query.search.stale import file_states, stamp_path
 
 
 class ProjectFiles:
-    """Paths of a project's files. The outsiders' server can read ``index`` and ``stamp``; the others are in a folder beside theirs."""
+    """Paths of a project's files. The outsiders' server can read ``index`` and ``stamp``; the others are in a folder
+    beside theirs.
+    """
 
     def __init__(self, index_dir: Path, project: str) -> None:
         self.index_dir, self.project = index_dir, project
@@ -32,7 +36,9 @@ class ProjectFiles:
         return file_states([self.index])[str(self.index)]
 
     def followed_branch(self, repository: str) -> str | None:
-        """Return the full name of the branch whose commits the node indexes, if the owner chose one in this repository."""
+        """Return the full name of the branch whose commits the node indexes, if the owner chose one in this
+        repository.
+        """
         match read_json(self.follow):
             case [chosen, str(branch)] if chosen == repository:
                 return branch
@@ -58,13 +64,19 @@ class ProjectFiles:
                 yield
         except OSError as error:
             place = error.filename or self.index_dir
-            raise OurFault(f"{place} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from error
+            raise OurFault(
+                f"{place} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
+            ) from error
 
 
 def indexed_projects(index_dir: Path) -> list[str]:
     """List the projects that have an index, in order."""
     try:
-        return sorted(name.removesuffix(".db") for name in os.listdir(index_dir) if name.endswith(".db") and not name.startswith("."))
+        return sorted(
+            name.removesuffix(".db")
+            for name in os.listdir(index_dir)
+            if name.endswith(".db") and not name.startswith(".")
+        )
     except OSError:
         return []
 
@@ -78,7 +90,9 @@ def read_json(path: Path) -> Any:
 
 
 def write_json(path: Path, value: object, *, durable: bool = False) -> None:
-    """Replace a private file atomically; ``durable`` waits for the disk, which a file that can be made again does not need."""
+    """Replace a private file atomically; ``durable`` waits for the disk, which a file that can be made again does not
+    need.
+    """
     aside = path.with_name(f".{path.name}.{os.getpid()}.new")
     try:
         with open(aside, "w", encoding="ascii", opener=_private) as file:

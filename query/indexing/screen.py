@@ -67,5 +67,7 @@ def _split(data: bytes, spans: list[Span]) -> tuple[list[Span], list[Span]]:
 
 def _around(data: bytes, spans: list[Span]) -> str:
     """Return the whole lines of all spans and of their context."""
-    lines = merged((data.rfind(b"\n", 0, max(0, span.start - CONTEXT_BYTES)) + 1, line_end(data, span.end)) for span in spans)
+    lines = merged(
+        (data.rfind(b"\n", 0, max(0, span.start - CONTEXT_BYTES)) + 1, line_end(data, span.end)) for span in spans
+    )
     return b"".join(data[start:end] for start, end in lines).decode()

@@ -74,51 +74,65 @@ _SHAPES = [
     r"pbkdf2_sha[0-9]{1,3}\$[0-9]{1,9}\$[A-Za-z0-9+/$=]{28,200}",
 ]
 _KNOWN = r"(?<![A-Za-z0-9])(?=[!-~]{15})(?:" + "|".join(_SHAPES) + ")"
-_KEY_BLOCK = re.compile(r"----[- ]BEGIN (?:[A-Z0-9]{1,20} ){0,4}(?:PRIVATE KEY(?: BLOCK)?|OpenVPN Static key V1)[- ]----|-User-Key-File-[0-9]:")
+_KEY_BLOCK = re.compile(
+    r"----[- ]BEGIN (?:[A-Z0-9]{1,20} ){0,4}(?:PRIVATE KEY(?: "
+    r"BLOCK)?|OpenVPN Static key V1)[- ]----|-User-Key-File-[0-9]:"
+)
 _KEY_BLOCK_END = re.compile(r"-----END (?:[A-Z0-9]{1,20} ){0,4}PRIVATE KEY(?: BLOCK)?-----")
 KEY_BLOCK_CHARS_MAX = 20_000
 """Characters after the start of a private key that are left out if its end is missing."""
 _IN_ADDRESS = r"(?i)[a-z][a-z0-9+.-]{1,20}://[^\s/:@'\"<>{}$]{0,100}:([^\s/'\"`]{3,200})@"
 _AUTHORIZATION = r"(?i)\b(?:bearer|basic|token)\s+([A-Za-z0-9+/_.~-]{20,500}={0,2})"
 _NAMED = (
-    r"(?i)(?=[acepst])(?:passw(?:or)?d|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|auth[_-]?key"
+    r"(?i)(?=[acepst])(?:passw(?:or)?d|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|"
+    r"auth[_-]?key"
     r"|signing[_-]?key|encryption[_-]?key|client[_-]?secret|credentials?)[\w-]{0,40}[\"'`]?\s{0,4}(?::=|=>|[:=])\s{0,4}"
     r"(?:\(\s{0,4})?[brfu]{0,2}([\"'`]?)([^\s\"'`]{8,500})\1"
 )
 _TYPED = (
-    r"(?:(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?<!BY)(?<!COM)(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSPHRASE|SECRET|TOKEN|API_?KEY)=(?![\"'`/~.])"
+    r"(?:(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?<!BY)(?<!COM)(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSPHRASE|SECRET|TOKEN|"
+    r"API_?KEY)=(?![\"'`/~.])"
     r"|\s(?:-u|--user)[ =][\"']?(?![0-9]{1,5}:[0-9]{1,5}\b)[^\s:\"'<>$/-][^\s:\"'<>$/]{0,63}:(?!//)"
-    r"|\b(?:PASSWORD|password|IDENTIFIED BY|identified by)\s{1,4}(?=['\"])|\bsshpass\s{1,4}-p\s{0,4}|\bmysql[a-z]{0,8}\s[^\n|;&]{0,160}?(?<=\s)-p"
+    r"|\b(?:PASSWORD|password|IDENTIFIED BY|identified "
+    r"by)\s{1,4}(?=['\"])|\bsshpass\s{1,4}-p\s{0,4}|\bmysql[a-z]{0,8}\s[^\n|;&]{0,160}?(?<=\s)-p"
     r"|\bpass:(?=\S))([\"']?)([^\s\"'`]{4,200})\1"
 )
 """Places where people type passwords: any value there counts as a secret, except a placeholder."""
 _LIKELY = (
-    r"(?:\b[Xx]-[A-Za-z-]{0,24}?(?:[Aa]uth|[Kk]ey|[Tt]oken|[Ss]ecret)[A-Za-z-]{0,16}:\s{0,4}|[?&](?:key|sig|signature|token|secret|password)="
-    r"|(?<![\w-])--?(?:pass|pw|password|passphrase|token|secret|api-key)[ =]{1,4}|(?<![A-Za-z])(?:[a-z0-9_]{0,24}_)?(?:pass|pw)="
+    r"(?:\b[Xx]-[A-Za-z-]{0,24}?(?:[Aa]uth|[Kk]ey|[Tt]oken|[Ss]ecret)[A-Za-z-]{0,16}:\s{0,4}|[?&](?:key|sig|signature|"
+    r"token|secret|password)="
+    r"|(?<![\w-])--?(?:pass|pw|password|passphrase|token|secret|api-key)[ "
+    r"=]{1,4}|(?<![A-Za-z])(?:[a-z0-9_]{0,24}_)?(?:pass|pw)="
     r"|\blogin\s{1,4}\S{1,64}\s{1,4}password\s{1,4})([\"']?)([^\s\"'`&]{6,200})"
 )
 """Places where a value counts as a secret if it contains both letters and digits."""
 _LITERAL = (
-    r"(?:(?i:passw(?:or)?d|passphrase|\bpwd)|(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?:TOKEN|SECRET|API_?KEY))[\"'`]?\s{0,4}(?::=|=>|[:=])\s{0,4}"
+    r"(?:(?i:passw(?:or)?d|passphrase|\bpwd)|(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?:TOKEN|SECRET|API_?KEY))[\"'`]?\s{0,"
+    r"4}(?::=|=>|[:=])\s{0,4}"
     r"[brfu]{0,2}([\"'])((?:(?!\1)[^\\\n]|\\.){4,200})\1"
 )
 """Places where any quoted value counts as a secret if it is a single word."""
 _ASSIGNED = (
-    r"(?i)(?=[apst_-])(?:passw(?:or)?d|passphrase|secret|token|[_-](?:key|pass|pwd?|auth)|(?:api|access|secret|private) ?key)(?:\[\])?[\"'`*]{0,3}"
-    r"(?:(?:\??:[ \t]{0,4}[\w&'\[\]|. ]{1,32}?| string)?[ \t]{0,40}[:?+]{0,2}=|[ \t]{0,40}[:|>\uff1a]\*{0,2}| is:?|[ \t](?=[ \t]{0,40}\"))"
+    r"(?i)(?=[apst_-])(?:passw(?:or)?d|passphrase|secret|token|[_-](?:key|pass|pwd?|auth)|(?:api|access|secret|"
+    r"private) ?key)(?:\[\])?[\"'`*]{0,3}"
+    r"(?:(?:\??:[ \t]{0,4}[\w&'\[\]|. ]{1,32}?| string)?[ \t]{0,40}[:?+]{0,2}=|[ \t]{0,40}[:|>\uff1a]\*{0,2}| is:?|[ "
+    r"\t](?=[ \t]{0,40}\"))"
     r"[ \t]{0,40}(?:b?[\"'`])?([!#-&(-;=?-_a-~]{6,200})"
 )
 """Values after a name in YAML, Makefiles, XML, tables, sentences, ``#define`` and declarations with a type."""
 _OPTION = (
     r"(?:\b(?:login|twine|redis-cli|codecov|publish|nuget|mongo[a-z]{0,8}|sqlcmd)\b[^\n|;&]{0,160}? -[pPatk]"
-    r"|--[a-z-]{0,24}(?:auth|token|password|secret|api-?key)|_auth(?:Token)?|-(?:store|key)pass)[ =]{1,4}[\"'\\]{0,2}([^\s\"'`&\\]{6,200})"
+    r"|--[a-z-]{0,24}(?:auth|token|password|secret|api-?key)|_auth(?:Token)?|-(?:store|key)pass)[ "
+    r"=]{1,4}[\"'\\]{0,2}([^\s\"'`&\\]{6,200})"
 )
 """Options with which scripts and CI jobs log in."""
 _AS_USER = r"://([A-Za-z0-9_-]{20,200})(?::[\w-]{0,20})?@"
 """A token in the place of a URL's user."""
 _PLACEHOLDER = re.compile(
-    r"[<>{}()\[\]*]|\$[A-Za-z_{(]|\.\.\.|x{4}|your|example|sample|dummy|placeholder|changeme|change-me|redacted|insert|replace|"
-    r"123456|abcdef|foobar|passw|secret|\A(?:none|null|true|false|self|os|env|settings|config|str|string|token|pass|pw|pwd|api_?key|user"
+    r"[<>{}()\[\]*]|\$[A-Za-z_{(]|\.\.\.|x{4}|your|example|sample|dummy|placeholder|changeme|change-me|redacted|"
+    r"insert|replace|"
+    r"123456|abcdef|foobar|passw|secret|\A(?:none|null|true|false|self|os|env|settings|config|str|string|token|pass|"
+    r"pw|pwd|api_?key|user"
     r"|bearer|basic|hidden|test|required|optional)\b",
     re.IGNORECASE,
 )
@@ -126,7 +140,10 @@ _CODE_WORD = re.compile(r"[A-Za-z_]+(?:[._/-][A-Za-z_]+)*[,;:.]*\Z")
 _WHOLE_CHARS_MIN = 24
 """Characters from which a value counts as complete, so that dots after it end the sentence. A shorter value that ends
 with dots was abbreviated by its author and is no secret."""
-_TECHNICAL = re.compile(r"(?i)https?://|[&:]|(?:base|sha|utf|u?int|float|md|argon|pbkdf|oauth|ed|rsa|aes|x)-?[0-9]{1,5}[a-z_-]{0,16}[,;.]?\Z")
+_TECHNICAL = re.compile(
+    r"(?i)https?://|[&:]|(?:base|sha|utf|u?int|float|md|argon|pbkdf|oauth|ed|rsa|aes|x)-?[0-9]{1,5}[a-z_-]{0,16}[,"
+    r";.]?\Z"
+)
 """Links, references, and names of types and algorithms, which have digits without being passwords."""
 _CONSTANT = re.compile(r"[A-Z_]{1,40}[,;.)]?\Z")
 ENTROPY_BITS_MIN = 3.0
@@ -136,10 +153,22 @@ _RULES: tuple[tuple[str, list[bytes], Callable[[re.Match[str]], object]], ...] =
     (_IN_ADDRESS, [b"://"], lambda match: not _PLACEHOLDER.search(match[1])),
     (_AS_USER, [b"://"], lambda match: _is_random(match[1])),
     (_AUTHORIZATION, b"bearer basic token".split(), lambda match: _is_random(match[1])),
-    (_NAMED, _NAME_WORDS.split(), lambda match: _is_random(match[2]) or (match[1] and _is_password(match[2], match[0]))),
+    (
+        _NAMED,
+        _NAME_WORDS.split(),
+        lambda match: _is_random(match[2]) or (match[1] and _is_password(match[2], match[0])),
+    ),
     (_TYPED, b"pass pw secret token key= -u identified mysql".split(), lambda match: _is_chosen(match[2])),
-    (_LIKELY, b"x- key= -key sig= signature= token secret pass pw login".split(), lambda match: _is_chosen(match[2]) and _is_mixed(match[2])),
-    (_LITERAL, b"pass pwd token secret apikey api_key".split(), lambda match: " " not in match[2] and _is_chosen(match[2])),
+    (
+        _LIKELY,
+        b"x- key= -key sig= signature= token secret pass pw login".split(),
+        lambda match: _is_chosen(match[2]) and _is_mixed(match[2]),
+    ),
+    (
+        _LITERAL,
+        b"pass pwd token secret apikey api_key".split(),
+        lambda match: " " not in match[2] and _is_chosen(match[2]),
+    ),
     (_ASSIGNED, _NAME_WORDS.split(), lambda match: _is_assigned(match[1], match[0])),
     (_OPTION, [b" -", b"_auth"], lambda match: _is_chosen(match[1]) and _is_mixed(match[1])),
 )
@@ -229,7 +258,9 @@ def _is_password(value: str, whole: str) -> bool:
 
 
 def _is_assigned(value: str, whole: str) -> bool:
-    """Return whether a value of _ASSIGNED is a secret: random, or letters and digits after a password's or a variable's name."""
+    """Return whether a value of _ASSIGNED is a secret: random, or letters and digits after a password's or a variable's
+    name.
+    """
     if not _is_chosen(value) or _TECHNICAL.match(value):
         return False
     if re.match(r"(?i:[_-]?p[aw])|TOKEN|SECRET|API", whole):

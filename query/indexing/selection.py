@@ -1,4 +1,6 @@
-"""Selection of the files to index by their tree entries: allowed by kind, then denied by path and by the repository's own rules."""
+"""Selection of the files to index by their tree entries: allowed by kind, then denied by path and by the repository's
+own rules.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ def rule_files(entries: Sequence[Entry]) -> dict[str, str]:
     return {path: f"{mode} {sha}" for mode, sha, path in named if path.rpartition("/")[2] in _RULE_FILES}
 
 
-def excluded_files(entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader, old: Ledger | None) -> dict[str, str]:
+def excluded_files(
+    entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader, old: Ledger | None
+) -> dict[str, str]:
     """Return the reason for each file that is left out whatever it contains.
 
     Args:
@@ -62,7 +66,10 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
 
     def reason_of(path: str) -> str | None:
         if time.process_time() > end_s:
-            raise OurFault("the repository's ignore patterns take too long to match", hint="shorten .queryignore and .gitattributes")
+            raise OurFault(
+                "the repository's ignore patterns take too long to match",
+                hint="shorten .queryignore and .gitattributes",
+            )
         if path_text_untrusted(path.encode(errors="surrogateescape")) is None:
             return "path"
         if is_denied(path):
@@ -77,7 +84,9 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
 
 
 def rule_texts(rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str | None]:
-    """Read the ignore and attributes files; None for one that cannot be read. Git ignores attributes files that are links."""
+    """Read the ignore and attributes files; None for one that cannot be read. Git ignores attributes files that are
+    links.
+    """
     from query.indexing.encoding import decode_untrusted
 
     texts: dict[str, str | None] = {}

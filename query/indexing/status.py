@@ -52,7 +52,9 @@ def _left_out(ledger: Ledger) -> list[dict[str, Any]]:
         rows.append({"path": _printable(path), "reason": reason} | ({"cause": cause} if cause else {}))
     for path, outcome in sorted(ledger.read.items()):
         if outcome.secret_lines:
-            rows.append({"path": path, "reason": "secret", "spans": len(outcome.secret_lines), "lines": outcome.secret_lines})
+            rows.append(
+                {"path": path, "reason": "secret", "spans": len(outcome.secret_lines), "lines": outcome.secret_lines}
+            )
         if outcome.over_limit:
             rows.append({"path": path, "reason": "limit", "spans": outcome.over_limit, "lines": []})
     return rows

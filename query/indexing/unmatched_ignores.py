@@ -9,31 +9,42 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
 from query.indexing.git_source import BlobReader, Entry
-from query.indexing.ignore_warnings import (
-    IGNORE_FILE,
-    is_misnamed,
-    lines_digest,
-    store_findings,
-    work_tree_files,
-)
+from query.indexing.ignore_warnings import IGNORE_FILE, is_misnamed, lines_digest, store_findings, work_tree_files
 from query.indexing.project_files import ProjectFiles
 from query.indexing.selection import rule_texts
 
 CHECK_CPU_S_MAX = 5.0
 """Processor seconds for the check; the lines after them are reported as not checked."""
 FOLDERS_MAX = 5_000
-"""Folders of the work tree in which an ignore file that is not committed is looked for, those nearest to the top first."""
+"""Folders of the work tree in which an ignore file that is not committed is looked for, those nearest to the top first.
+"""
 FILES_MAX = 100
 """Ignore files that are compared with the work tree, and findings that are stored."""
 
 
-def check_ignores(files: ProjectFiles, repository: str, entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader) -> None:
-    """Check the ignore files of a commit and of the work tree, and store the result for :mod:`query.indexing.ignore_warnings`."""
+def check_ignores(
+    files: ProjectFiles, repository: str, entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader
+) -> None:
+    """Check the ignore files of a commit and of the work tree, and store the result for
+    :mod:`query.indexing.ignore_warnings`.
+    """
     paths = [entry.path for entry in entries]
-    texts = {path: text or "" for path, text in rule_texts({path: one for path, one in rules.items() if path.endswith(IGNORE_FILE)}, blobs).items()}
+    texts = {
+        path: text or ""
+        for path, text in rule_texts(
+            {path: one for path, one in rules.items() if path.endswith(IGNORE_FILE)}, blobs
+        ).items()
+    }
     above = {path.rpartition("/")[0] for path in paths}
-    folders = {"/".join(parts[:depth]) for parts in (folder.split("/") for folder in above if ".." not in folder.split("/")) for depth in range(len(parts) + 1)}
-    here = work_tree_files(repository, sorted((one for one in folders if one[:1] != "/"), key=lambda one: (one.count("/"), one))[:FOLDERS_MAX])
+    folders = {
+        "/".join(parts[:depth])
+        for parts in (folder.split("/") for folder in above if ".." not in folder.split("/"))
+        for depth in range(len(parts) + 1)
+    }
+    here = work_tree_files(
+        repository,
+        sorted((one for one in folders if one[:1] != "/"), key=lambda one: (one.count("/"), one))[:FOLDERS_MAX],
+    )
     digests = {path: lines_digest(texts.get(path, "")) for path in here[:FILES_MAX]}
     findings = [
         f"{path} excludes nothing: name it {IGNORE_FILE}, commit it, and index again"
@@ -44,11 +55,16 @@ def check_ignores(files: ProjectFiles, repository: str, entries: Sequence[Entry]
 
 
 def unmatched_lines(texts: Mapping[str, str], paths: Sequence[str]) -> Iterator[str]:
-    """Yield a sentence for each line that excludes none of some files, given the text of each ignore file by its path."""
+    """Yield a sentence for each line that excludes none of some files, given the text of each ignore file
+    by its path.
+    """
     end_s = time.process_time() + CHECK_CPU_S_MAX
     for file, text in texts.items():
         folder = file.removesuffix(IGNORE_FILE)
-        below = _Files([unicodedata.normalize("NFC", path.removeprefix(folder)) for path in paths if path.startswith(folder)], end_s)
+        below = _Files(
+            [unicodedata.normalize("NFC", path.removeprefix(folder)) for path in paths if path.startswith(folder)],
+            end_s,
+        )
         for number, line in enumerate(map(str.strip, text.replace("\ufeff", "").splitlines()), 1):
             try:
                 if not line or line[0] in "#!" or below.match(line):
@@ -57,7 +73,9 @@ def unmatched_lines(texts: Mapping[str, str], paths: Sequence[str]) -> Iterator[
             except TimeoutError:
                 yield f"{file} was not checked from line {number} on, because that takes too long"
                 return
-            yield f"{file}, line {number}: `{line[:100]}` matches no file" + (f"; write {' and '.join(f'`{one}`' for one in meant)}" if meant else "")
+            yield f"{file}, line {number}: `{line[:100]}` matches no file" + (
+                f"; write {' and '.join(f'`{one}`' for one in meant)}" if meant else ""
+            )
 
 
 class _Files:
@@ -65,9 +83,7 @@ class _Files:
         self._paths, self._end_s = [(path.lower(), path) for path in paths], end_s
 
     def match(self, line: str) -> bool:
-        from query.indexing.ignore_files import (
-            parse_ignore_line,  # Only a repository with an ignore file needs it.
-        )
+        from query.indexing.ignore_files import parse_ignore_line  # Only a repository with an ignore file needs it.
 
         if (pattern := parse_ignore_line(line)) is None:
             return False
@@ -83,7 +99,9 @@ class _Files:
 
 
 def _meant(line: str, folder: str) -> list[str]:
-    """Read a line as people write it elsewhere: with a comment, quotes, a bullet, braces or commas, or from the top of the repository."""
+    """Read a line as people write it elsewhere: with a comment, quotes, a bullet, braces or commas, or from the top of
+    the repository.
+    """
     line = re.sub(r"^[-*] +", "", re.split(r"\s(?:#|//)", line[:256])[0].strip())
     if found := re.search(r"\{([^{}]*)\}", line):
         pieces = [line[: found.start()] + one.strip() + line[found.end() :] for one in found[1].split(",")]

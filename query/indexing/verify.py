@@ -60,7 +60,9 @@ def citations_untrusted(data: bytes) -> list[Citation]:
     except (ValueError, RecursionError):
         raise Usage("the input is not JSON", hint=_HINT) from None
     if not 0 < len(found) <= CITATIONS_MAX:
-        raise Usage(f"the input has more than {CITATIONS_MAX} citations" if found else "the input has no citation", hint=_HINT)
+        raise Usage(
+            f"the input has more than {CITATIONS_MAX} citations" if found else "the input has no citation", hint=_HINT
+        )
     return found
 
 
@@ -75,9 +77,14 @@ def _collect(value: Any) -> Iterator[Citation]:
 def _citation(value: Any, text: Any) -> Citation:
     match value:
         case {
-            "project": str(project), "commit": str(commit), "path": str(path), "blob": str(blob), "lines": [int(first), int(last)],
-            "bytes": [int(start), int(end)], "sha256": str(digest),
-        } if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", commit) and 0 <= start < end and isinstance(text, str | None):  # fmt: skip
+            "project": str(project),
+            "commit": str(commit),
+            "path": str(path),
+            "blob": str(blob),
+            "lines": [int(first), int(last)],
+            "bytes": [int(start), int(end)],
+            "sha256": str(digest),
+        } if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", commit) and 0 <= start < end and isinstance(text, str | None):
             return Citation(project, commit, path, blob, (first, last), (start, end), digest, text)
     raise Usage("a citation needs a valid project, commit, path, blob, lines, bytes and sha256", hint=_HINT)
 
@@ -86,8 +93,12 @@ def stored_citations(path: Path) -> Iterator[Citation]:
     """Yield the citation and text of every span of an index file."""
     with closing(Index(path)) as index:
         for number, name, blob in _rows(index, "SELECT id, path, sha FROM blob"):
-            for l0, l1, b0, b1, digest, text in _rows(index, "SELECT l0, l1, b0, b1, sha256, text FROM span WHERE blob = ?", number):
-                yield Citation(index.meta.project, index.meta.commit, name, blob, (l0, l1), (b0, b1), digest.hex(), text)
+            for l0, l1, b0, b1, digest, text in _rows(
+                index, "SELECT l0, l1, b0, b1, sha256, text FROM span WHERE blob = ?", number
+            ):
+                yield Citation(
+                    index.meta.project, index.meta.commit, name, blob, (l0, l1), (b0, b1), digest.hex(), text
+                )
 
 
 def _rows(index: Index, statement: str, *values: int) -> list[Any]:
@@ -104,7 +115,9 @@ def verify(git: Path, citations: Iterable[Citation]) -> Iterator[tuple[Citation,
         for commit, of_commit in itertools.groupby(citations, lambda one: one.commit):
             tree = {path: sha for _, sha, path in list_tree(git, commit)} if commit_of(git, commit) == commit else None
             for (path, sha), of_file in itertools.groupby(of_commit, lambda one: (one.path, one.blob)):
-                problem = "commit" if tree is None else "path" if path not in tree else "blob" if tree[path] != sha else None
+                problem = (
+                    "commit" if tree is None else "path" if path not in tree else "blob" if tree[path] != sha else None
+                )
                 blob = None if problem else blobs.read(sha)
                 decoded = decode_untrusted(blob) if blob else None
                 for one in of_file:

@@ -96,11 +96,15 @@ def write_index(path: Path, meta: IndexMeta, files: Iterable[IndexedFile]) -> in
 
 
 def update_index(path: Path, meta: IndexMeta, removed: Collection[str], files: Iterable[IndexedFile]) -> int:
-    """Replace an index by one without any byte of the removed paths, and with further files; see :func:`write_index`."""
+    """Replace an index by one without any byte of the removed paths, and with further files; see
+    :func:`write_index`.
+    """
 
     def change(connection: Connection) -> int:
         # FTS5's secure-delete keeps removed terms as the keys of pages. Merging all segments does not, and is as fast.
-        tables = [name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")]
+        tables = [
+            name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")
+        ]
         for table in tables:
             connection.execute(f"INSERT INTO {table}({table}, rank) VALUES('secure-delete', 0)")
         for name in removed:
@@ -120,9 +124,13 @@ def _fill(connection: Connection, meta: IndexMeta, files: Iterable[IndexedFile],
     terms.finish(connection, is_new=is_new)
     spans: int = connection.execute("SELECT count(*) FROM span").get
     values = {
-        "format": str(FORMAT), "project": meta.project, "commit": meta.commit, "repository": meta.repository, "spans": str(spans),
+        "format": str(FORMAT),
+        "project": meta.project,
+        "commit": meta.commit,
+        "repository": meta.repository,
+        "spans": str(spans),
         "terms": str(terms.TERMS_VERSION),
-    }  # fmt: skip
+    }
     connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", sorted(values.items()))
     return spans
 
@@ -131,21 +139,36 @@ def _add_file(connection: Connection, number: int, file: IndexedFile) -> None:
     connection.execute("INSERT INTO blob VALUES(?, ?, ?)", (number, file.path, file.sha))
     data = file.data if file.encoding == "utf-8" else file.data.decode(file.encoding).encode()
     table = LineTable(data)
-    positions = blob_positions(data, file.encoding, (position for span in file.spans for position in (span.start, span.end)))
+    positions = blob_positions(
+        data, file.encoding, (position for span in file.spans for position in (span.start, span.end))
+    )
     for row, span in enumerate(file.spans, number * FILE_SPANS_MAX):
         text, trail = data[span.start : span.end].decode(), TRAIL_MARK.join(span.trail)
         start, end = positions[span.start], positions[span.end]
         prior = terms.add_span(connection, row, _span_text(file.path, span.kind, span.heading, trail, start, text))
         connection.execute(
             "INSERT INTO span VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (row, number, span.kind, span.heading, trail, start, end, *table.lines(span.start, span.end),
-             hashlib.sha256(file.data[start:end]).digest(), prior, text),
-        )  # fmt: skip
+            (
+                row,
+                number,
+                span.kind,
+                span.heading,
+                trail,
+                start,
+                end,
+                *table.lines(span.start, span.end),
+                hashlib.sha256(file.data[start:end]).digest(),
+                prior,
+                text,
+            ),
+        )
 
 
 def _remove_file(connection: Connection, path: str) -> None:
     number = connection.execute("SELECT id FROM blob WHERE path = ?", (path,)).get
-    for row, *stored in list(connection.execute("SELECT id, kind, heading, trail, b0, text FROM span WHERE blob = ? ORDER BY id", (number,))):
+    for row, *stored in list(
+        connection.execute("SELECT id, kind, heading, trail, b0, text FROM span WHERE blob = ? ORDER BY id", (number,))
+    ):
         terms.remove_span(connection, row, _span_text(path, *stored))
     connection.execute("DELETE FROM span WHERE blob = ?", (number,))
     connection.execute("DELETE FROM blob WHERE id = ?", (number,))

@@ -51,9 +51,17 @@ def answer(
     answers = [cited(index.meta, quote) for quote in found.quotes]
     topics = [topic_of(quote) for quote in found.nearest]
     body: dict[str, Any] = {
-        "status": "ok", "answers": answers, "took_ms": 0, "index_commit": index.meta.commit, "stale": stale, "next_cursor": None,
-        "budget": budget, "topics": topics, "corrections": found.corrections, "untrusted": True,
-    }  # fmt: skip
+        "status": "ok",
+        "answers": answers,
+        "took_ms": 0,
+        "index_commit": index.meta.commit,
+        "stale": stale,
+        "next_cursor": None,
+        "budget": budget,
+        "topics": topics,
+        "corrections": found.corrections,
+        "untrusted": True,
+    }
     first = found.quotes[0] if answers else None
     while True:
         if cursor_of is not None and (found.has_more or max(len(answers), 1) < len(found.quotes)):
@@ -74,7 +82,9 @@ def topic_of(quote: Quote) -> dict[str, Any]:
 
 
 def _fits(body: dict[str, Any], bytes_max: int) -> bool:
-    """Check the size with blanks and ASCII escapes. They at most triple the compact form, except for DEL, and that is far faster to make."""
+    """Check the size with blanks and ASCII escapes. They at most triple the compact form, except for DEL, and that is
+    far faster to make.
+    """
     compact = msgspec.json.encode(body)
     return (3 * len(compact) <= bytes_max and b"\x7f" not in compact) or len(json.dumps(body)) <= bytes_max
 
@@ -91,7 +101,9 @@ def _shortened(quote: Quote) -> Quote:
     text = quote.text[: end or high].rstrip()
     raw, line, start = text.encode(), quote.lines[0], quote.bytes[0]
     digest = hashlib.sha256(raw).hexdigest()
-    return quote._replace(text=text, lines=(line, line + text.count("\n")), bytes=(start, start + len(raw)), sha256=digest)
+    return quote._replace(
+        text=text, lines=(line, line + text.count("\n")), bytes=(start, start + len(raw)), sha256=digest
+    )
 
 
 def cited(meta: IndexMeta, quote: Quote) -> dict[str, Any]:

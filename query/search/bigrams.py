@@ -11,7 +11,8 @@ import unicodedata
 
 _KANA = "\u3041-\u309f"
 _CHARACTERS = (
-    "\u3005\u3007\u30a1-\u30fa\u30fc-\u30ff\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff"  # Han, katakana
+    # Han, katakana
+    "\u3005\u3007\u30a1-\u30fa\u30fc-\u30ff\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff"
     "\u1100-\u11ff\uac00-\ud7af"  # Hangul
     "\u0e01-\u0e2e\u0e30-\u0e4e\u0e81-\u0ece\u1000-\u103f\u1050-\u109f\u1780-\u17d3"  # Thai, Lao, Burmese, Khmer
 )
@@ -66,7 +67,9 @@ def split_question(text: str, *, is_whole: bool = False) -> list[list[str]]:
 
 
 def loanwords(text: str) -> list[str]:
-    """Return each longer katakana word as the phrase of its bigrams, without the long vowel that only some write at its end."""
+    """Return each longer katakana word as the phrase of its bigrams, without the long vowel that only some write at its
+    end.
+    """
     words = dict.fromkeys(word.rstrip("\u30fc") for word in _KATAKANA.findall(text))
     return [" ".join(_pieces(word[:16], last=False)) for word in words if len(word) > 2]
 

@@ -64,7 +64,9 @@ def cases_untrusted(data: bytes) -> list[Case]:
     try:
         value = json.loads(data)
     except json.JSONDecodeError as error:
-        raise Usage(f"the questions are not JSON: line {error.lineno}, column {error.colno}: {error.msg}", hint=_FORM) from None
+        raise Usage(
+            f"the questions are not JSON: line {error.lineno}, column {error.colno}: {error.msg}", hint=_FORM
+        ) from None
     except UnicodeDecodeError:
         raise Usage("the questions are neither UTF-8 nor UTF-16", hint="save the file as UTF-8") from None
     except (ValueError, RecursionError):
@@ -86,7 +88,11 @@ def _case(number: int, entry: object) -> Case:
         raise Usage(f'question {number}: "corpus" must be the name of a project')
     try:
         with warnings.catch_warnings(action="ignore"):
-            return Case(project or None, question_untrusted(entry["question"], DEPTH), tuple(re.compile(pattern) for pattern in gold))
+            return Case(
+                project or None,
+                question_untrusted(entry["question"], DEPTH),
+                tuple(re.compile(pattern) for pattern in gold),
+            )
     except BadQuestion as error:
         raise Usage(f"question {number}: {error.message}") from None
     except (re.error, ValueError, RecursionError, OverflowError) as error:
@@ -104,7 +110,9 @@ def judge(cases: Sequence[Case], rankers: Mapping[str, Index]) -> list[Judged]:
         orders = {name: [_place(quote.path, quote.heading) for quote in quotes] for name, quotes in found.items()}
         ranks = {name: _rank(case, order) for name, order in orders.items()}
         last = list(orders.values())[-1]
-        judged.append(Judged(case, ranks, last[0] if last else None, any(ranks.values()) or _rank(case, places) is not None))
+        judged.append(
+            Judged(case, ranks, last[0] if last else None, any(ranks.values()) or _rank(case, places) is not None)
+        )
     return judged
 
 
@@ -135,7 +143,9 @@ def _place(path: str, heading: str) -> str:
 
 
 def _rank(case: Case, places: Sequence[str]) -> int | None:
-    return next((rank for rank, place in enumerate(places, 1) if any(pattern.search(place) for pattern in case.gold)), None)
+    return next(
+        (rank for rank, place in enumerate(places, 1) if any(pattern.search(place) for pattern in case.gold)), None
+    )
 
 
 def summary(judged: Sequence[Judged]) -> dict[str, Any]:
@@ -153,13 +163,21 @@ def summary(judged: Sequence[Judged]) -> dict[str, Any]:
         rankers.append({"name": name, **hits, "mrr": bootstrap(reciprocal), "mrr_gain": gain})
         before = reciprocal
     misses = [
-        {"project": one.case.project, "question": one.case.question.text, "rank": rank, "first": one.first,
-         "findable": one.is_findable if one.case.gold else None}
+        {
+            "project": one.case.project,
+            "question": one.case.question.text,
+            "rank": rank,
+            "first": one.first,
+            "findable": one.is_findable if one.case.gold else None,
+        }
         for one in judged
         if (rank := list(one.ranks.values())[-1]) != 1 and (one.case.gold or one.first)
-    ]  # fmt: skip
+    ]
     groups = {"answerable": answerable, "unanswerable": others}
-    counts = {name: {"questions": len(group), "no_answer": sum(one.first is None for one in group)} for name, group in groups.items()}
+    counts = {
+        name: {"questions": len(group), "no_answer": sum(one.first is None for one in group)}
+        for name, group in groups.items()
+    }
     return {**counts, "rankers": rankers, "misses": misses}
 
 

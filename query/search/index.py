@@ -115,7 +115,11 @@ class Index:
     def __init__(self, path: Path, reranker: Reranker | None = None) -> None:
         self._reranker = reranker
         if not path.is_file():
-            raise NoIndex("this project has no index on this machine", reason="no_index", hint="create it: hivemesh query index PATH")
+            raise NoIndex(
+                "this project has no index on this machine",
+                reason="no_index",
+                hint="create it: hivemesh query index PATH",
+            )
         self._file = WholeFile(path)
         try:
             self.meta = _read_meta(self._file.read(_select_meta, time_ms_max=SEARCH_MS_MAX), path)
@@ -157,9 +161,13 @@ class Index:
         lexical = self._lexical.rank(question, end + 1 if self._reranker is None else CANDIDATES_MAX)
         ranked: Sequence[tuple[int, float]] = lexical.spans if lexical.is_answer else []
         if self._reranker is not None and not lexical.is_exact:
-            ranked = self._reranker.rerank(connection, replace(question, text=lexical.text), lexical.spans, lexical.is_answer)
+            ranked = self._reranker.rerank(
+                connection, replace(question, text=lexical.text), lexical.spans, lexical.is_answer
+            )
         if ranked:
-            return Found(read_quotes(connection, ranked[question.offset : end]), len(ranked) > end, [], lexical.corrections)
+            return Found(
+                read_quotes(connection, ranked[question.offset : end]), len(ranked) > end, [], lexical.corrections
+            )
         nearest: dict[tuple[str, str], Quote] = {}
         for quote in read_quotes(connection, lexical.spans[:TOPICS_MAX] or self._lexical.entry_points()):
             nearest.setdefault((quote.path, quote.heading), quote)
@@ -174,4 +182,10 @@ def _read_meta(values: dict[str, str], path: Path) -> IndexMeta:
     hint = "build it again: hivemesh query index PATH"
     if values.get("format") != str(FORMAT):
         raise Damaged(f"the index {path.name} was built by another version of HiveMesh", path=str(path), hint=hint)
-    return IndexMeta(values["project"], values["commit"], values["repository"], int(values["spans"]), values.get("terms") == str(TERMS_VERSION))
+    return IndexMeta(
+        values["project"],
+        values["commit"],
+        values["repository"],
+        int(values["spans"]),
+        values.get("terms") == str(TERMS_VERSION),
+    )

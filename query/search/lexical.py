@@ -29,14 +29,18 @@ ROLES_MAX = 10
 """Strongest spans of a role that become candidates."""
 FREQUENT_SPANS_MIN = 10
 FREQUENT_MAX = 512
-"""Phrases in at least FREQUENT_SPANS_MIN spans whose counts an open index remembers; further ones are counted each time."""
+"""Phrases in at least FREQUENT_SPANS_MIN spans whose counts an open index remembers; further ones are counted each
+time.
+"""
 
 _FTS5_TOKENIZE_QUERY = 1
-_COUNT = "SELECT json_group_array((SELECT count(*) FROM words WHERE words MATCH phrase.value)) FROM json_each(?) AS phrase"
+_COUNT = (
+    "SELECT json_group_array((SELECT count(*) FROM words WHERE words MATCH phrase.value)) FROM json_each(?) AS phrase"
+)
 _SIMILAR = """SELECT word FROM spelling WHERE word > ?1 AND word < ?1 || '~' AND abs(length(word) - ?2) <= 1 AND (word GLOB ?3 OR word GLOB ?4)
-    ORDER BY uses DESC, word LIMIT 200"""
+    ORDER BY uses DESC, word LIMIT 200"""  # noqa: E501
 _ROLES = f"""UNION ALL SELECT * FROM (SELECT span, 0, 0, strength FROM role WHERE name IN (SELECT value FROM json_each(:roles))
-    ORDER BY strength DESC, span LIMIT {ROLES_MAX})"""
+    ORDER BY strength DESC, span LIMIT {ROLES_MAX})"""  # noqa: E501
 _KINDS = "WHERE (SELECT kind FROM span WHERE id = hit.row) IN (SELECT value FROM json_each(:kinds))"
 _FETCH = """
 WITH hit(row, score, mask, role) AS (
@@ -47,7 +51,7 @@ best AS (
   SELECT row, sum(score) * (SELECT prior FROM {priors} WHERE id = row) + max(role) * :role_score AS total, sum(mask) AS mask, max(role) AS role
   FROM hit {kinds} GROUP BY row ORDER BY total DESC, row LIMIT {depth})
 SELECT row, total, mask, role, path, b0, kind, heading, trail, text FROM best CROSS JOIN span ON span.id = row JOIN blob ON blob.id = span.blob
-"""
+"""  # noqa: E501
 """The writer keeps row ids in the order of path and position, so the cut among equal scores is the same after updates.
 ``LIMIT -1`` keeps SQLite from merging ``bm25()`` into the aggregate, where it cannot be called."""
 
@@ -82,7 +86,11 @@ class LexicalSearch:
     def __init__(self, connection: Connection, project: str, spans: int) -> None:
         self._connection, self._spans = connection, spans
         self._is_full = bool(connection.execute("SELECT count(*) FROM sqlite_schema WHERE name = 'role'").get)
-        stated = connection.execute("SELECT substr(name, 6) FROM role WHERE name GLOB 'name *' LIMIT 16") if self._is_full else ()
+        stated = (
+            connection.execute("SELECT substr(name, 6) FROM role WHERE name GLOB 'name *' LIMIT 16")
+            if self._is_full
+            else ()
+        )
         self._names = frozenset([*re.findall(r"[^\W_]+", project), *(name for (name,) in stated)])
         self._stemmer = connection.fts5_tokenizer("porter", ["ascii"])
         self._frequent: dict[str, int] = {}
@@ -101,34 +109,58 @@ class LexicalSearch:
             clauses = clauses_of(text, terms, literals, shingles, self._names)
             counts = self._count(clauses)
         plan = plan_of(clauses, terms, counts, self._spans)
-        ranker = Ranker(text, plan, {word: self._stem(word) for word in {*plan.words, *(term.word for term in terms)}}, literals, intent)
+        ranker = Ranker(
+            text,
+            plan,
+            {word: self._stem(word) for word in {*plan.words, *(term.word for term in terms)}},
+            literals,
+            intent,
+        )
         candidates = self._fetch(plan, intent, question.kinds, RESCORED if wanted <= RESCORED else CANDIDATES_MAX)
         ordered = ranker.order(candidates[:RESCORED])
         is_answer = ranker.is_answer(ordered)
         if len(ordered) < wanted and len(candidates) >= RESCORED:
-            ordered = ranker.order(candidates if len(candidates) > RESCORED else self._fetch(plan, intent, question.kinds, CANDIDATES_MAX))
-        return Ranking([(one.row, score) for score, one in ordered], is_answer, is_answer and ranker.is_exact(ordered[0][1]), text, corrections)
+            ordered = ranker.order(
+                candidates if len(candidates) > RESCORED else self._fetch(plan, intent, question.kinds, CANDIDATES_MAX)
+            )
+        return Ranking(
+            [(one.row, score) for score, one in ordered],
+            is_answer,
+            is_answer and ranker.is_exact(ordered[0][1]),
+            text,
+            corrections,
+        )
 
     def entry_points(self) -> list[tuple[int, float]]:
-        """Return the spans that say what the project is and how to start, for a question that shares no word with it."""
+        """Return the spans that say what the project is and how to start, for a question that shares no
+        word with it.
+        """
         statement = "SELECT span, max(strength) FROM role WHERE name IN ('about', 'install', 'start') GROUP BY name"
         return list(self._connection.execute(statement)) if self._is_full else []
 
     def _count(self, clauses: Sequence[Clause]) -> dict[str, int]:
         counts = {phrase: self._frequent.get(phrase, 0) for clause in clauses for phrase in clause.phrases}
         if phrases := [phrase for phrase, count in counts.items() if not count]:
-            for phrase, count in zip(phrases, json.loads(self._connection.execute(_COUNT, (json.dumps(phrases),)).get), strict=True):
+            for phrase, count in zip(
+                phrases, json.loads(self._connection.execute(_COUNT, (json.dumps(phrases),)).get), strict=True
+            ):
                 counts[phrase] = count
                 if count >= FREQUENT_SPANS_MIN and len(self._frequent) < FREQUENT_MAX:
                     self._frequent[phrase] = count
         return counts
 
     def _corrections(self, clauses: Sequence[Clause], counts: dict[str, int]) -> dict[str, str]:
-        unknown = [one.word for one in clauses if one.claim and not any(map(counts.get, one.phrases)) and is_correctable(one.word)]
+        unknown = [
+            one.word
+            for one in clauses
+            if one.claim and not any(map(counts.get, one.phrases)) and is_correctable(one.word)
+        ]
         found = {}
         for word in unknown if self._is_full and len(unknown) <= CORRECTIONS_MAX else ():
             half = len(word) // 2
-            similar = self._connection.execute(_SIMILAR, (word[0], len(word), f"{word[:half]}*", f"*{word[half + 1 :]}"))
+            similar = self._connection.execute(
+                _SIMILAR, (word[0], len(word), f"{word[:half]}*", f"*{word[half + 1 :]}")
+            )
             if better := correction(word, [known for (known,) in similar]):
                 found[word] = better
         return found
@@ -142,7 +174,12 @@ class LexicalSearch:
 
     def _fetch(self, plan: Plan, intent: Intent | None, kinds: Sequence[str], depth: int) -> list[Candidate]:
         rare = " OR ".join(phrase for at, (phrase, _) in enumerate(plan.lookups) if not plan.common >> at & 1)
-        values: dict[str, str | float] = {"lookups": json.dumps(plan.lookups), "common": plan.common, "rare": rare, "role_score": 0.0}
+        values: dict[str, str | float] = {
+            "lookups": json.dumps(plan.lookups),
+            "common": plan.common,
+            "rare": rare,
+            "role_score": 0.0,
+        }
         if kinds:
             values["kinds"] = json.dumps(kinds)
         if intent is not None and self._is_full:

@@ -1,4 +1,6 @@
-"""Literals: the parts of a question that are meant letter by letter, such as versions, symbols, paths and error texts."""
+"""Literals: the parts of a question that are meant letter by letter, such as versions, symbols, paths and
+error texts.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +15,16 @@ SHINGLE_WORDS = 4
 SHINGLES_MAX = 6
 """Pieces of an error text that are searched; the rest only counts as words."""
 
-VERSION = re.compile(r"(?<![\w.])[vV]?(\d{1,5}(?:\.\d{1,5}){1,3}(?:-?(?:a|b|rc|alpha|beta)\.?\d{1,3})?)(?!\w)", re.ASCII)
+VERSION = re.compile(
+    r"(?<![\w.])[vV]?(\d{1,5}(?:\.\d{1,5}){1,3}(?:-?(?:a|b|rc|alpha|beta)\.?\d{1,3})?)(?!\w)", re.ASCII
+)
 _SIGN = re.compile(r"[_.:/`(-]|[A-Za-z][A-Z]")
 _TOKEN = re.compile(r"[\w$@./:`(-]+", re.ASCII)
 _CODE = re.compile(r"[a-z][A-Z]|[A-Z]{2}[a-z]{2}|\w(?:_|\.|::|/)\w\w|\w_\w|^--\w|^`|\w\(|^__", re.ASCII)
 _WORD = re.compile(r"[a-z0-9]+")
-_QUOTED = re.compile(r"""["`\u201c\u300c]([^"`\u201c\u201d\u300c\u300d]{8,300})["`\u201d\u300d]|(?<!\w)'([^']{8,300})'|: (.{8,300})""")
+_QUOTED = re.compile(
+    r"""["`\u201c\u300c]([^"`\u201c\u201d\u300c\u300d]{8,300})["`\u201d\u300d]|(?<!\w)'([^']{8,300})'|: (.{8,300})"""
+)
 _ASKING = re.compile(r"(?i)\W*(?:how|what|why|where|when|which|who|can|is|are|does|do|should|may|i)\b")
 
 
@@ -47,12 +53,17 @@ def literals_of(text: str) -> list[Literal]:
             found[bare] = "symbol"
         elif "-" in bare:
             found[bare] = "compound"
-    literals = [Literal(kind, bare, " ".join(_WORD.findall(bare)[:PHRASE_WORDS_MAX])) for bare, kind in found.items() if len(bare) <= 200]
+    literals = [
+        Literal(kind, bare, " ".join(_WORD.findall(bare)[:PHRASE_WORDS_MAX]))
+        for bare, kind in found.items()
+        if len(bare) <= 200
+    ]
     return [literal for literal in literals if literal.phrase][:LITERALS_MAX]
 
 
 def shingles_of(text: str) -> list[str]:
-    """Split a pasted message into overlapping phrases, so that it is found even if it has other names and numbers in it.
+    """Split a pasted message into overlapping phrases, so that it is found even if it has other names and numbers in
+    it.
 
     The message is the whole of a text that is not worded as a question; else what stands in quotes or after a colon.
     """

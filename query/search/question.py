@@ -45,8 +45,8 @@ best currently different exactly new possible several together
 """
 _FRAMING = frozenset(_FRAMING_TEXT.split())
 """Words that frame a question without being its subject, one group a line: how something is arranged or done, verbs of
-asking, light verbs, words for the whole project, words for the form of the answer, and adverbs. They are searched like other words,
-because a heading may contain them, but a text can be an answer without them."""
+asking, light verbs, words for the whole project, words for the form of the answer, and adverbs. They are searched like
+other words, because a heading may contain them, but a text can be an answer without them."""
 
 
 class BadQuestion(Refused):

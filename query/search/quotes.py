@@ -41,7 +41,11 @@ def span_id(path: str, blob: str, start: int, sha256: str) -> str:
 
 def full_heading(kind: str, trail: str, heading: str) -> str:
     """Join the heading of a section or fact with those above it; the name of a symbol is complete by itself."""
-    return " > ".join(name for name in (*trail.split(TRAIL_MARK), heading) if name) if kind in ("section", "fact") else heading
+    return (
+        " > ".join(name for name in (*trail.split(TRAIL_MARK), heading) if name)
+        if kind in ("section", "fact")
+        else heading
+    )
 
 
 def read_quotes(connection: Connection, scored: Sequence[tuple[int, float]]) -> list[Quote]:
@@ -51,8 +55,20 @@ def read_quotes(connection: Connection, scored: Sequence[tuple[int, float]]) -> 
         FROM span JOIN blob ON blob.id = span.blob WHERE span.id IN ({", ".join("?" * len(scored))})"""
     scores = dict(scored)
     found = {
-        row: Quote(round(scores[row], 4), text, full_heading(kind, trail, heading), kind, path, sha, (l0, l1), (b0, b1), digest.hex())
-        for row, text, heading, trail, kind, path, sha, l0, l1, b0, b1, digest in connection.execute(statement, [row for row, _ in scored])
+        row: Quote(
+            round(scores[row], 4),
+            text,
+            full_heading(kind, trail, heading),
+            kind,
+            path,
+            sha,
+            (l0, l1),
+            (b0, b1),
+            digest.hex(),
+        )
+        for row, text, heading, trail, kind, path, sha, l0, l1, b0, b1, digest in connection.execute(
+            statement, [row for row, _ in scored]
+        )
     }
     return [found[row] for row in scores]
 
@@ -61,7 +77,10 @@ def find_quote(connection: Connection, wanted: str) -> Quote | None:
     """Read the span that has a public id; None for every other text."""
     if not _ID.fullmatch(wanted):
         return None
-    statement = "SELECT span.id, path, sha, b0, sha256 FROM blob CROSS JOIN span ON blob.id = span.blob WHERE substr(sha, 1, 8) = ?"
+    statement = (
+        "SELECT span.id, path, sha, b0, sha256 FROM blob CROSS JOIN span ON blob.id = span.blob WHERE substr(sha, 1, "
+        "8) = ?"
+    )
     spans = connection.execute(statement, (wanted[:8],))
     rows = [row for row, path, sha, start, digest in spans if span_id(path, sha, start, digest.hex()) == wanted]
     return read_quotes(connection, [(rows[0], 0.0)])[0] if rows else None

@@ -16,7 +16,8 @@ from mesh.base.printable import one_line
 SPAN_BYTES_MAX = 2_400
 """Bytes of one span; a longer part of a file is split at line ends."""
 SPAN_BYTES_GOAL = 1_200
-"""Bytes up to which paragraphs are joined; a longer one is split at sentences. An example may extend a span beyond it."""
+"""Bytes up to which paragraphs are joined; a longer one is split at sentences. An example may extend a span beyond it.
+"""
 FRAGMENT_BYTES = 200
 """Bytes below which text says too little alone, and is joined to its neighbour even beyond SPAN_BYTES_GOAL."""
 FILE_SPANS_MAX = 2_000
@@ -29,7 +30,10 @@ HEADING_CHARS_MAX = 200
 Range = tuple[int, int]
 """Start and end of a part of a file in bytes; the end is exclusive."""
 
-_DATA_ADDRESS = re.compile(rb"data:[a-z0-9.+/-]{0,64}(?:;[a-z0-9=-]{1,32}){0,3};base64,[a-z0-9+/=_%-]+|data:image/[a-z0-9.+;=-]{1,64},[^\r\n\")]+")
+_DATA_ADDRESS = re.compile(
+    rb"data:[a-z0-9.+/-]{0,64}(?:;[a-z0-9=-]{1,32}){0,3};base64,[a-z0-9+/=_%-]+|data:image/[a-z0-9.+;=-]{1,64},[^\r\n"
+    rb"\")]+"
+)
 _CODE_BEFORE = re.compile(rb"(?:[^`]*+`++[^`]++`++)*+[^`]*+(?<![\w\\])`++(?!\s)[^`]*+")
 _CODE_AFTER = re.compile(rb"[^`\r\n]{0,200}+`")
 _STOP = (
@@ -197,17 +201,25 @@ def gather(data: bytes, blocks: Iterable[Range], examples: Container[int] = ()) 
     """
     groups: list[Range] = []
     for low, high in _units(data, blocks, examples):
-        if groups and high - groups[-1][0] <= (SPAN_BYTES_MAX if low - groups[-1][0] < FRAGMENT_BYTES else SPAN_BYTES_GOAL):
+        if groups and high - groups[-1][0] <= (
+            SPAN_BYTES_MAX if low - groups[-1][0] < FRAGMENT_BYTES else SPAN_BYTES_GOAL
+        ):
             low = groups.pop()[0]
         groups.append((low, high))
-    if len(groups) > 1 and groups[-1][1] - groups[-1][0] < FRAGMENT_BYTES and groups[-1][1] - groups[-2][0] <= SPAN_BYTES_MAX:
+    if (
+        len(groups) > 1
+        and groups[-1][1] - groups[-1][0] < FRAGMENT_BYTES
+        and groups[-1][1] - groups[-2][0] <= SPAN_BYTES_MAX
+    ):
         groups[-2:] = [(groups[-2][0], groups[-1][1])]
     for group in groups:
         yield from cut(data, *group)
 
 
 def _units(data: bytes, blocks: Iterable[Range], examples: Container[int]) -> list[Range]:
-    """List the ranges that should not be split: a paragraph or some of its sentences, with the block that it announces."""
+    """List the ranges that should not be split: a paragraph or some of its sentences, with the block that
+    it announces.
+    """
     units: list[Range] = []
     paragraph: Range | None = None
     for start, end in blocks:
@@ -248,7 +260,9 @@ def _last_edge(data: bytes, start: int, end: int, edges: Sequence[re.Pattern[byt
 
 
 def _announces(data: bytes, end: int) -> bool:
-    """Return whether the text before a position ends with a colon, and so belongs to what follows, such as an example."""
+    """Return whether the text before a position ends with a colon, and so belongs to what follows, such as
+    an example.
+    """
     text = data[max(0, end - 100) : end].rstrip(b" \t\r\n*_")
     return text.endswith((b":", "\uff1a".encode())) and not text.endswith(b":::")
 
@@ -256,7 +270,9 @@ def _announces(data: bytes, end: int) -> bool:
 def heading_text(raw: str) -> str:
     """Clean a heading: one line, without hidden characters and repeated spaces, at most HEADING_CHARS_MAX."""
     parts = _JOINER.split(raw[: 4 * HEADING_CHARS_MAX])
-    return "".join(part if at % 2 else one_line(part, HEADING_CHARS_MAX) for at, part in enumerate(parts))[:HEADING_CHARS_MAX]
+    return "".join(part if at % 2 else one_line(part, HEADING_CHARS_MAX) for at, part in enumerate(parts))[
+        :HEADING_CHARS_MAX
+    ]
 
 
 class Outline:

@@ -11,7 +11,8 @@ from query.search.rank.roles import roles_of
 from query.search.rank.spelling import heading_words
 
 TERMS_VERSION = 3
-"""Version of the rows in the search tables. An index of another version still answers, but cannot be updated in place."""
+"""Version of the rows in the search tables. An index of another version still answers, but cannot be updated in place.
+"""
 SCHEMA = """
 CREATE VIRTUAL TABLE words USING fts5(heading, trail, path, symbol, body,
   content='', detail=full, tokenize="porter unicode61 remove_diacritics 2");
@@ -20,7 +21,8 @@ CREATE TABLE weight(id INTEGER PRIMARY KEY, prior REAL NOT NULL);
 CREATE TABLE role(name TEXT, span INTEGER, strength REAL NOT NULL, PRIMARY KEY(name, span)) WITHOUT ROWID;
 CREATE TABLE spelling(word TEXT PRIMARY KEY, uses INTEGER NOT NULL) WITHOUT ROWID;
 """
-"""The table ``weight`` repeats the priors, because a search reads thousands of them and the rows of ``span`` are wide."""
+"""The table ``weight`` repeats the priors, because a search reads thousands of them and the rows of ``span`` are wide.
+"""
 
 
 class SpanText(NamedTuple):
@@ -36,7 +38,9 @@ class SpanText(NamedTuple):
 
 def add_span(connection: Connection, row: int, span: SpanText) -> float:
     """Make a span findable under its row id in the table ``span``, and return the value of its column ``prior``."""
-    connection.execute("INSERT INTO words(rowid, heading, trail, path, symbol, body) VALUES(?, ?, ?, ?, ?, ?)", (row, *_columns(span)))
+    connection.execute(
+        "INSERT INTO words(rowid, heading, trail, path, symbol, body) VALUES(?, ?, ?, ?, ?, ?)", (row, *_columns(span))
+    )
     weight = prior(span.path, span.kind, span.heading, span.text)
     connection.execute("INSERT INTO weight VALUES(?, ?)", (row, weight))
     for name, strength in roles_of(span.path, span.kind, (*span.trail, span.heading), span.start, span.text).items():

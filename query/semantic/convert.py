@@ -60,7 +60,9 @@ class _Graph:
         for number in range(sum(name.endswith("query.bias") for name in self._weights)):
             layer = f"encoder.layer.{number}"
             parts = [self._linear(state, f"{layer}.attention.self.{part}") for part in ("query", "key", "value")]
-            attended = self._linear(self.node("MultiHeadAttention", *parts, num_heads=_HEADS), f"{layer}.attention.output.dense")
+            attended = self._linear(
+                self.node("MultiHeadAttention", *parts, num_heads=_HEADS), f"{layer}.attention.output.dense"
+            )
             state = self._add_and_normalize(attended, state, f"{layer}.attention.output")
             wide = self.node("Gelu", self._linear(state, f"{layer}.intermediate.dense"))
             state = self._add_and_normalize(self._linear(wide, f"{layer}.output.dense"), state, f"{layer}.output")
@@ -72,7 +74,9 @@ class _Graph:
     def _linear(self, value: str, name: str) -> str:
         matrix, scales = _quantized(self._weights[f"{name}.weight"], _MATRIX_STEPS)
         bias = self.constant(self._weights[f"{name}.bias"])
-        return self.node("DynamicQuantizeMatMul", value, self.constant(matrix.T), self.constant(scales.ravel()), "", bias)
+        return self.node(
+            "DynamicQuantizeMatMul", value, self.constant(matrix.T), self.constant(scales.ravel()), "", bias
+        )
 
     def _lookup(self, ids: str, table: str) -> str:
         parts = _quantized(self._weights[f"embeddings.{table}_embeddings.weight"], 127)
@@ -80,26 +84,36 @@ class _Graph:
         return self.node("Mul", self.node("Cast", rows, to=_TYPES["float32"]), scales)
 
     def _add_and_normalize(self, value: str, skipped: str, name: str) -> str:
-        return self.node("SkipLayerNormalization", value, skipped, *self._parameters(f"{name}.LayerNorm"), epsilon=_EPSILON)
+        return self.node(
+            "SkipLayerNormalization", value, skipped, *self._parameters(f"{name}.LayerNorm"), epsilon=_EPSILON
+        )
 
     def _parameters(self, name: str) -> list[str]:
         return [self.constant(self._weights[f"{name}.{part}"]) for part in ("weight", "bias")]
 
     def constant(self, array: NDArray[Any]) -> str:
         name = f"v{len(self._fields)}"
-        tensor = _field(1, *array.shape) + _field(2, _TYPES[array.dtype.name]) + _field(8, name) + _field(9, array.tobytes())
+        tensor = (
+            _field(1, *array.shape) + _field(2, _TYPES[array.dtype.name]) + _field(8, name) + _field(9, array.tobytes())
+        )
         self._fields.append(_field(5, tensor))
         return name
 
     def node(self, operator: str, *inputs: str, **attributes: float) -> str:
         name, domain = f"v{len(self._fields)}", _FUSED_DOMAIN if operator in _FUSED else ""
         settings = (_attribute(key, value) for key, value in attributes.items())
-        self._fields.append(_field(1, _field(1, *inputs) + _field(2, name) + _field(4, operator) + _field(5, *settings) + _field(7, domain)))
+        self._fields.append(
+            _field(
+                1, _field(1, *inputs) + _field(2, name) + _field(4, operator) + _field(5, *settings) + _field(7, domain)
+            )
+        )
         return name
 
     def model(self, output: str) -> bytes:
         inputs = (_declaration(name, "int64") for name in ("input_ids", "token_type_ids", "position_ids"))
-        graph = b"".join([*self._fields, _field(2, "bert"), _field(11, *inputs), _field(12, _declaration(output, "float32"))])
+        graph = b"".join(
+            [*self._fields, _field(2, "bert"), _field(11, *inputs), _field(12, _declaration(output, "float32"))]
+        )
         operator_sets = (_field(1, domain) + _field(2, version) for domain, version in (("", 17), (_FUSED_DOMAIN, 1)))
         return _field(1, 8) + _field(7, graph) + _field(8, *operator_sets)
 

@@ -42,7 +42,9 @@ def refresh_vectors(index_dir: Path, project: str, progress: Progress | None = N
     except MeshError as error:
         return _warning(error)
     except OSError as error:
-        return _warning(MeshError(f"the vectors of {project} cannot be written ({error.strerror})", hint="check the disk"))
+        return _warning(
+            MeshError(f"the vectors of {project} cannot be written ({error.strerror})", hint="check the disk")
+        )
     return None
 
 

@@ -14,8 +14,8 @@ from query.search.stop_words import stop_words
 from query.semantic.passage import is_latin, plain
 
 COSINE_WEIGHT, WORDS_WEIGHT, ODDS_WEIGHT = 5.0, 0.5, 0.075
-"""Weights in the logarithm of a span's score: of its cosine, its share of the best lexical score, and the cross-encoder's score.
-Rounded from a softmax regression on questions with known answers."""
+"""Weights in the logarithm of a span's score: of its cosine, its share of the best lexical score, and the
+cross-encoder's score. Rounded from a softmax regression on questions with known answers."""
 ODDS_MIN = -6.0
 """Score of the cross-encoder below which its differences are noise; a span that it has not read also counts as this."""
 LEXICAL_RANK_MAX = 3
@@ -57,7 +57,10 @@ def is_for_models(question: Question, first: Candidate | None) -> bool:
 
 
 def mix(
-    spans: Mapping[int, Candidate], by_words: Mapping[int, float], cosines: Mapping[int, float], odds: Mapping[int, float]
+    spans: Mapping[int, Candidate],
+    by_words: Mapping[int, float],
+    cosines: Mapping[int, float],
+    odds: Mapping[int, float],
 ) -> list[tuple[int, float]]:
     """Fuse the scores of spans into row ids with scores, best first and without copies.
 

@@ -37,7 +37,9 @@ def hub_of(environ: Mapping[str, str]) -> str:
     """
     hub = environ.get("HF_ENDPOINT", "").strip().rstrip("/") or HUB
     if not re.fullmatch(r"(?ai)https?://([\w.-]+|\[[\da-f:.]+\])(:\d{1,5})?(/[\w./~%+-]*)?", hub):
-        raise Usage("HF_ENDPOINT must be an http or https URL without a user, password or query", hint=f"for example: {HUB}")
+        raise Usage(
+            "HF_ENDPOINT must be an http or https URL without a user, password or query", hint=f"for example: {HUB}"
+        )
     return hub
 
 
@@ -57,7 +59,9 @@ def download(hub: str, file: ModelFile, progress: Callable[[int, int], None] | N
     opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=client_context()))
     data, end_s = bytearray(), time.monotonic() + DOWNLOAD_S_MAX
     try:
-        with opener.open(urllib.request.Request(url, headers={"User-Agent": "hivemesh"}), timeout=SILENCE_S_MAX) as response:
+        with opener.open(
+            urllib.request.Request(url, headers={"User-Agent": "hivemesh"}), timeout=SILENCE_S_MAX
+        ) as response:
             while len(data) <= size and (piece := response.read1(1 << 18)):
                 data += piece
                 if time.monotonic() > end_s:
@@ -72,7 +76,9 @@ def download(hub: str, file: ModelFile, progress: Callable[[int, int], None] | N
         raise Unreachable(f"{url} cannot be downloaded: {one_line(str(cause), 200)}", hint=_OTHER_SOURCE) from None
     content = bytes(data)
     if not file.source.matches(content):
-        raise Damaged(f"{url} arrived incomplete or with another SHA-256 than the pinned one", path=url, hint=_OTHER_SOURCE)
+        raise Damaged(
+            f"{url} arrived incomplete or with another SHA-256 than the pinned one", path=url, hint=_OTHER_SOURCE
+        )
     return _converted(file, content)
 
 
@@ -88,7 +94,10 @@ def find_in(folder: Path, file: ModelFile) -> bytes:
                 for path in folder.glob("*/" * depth + Path(pin.path).name):
                     if (data := pin.read(path)) is not None:
                         return data if pin == file.stored else _converted(file, data)
-    raise Usage(f"{folder} has no {Path(file.source.path).name} with the pinned SHA-256", hint=f"put this file there: {_url(HUB, file)}")
+    raise Usage(
+        f"{folder} has no {Path(file.source.path).name} with the pinned SHA-256",
+        hint=f"put this file there: {_url(HUB, file)}",
+    )
 
 
 def store(index_dir: Path, contents: Mapping[ModelFile, bytes]) -> None:
@@ -98,7 +107,9 @@ def store(index_dir: Path, contents: Mapping[ModelFile, bytes]) -> None:
         for file, data in contents.items():
             replace_file(stored_path(index_dir, file), [data])
     except OSError as error:
-        raise OurFault(f"{models_dir(index_dir)} cannot be written: {error.strerror}", hint="check its permissions and the disk") from error
+        raise OurFault(
+            f"{models_dir(index_dir)} cannot be written: {error.strerror}", hint="check its permissions and the disk"
+        ) from error
 
 
 def remove_models(index_dir: Path) -> None:
@@ -108,7 +119,9 @@ def remove_models(index_dir: Path) -> None:
             remove_leftovers(stored_path(index_dir, file))
             stored_path(index_dir, file).unlink(missing_ok=True)
     except OSError as error:
-        raise OurFault(f"{error.filename} cannot be deleted: {error.strerror}", hint="check its folder's permissions") from error
+        raise OurFault(
+            f"{error.filename} cannot be deleted: {error.strerror}", hint="check its folder's permissions"
+        ) from error
     with suppress(OSError):
         models_dir(index_dir).rmdir()
 
@@ -125,5 +138,7 @@ def _converted(file: ModelFile, data: bytes) -> bytes:
 
     result = to_onnx(data)
     if not file.converted.matches(result):
-        raise OurFault(f"the conversion of {file.repository} gave an unexpected result", hint="upgrade numpy, and try again")
+        raise OurFault(
+            f"the conversion of {file.repository} gave an unexpected result", hint="upgrade numpy, and try again"
+        )
     return result

@@ -11,7 +11,12 @@ from typing import NamedTuple
 from mesh.base.errors import OurFault
 from mesh.base.printable import one_line
 
-_SETTINGS = {"ORT_DISABLE_TELEMETRY": "1", "OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1", "TOKENIZERS_PARALLELISM": "false"}
+_SETTINGS = {
+    "ORT_DISABLE_TELEMETRY": "1",
+    "OPENBLAS_NUM_THREADS": "1",
+    "OMP_NUM_THREADS": "1",
+    "TOKENIZERS_PARALLELISM": "false",
+}
 """Variables that the libraries read at import. By default ONNX Runtime reports to its maker, and NumPy starts threads,
 which would be outside of the server's sandbox."""
 
@@ -36,7 +41,10 @@ def import_libraries() -> Libraries:
     except (ImportError, OSError, RuntimeError) as error:
         hint = "install HiveMesh again with that extra, as 'hivemesh[semantic]' or, in its source folder, '.[semantic]'"
         if sys.version_info >= (3, 15):
-            hint += "; where onnxruntime has no build for this Python, with an older one: uv tool install --python 3.14 '.[semantic]'"
+            hint += (
+                "; where onnxruntime has no build for this Python, with an older one: "
+                "uv tool install --python 3.14 '.[semantic]'"
+            )
         raise OurFault(f"the extra 'semantic' is missing or broken ({one_line(str(error), 200)})", hint=hint) from None
     found.onnxruntime.disable_telemetry_events()
     found.onnxruntime.set_default_logger_severity(3)

@@ -50,9 +50,14 @@ class ModelFile(NamedTuple):
 
 _MINILM = ("Xenova/all-MiniLM-L6-v2", "751bff37182d3f1213fa05d7196b954e230abad9")
 FILES = {
-    "tokenizer": ModelFile(*_MINILM, Pin("tokenizer.json", 711_661, "da0e79933b9ed51798a3ae27893d3c5fa4a201126cef75586296df9b4d2c62a0")),
+    "tokenizer": ModelFile(
+        *_MINILM, Pin("tokenizer.json", 711_661, "da0e79933b9ed51798a3ae27893d3c5fa4a201126cef75586296df9b4d2c62a0")
+    ),
     "embedder": ModelFile(
-        *_MINILM, Pin("onnx/model_quantized.onnx", 22_972_370, "afdb6f1a0e45b715d0bb9b11772f032c399babd23bfc31fed1c170afc848bdb1")
+        *_MINILM,
+        Pin(
+            "onnx/model_quantized.onnx", 22_972_370, "afdb6f1a0e45b715d0bb9b11772f032c399babd23bfc31fed1c170afc848bdb1"
+        ),
     ),
     "cross_encoder": ModelFile(
         "cross-encoder/ms-marco-MiniLM-L6-v2",

@@ -41,13 +41,19 @@ class Models:
         options.intra_op_num_threads = options.inter_op_num_threads = 1
         options.enable_mem_pattern = False
         # The runtime's errors have no base class of their own.
-        errors = [one for one in vars(runtime.capi.onnxruntime_pybind11_state).values() if isinstance(one, type) and issubclass(one, Exception)]
+        errors = [
+            one
+            for one in vars(runtime.capi.onnxruntime_pybind11_state).values()
+            if isinstance(one, type) and issubclass(one, Exception)
+        ]
         self._errors: tuple[type[Exception], ...] = (*errors, RuntimeError, ValueError, MemoryError)
         try:
             tokenizer = tokenizers.Tokenizer.from_str(json.dumps(described))
             self._tokenizer = tokenizer.compile() if hasattr(tokenizer, "compile") else tokenizer
             self._sessions = {
-                role: runtime.InferenceSession(read_model(index_dir, role), options, ["CPUExecutionProvider"], enable_fallback=0)
+                role: runtime.InferenceSession(
+                    read_model(index_dir, role), options, ["CPUExecutionProvider"], enable_fallback=0
+                )
                 for role in (["embedder"] if embed_only else ["embedder", "cross_encoder"])
             }
         except self._errors as error:
@@ -63,7 +69,11 @@ class Models:
 
     def relevance(self, question: str, passage: str) -> float:
         """Compute the log-odds that a passage answers a question; raises OurFault."""
-        return float(self._run("cross_encoder", self._tokens(question, QUESTION_TOKENS_MAX), self._tokens(passage, PASSAGE_TOKENS_MAX))[0])
+        return float(
+            self._run(
+                "cross_encoder", self._tokens(question, QUESTION_TOKENS_MAX), self._tokens(passage, PASSAGE_TOKENS_MAX)
+            )[0]
+        )
 
     def _tokens(self, text: str, count_max: int) -> list[int]:
         return [*self._tokenizer.encode(text, add_special_tokens=False).ids[:count_max], _END]
@@ -71,14 +81,21 @@ class Models:
     def _run(self, role: str, first: list[int], second: list[int]) -> Any:
         ids, session = [_START, *first, *second], self._sessions[role]
         values = {
-            "input_ids": ids, "token_type_ids": [0] * (1 + len(first)) + [1] * len(second), "attention_mask": [1] * len(ids),
+            "input_ids": ids,
+            "token_type_ids": [0] * (1 + len(first)) + [1] * len(second),
+            "attention_mask": [1] * len(ids),
             "position_ids": range(len(ids)),
-        }  # fmt: skip
+        }
         try:
-            return session.run(None, {one.name: self._numpy.array([values[one.name]], "int64") for one in session.get_inputs()})[0][0]
+            return session.run(
+                None, {one.name: self._numpy.array([values[one.name]], "int64") for one in session.get_inputs()}
+            )[0][0]
         except self._errors as error:
             raise _failure(error) from None
 
 
 def _failure(error: Exception) -> OurFault:
-    return OurFault(f"a model cannot run ({one_line(str(error), 200)})", hint="check the free memory, and upgrade onnxruntime and tokenizers")
+    return OurFault(
+        f"a model cannot run ({one_line(str(error), 200)})",
+        hint="check the free memory, and upgrade onnxruntime and tokenizers",
+    )

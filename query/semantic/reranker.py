@@ -1,4 +1,6 @@
-"""Semantic stage of a search: finds the spans nearest in meaning, and lets the cross-encoder read the best candidates."""
+"""Semantic stage of a search: finds the spans nearest in meaning, and lets the cross-encoder read the best
+candidates.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,9 @@ class SemanticReranker:
         is_timed: Apply RERANK_S_MAX.
     """
 
-    def __init__(self, index_dir: Path, models: Models, on_fault: Callable[[MeshError], None], *, is_timed: bool = True) -> None:
+    def __init__(
+        self, index_dir: Path, models: Models, on_fault: Callable[[MeshError], None], *, is_timed: bool = True
+    ) -> None:
         self._index_dir, self._models, self._on_fault = index_dir, models, on_fault
         self._time_s = RERANK_S_MAX if is_timed else math.inf
         self._readers = threading.Semaphore(READERS_MAX)
@@ -89,7 +93,9 @@ class SemanticReranker:
         return mix(spans, by_words, nearest, odds)[:CANDIDATES_MAX]
 
     def _nearest(self, connection: Connection, project: str, text: str, kinds: Sequence[str]) -> dict[int, float]:
-        """Return the cosines of the nearest spans. The sums are integers below 2**24, so they are exact in any order."""
+        """Return the cosines of the nearest spans. The sums are integers below 2**24, so they are exact in
+        any order.
+        """
         asked = np.frombuffer(self._models.embed(text), np.int8).astype(np.float32)
         row_parts, cosine_parts = [np.empty(0, np.int64)], [np.empty(0, np.float32)]
         for block in read_blocks(vectors_path(self._index_dir, project), fingerprint(connection)):
@@ -101,14 +107,22 @@ class SemanticReranker:
         rows, cosines = np.concatenate(row_parts), np.concatenate(cosine_parts)
         if kinds:
             cosines *= np.isin(rows, json.loads(connection.execute(_OF_KINDS, (json.dumps(kinds),)).get))
-        return {int(rows[at]): float(cosines[at]) for at in np.argsort(-cosines, kind="stable")[:NEAREST_MAX] if cosines[at] > 0}
+        return {
+            int(rows[at]): float(cosines[at])
+            for at in np.argsort(-cosines, kind="stable")[:NEAREST_MAX]
+            if cosines[at] > 0
+        }
 
     def _read(self, question: str, passages: dict[int, str], end_s: float) -> dict[int, float]:
         """Return the cross-encoder's score of each passage; none at all if the time runs out."""
         if not self._readers.acquire(timeout=min(end_s - time.monotonic(), RERANK_S_MAX)):
             return {}
         try:
-            scores = {row: self._models.relevance(question, text) for row, text in passages.items() if time.monotonic() < end_s}
+            scores = {
+                row: self._models.relevance(question, text)
+                for row, text in passages.items()
+                if time.monotonic() < end_s
+            }
         finally:
             self._readers.release()
         return scores if len(scores) == len(passages) else {}

@@ -47,7 +47,10 @@ def vectors_path(index_dir: Path, project: str) -> Path:
 
 def fingerprint(connection: Connection) -> bytes:
     """Identify the spans of an index by its description, which has the commit, and by their row ids and positions."""
-    return _digest(*connection.execute("SELECT * FROM meta ORDER BY name"), *connection.execute("SELECT sum(id), sum(b0) FROM span"))
+    return _digest(
+        *connection.execute("SELECT * FROM meta ORDER BY name"),
+        *connection.execute("SELECT sum(id), sum(b0) FROM span"),
+    )
 
 
 def read_blocks(path: Path, expected: bytes | None) -> Iterator[bytes]:
@@ -150,7 +153,9 @@ def _save(path: Path, mark: bytes, keys: Mapping[int, bytes], known: Mapping[byt
     def parts() -> Iterator[bytes]:
         yield mark if len(rows) == len(keys) else _INCOMPLETE
         for start in (*range(0, len(rows), BLOCK_RECORDS), len(rows)):
-            block = b"".join(RECORD.pack(row, keys[row], known[keys[row]]) for row in rows[start : start + BLOCK_RECORDS])
+            block = b"".join(
+                RECORD.pack(row, keys[row], known[keys[row]]) for row in rows[start : start + BLOCK_RECORDS]
+            )
             yield _BLOCK.pack(len(block) // RECORD.size, zlib.crc32(block, 1)) + block
 
     replace_file(path, parts())

@@ -1,4 +1,6 @@
-"""Public address of the outsiders' server, which it records at its start so that ``access grant`` can print working commands."""
+"""Public address of the outsiders' server, which it records at its start so that ``access grant`` can print working
+commands.
+"""
 
 from __future__ import annotations
 
@@ -64,4 +66,6 @@ def replace_file(path: Path, content: bytes) -> None:
             sync_to_disk(file.fileno())
         os.replace(aside, path)
     except OSError as error:
-        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from error
+        raise OurFault(
+            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
+        ) from error

@@ -1,4 +1,6 @@
-"""Connections of the outsiders' server: TLS, time limits and the request filter, in front of the HTTP server hypercorn."""
+"""Connections of the outsiders' server: TLS, time limits and the request filter, in front of the HTTP
+server hypercorn.
+"""
 
 from __future__ import annotations
 
@@ -117,10 +119,18 @@ class Connections:
         """Serve one connection and close it; its errors are logged and do not affect other connections."""
         try:
             with connection.scope:
-                guarded = _GuardedStream(await self._secure(stream), stream.socket, self._hosts, self._refusals, connection)
+                guarded = _GuardedStream(
+                    await self._secure(stream), stream.socket, self._hosts, self._refusals, connection
+                )
                 server = TCPServer(self._app, self._config, self._context, ConnectionState({}), cast("Any", guarded))
                 await server.run()
-        except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError, h11.ProtocolError) as lost:
+        except* (
+            OSError,
+            trio.BrokenResourceError,
+            trio.ClosedResourceError,
+            trio.BusyResourceError,
+            h11.ProtocolError,
+        ) as lost:
             _LOG.info("a client's connection ended early: %s", type(lost.exceptions[0]).__name__)
         finally:
             self._open.remove(connection)
@@ -154,7 +164,14 @@ class _GuardedStream:
         connection: Its entry among the open connections.
     """
 
-    def __init__(self, stream: trio.abc.Stream, socket: trio.socket.SocketType, hosts: Hosts, refusals: RefusalLog, connection: _Connection) -> None:
+    def __init__(
+        self,
+        stream: trio.abc.Stream,
+        socket: trio.socket.SocketType,
+        hosts: Hosts,
+        refusals: RefusalLog,
+        connection: _Connection,
+    ) -> None:
         self._stream = stream
         self._hosts = hosts
         self._refusals = refusals
@@ -192,7 +209,9 @@ class _GuardedStream:
         return b""
 
     async def _receive_more(self) -> bool:
-        """Receive more data into the buffer; False if the client has closed the connection or a time limit has passed."""
+        """Receive more data into the buffer; False if the client has closed the connection or a time limit
+        has passed.
+        """
         if not self._buffer:
             with trio.move_on_after(IDLE_TIME_S):
                 self._buffer = bytes(await self._stream.receive_some(RECEIVE_BYTES))

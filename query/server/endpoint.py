@@ -1,4 +1,6 @@
-"""Endpoint of the outsiders' server: its listening socket, its host names, its TLS, and the public address that follows from them."""
+"""Endpoint of the outsiders' server: its listening socket, its host names, its TLS, and the public address that follows
+from them.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +26,9 @@ BACKLOG = 1_024
 PEM_BYTES_MAX = 1 << 20
 """Bytes of a certificate or key file that are searched for its PEM block; without one there, it is refused."""
 
-_HOST_NAME = re.compile(r"(?:(?P<scheme>https?)://)?(?P<name>\[[0-9a-f:.]{2,45}\]|[a-z0-9_][a-z0-9._-]{0,252})(?::(?P<port>[0-9]{1,5}))?/?")
+_HOST_NAME = re.compile(
+    r"(?:(?P<scheme>https?)://)?(?P<name>\[[0-9a-f:.]{2,45}\]|[a-z0-9_][a-z0-9._-]{0,252})(?::(?P<port>[0-9]{1,5}))?/?"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,22 +83,31 @@ def open_endpoint(options: EndpointOptions, data_dir: Path) -> Iterator[Endpoint
         port = listener.getsockname()[1]
         name = named[0]["name"] if named else _own_address() if hosts.any_address else shown
         is_proxied = scheme == "http" and hosts.is_loopback and not hosts_of(name).is_loopback
-        public, warnings = PublicAddress(_public_url(named[0] if named else None, scheme, name, port, is_proxied=is_proxied)), []
+        public, warnings = (
+            PublicAddress(_public_url(named[0] if named else None, scheme, name, port, is_proxied=is_proxied)),
+            [],
+        )
         if options.tls and tls is None:
             from query.server.self_signed import keep_certificate
 
-            kept = keep_certificate(data_dir / FOLDER, {name, *hosts.names} - {"0.0.0.0", "[::]"}, datetime.datetime.now(datetime.UTC))
+            kept = keep_certificate(
+                data_dir / FOLDER, {name, *hosts.names} - {"0.0.0.0", "[::]"}, datetime.datetime.now(datetime.UTC)
+            )
             tls = _load_tls(kept.certificate, kept.key)
             public = PublicAddress(public.url, kept.fingerprint, kept.pin, str(kept.certificate.absolute()))
             if kept.is_replaced:
                 warnings.append("the self-signed certificate was renewed: give outsiders the new fingerprint or file")
         if tls is None and not hosts.is_loopback:
-            warnings.append("other machines can reach this server without encryption; use --tls, or put a TLS proxy in front of it")
+            warnings.append(
+                "other machines can reach this server without encryption; use --tls, or put a TLS proxy in front of it"
+            )
         yield Endpoint(listener, hosts, tls, f"{scheme}://{shown}:{port}", public, warnings)
 
 
 def _public_url(named: re.Match[str] | None, scheme: str, name: str, port: int, *, is_proxied: bool) -> str:
-    """Complete a host name: a URL stands as it is, a proxy is taken to speak HTTPS, else the scheme and port are the server's."""
+    """Complete a host name: a URL stands as it is, a proxy is taken to speak HTTPS, else the scheme and port are the
+    server's.
+    """
     if named and (named["scheme"] or is_proxied):
         return f"{named['scheme'] or 'https'}://{name}" + (f":{named['port']}" if named["port"] else "")
     return f"{scheme}://{name}:{named['port'] if named and named['port'] else port}"
@@ -103,14 +116,24 @@ def _public_url(named: re.Match[str] | None, scheme: str, name: str, port: int, 
 def _parse_host_name(text: str) -> re.Match[str]:
     found = _HOST_NAME.fullmatch(text.strip().lower())
     if not found or not 0 < int(found["port"] or 1) <= 65535:
-        raise Usage(f"{text[:80]!r} is not a host name", hint="use for example --host-name docs.example.org, in ASCII and without a path")
+        raise Usage(
+            f"{text[:80]!r} is not a host name",
+            hint="use for example --host-name docs.example.org, in ASCII and without a path",
+        )
     return found
 
 
 def _own_address() -> str:
     """Return this machine's first IPv4 address that others may reach."""
-    addresses = (ipaddress.ip_address(entry.ip) for adapter in ifaddr.get_adapters() for entry in adapter.ips if isinstance(entry.ip, str))
-    return next((str(address) for address in addresses if not address.is_loopback and not address.is_link_local), "127.0.0.1")
+    addresses = (
+        ipaddress.ip_address(entry.ip)
+        for adapter in ifaddr.get_adapters()
+        for entry in adapter.ips
+        if isinstance(entry.ip, str)
+    )
+    return next(
+        (str(address) for address in addresses if not address.is_loopback and not address.is_link_local), "127.0.0.1"
+    )
 
 
 def _split(listen: str) -> tuple[str, int]:
@@ -130,14 +153,17 @@ def _listen(host: str, port: int) -> socket.socket:
     except OSError as error:
         listener.close()
         raise OurFault(
-            f"the server cannot listen on {host}:{port}: {error.strerror or error}", hint="choose another port: --listen 127.0.0.1:0"
+            f"the server cannot listen on {host}:{port}: {error.strerror or error}",
+            hint="choose another port: --listen 127.0.0.1:0",
         ) from error
     return listener
 
 
 def _load_tls(certificate: Path, key: Path) -> ssl.SSLContext:
     def refuse_password() -> NoReturn:
-        raise Usage(f"the key {key} is protected by a password", hint="write it without one: openssl pkey -in KEY -out NEW")
+        raise Usage(
+            f"the key {key} is protected by a password", hint="write it without one: openssl pkey -in KEY -out NEW"
+        )
 
     _check_pem(certificate, "CERTIFICATE", "--tls-cert")
     _check_pem(key, "PRIVATE KEY", "--tls-key")
@@ -148,10 +174,15 @@ def _load_tls(certificate: Path, key: Path) -> ssl.SSLContext:
     try:
         context.load_cert_chain(certificate, key, refuse_password)
     except OSError as error:
-        reason = getattr(error, "reason", None) or "the PEM text is damaged, or its lines are indented or not ended by LF or CRLF"
+        reason = (
+            getattr(error, "reason", None)
+            or "the PEM text is damaged, or its lines are indented or not ended by LF or CRLF"
+        )
         if reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
             reason = "the key is not that of the first certificate"
-        raise Usage(f"{certificate} and {key} cannot be used: {reason}", hint="check --tls-cert and --tls-key") from error
+        raise Usage(
+            f"{certificate} and {key} cannot be used: {reason}", hint="check --tls-cert and --tls-key"
+        ) from error
     return context
 
 
@@ -165,4 +196,7 @@ def _check_pem(path: Path, label: str, option: str) -> None:
     if b"B\0E\0G\0I\0N" in content:
         raise Usage(f"{path} is saved as UTF-16", hint="save it as ASCII or UTF-8")
     if f"{label}-----".encode() not in content:
-        raise Usage(f"{path} contains no {label.lower()} in PEM format", hint=f"give {option} a file with the line -----BEGIN {label}-----")
+        raise Usage(
+            f"{path} contains no {label.lower()} in PEM format",
+            hint=f"give {option} a file with the line -----BEGIN {label}-----",
+        )

@@ -1,4 +1,5 @@
-"""Web application of the outsiders' server: turns requests into calls of the query service, and outcomes into responses.
+"""Web application of the outsiders' server: turns requests into calls of the query service, and outcomes into
+responses.
 
 The 404 response is one constant for an unknown path, wrong method, missing or invalid token, other project, missing
 scope, and an expired or revoked grant. The connection is closed after each, so that outsiders cannot tell the reasons
@@ -59,10 +60,17 @@ class _Reply(NamedTuple):
 
     def headers(self, request: _Request) -> dict[str, str]:
         closing = {"connection": "close"} if CLOSE_HEADER in request.headers else {}
-        return _HEADERS | (self.extra or {}) | closing | {"content-type": self.content_type, "content-length": str(len(self.body))}
+        return (
+            _HEADERS
+            | (self.extra or {})
+            | closing
+            | {"content-type": self.content_type, "content-length": str(len(self.body))}
+        )
 
 
-_NOT_FOUND = _Reply(404, b'{"type":"about:blank","title":"Not Found","status":404}', "application/problem+json", {"connection": "close"})
+_NOT_FOUND = _Reply(
+    404, b'{"type":"about:blank","title":"Not Found","status":404}', "application/problem+json", {"connection": "close"}
+)
 
 
 def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
@@ -73,13 +81,17 @@ def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
         refusals: Logs why requests got a 404.
     """
     app = QuartTrio("query", static_folder=None, template_folder=None)
-    app.config.update(MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False)
+    app.config.update(
+        MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False
+    )
     app.url_map.merge_slashes = False
     views = _Views(service, refusals)
 
     def add(method: str, path: str, view: Callable[..., Awaitable[_Reply]]) -> None:
         rule = path.replace("{path}", "<path:path>").replace("{", "<").replace("}", ">")
-        app.add_url_rule(rule, f"{method} {path}", partial(_through_quart, view), methods=[method], provide_automatic_options=False)
+        app.add_url_rule(
+            rule, f"{method} {path}", partial(_through_quart, view), methods=[method], provide_automatic_options=False
+        )
 
     for route in ROUTES:
         add(route.method, route.path, partial(views.operation, route))
@@ -116,9 +128,15 @@ async def _shielded(app: Any, scope: Scope, receive: ASGIReceiveCallable, send: 
 
 
 async def _ask_directly(
-    views: _Views, others: Callable[..., Awaitable[None]], scope: Mapping[str, Any], receive: ASGIReceiveCallable, send: ASGISendCallable
+    views: _Views,
+    others: Callable[..., Awaitable[None]],
+    scope: Mapping[str, Any],
+    receive: ASGIReceiveCallable,
+    send: ASGISendCallable,
 ) -> None:
-    """ASGI middleware that calls the view of ``ask`` without Quart's tasks and contexts, which cost half as much as a search."""
+    """ASGI middleware that calls the view of ``ask`` without Quart's tasks and contexts, which cost half as much as a
+    search.
+    """
     found = _ASK_PATH.fullmatch(scope["path"]) if scope.get("method") == _ASK.method else None
     if found is None:
         return await others(scope, receive, send)
@@ -167,23 +185,36 @@ class _Views:
         return _Reply(reply[0], b"" if reply[1] is None else _json(reply[1]), "application/json")
 
     async def mcp_session(self, request: _Request) -> _Reply:
-        """Tell a client with a valid token that there are no streams or sessions; it would take a 404 for a lost session."""
+        """Tell a client with a valid token that there are no streams or sessions; it would take a 404 for a lost
+        session.
+        """
         permit = await self._service.admit_untrusted(_client(request), None, "mcp")
-        return _problem(405, "MCP is served by POST only", {"allow": "POST"}) if isinstance(permit, Permit) else self._respond(permit)
+        return (
+            _problem(405, "MCP is served by POST only", {"allow": "POST"})
+            if isinstance(permit, Permit)
+            else self._respond(permit)
+        )
 
     async def sign_in(self, request: _Request, project: str) -> _Reply:
         """Send the constant form; nobody keeps a connection without a token."""
-        return await self._refuse(request) if _client(request).refusal else _html(200, page.SIGN_IN, {"connection": "close"})
+        return (
+            await self._refuse(request)
+            if _client(request).refusal
+            else _html(200, page.SIGN_IN, {"connection": "close"})
+        )
 
     async def page(self, request: _Request, project: str) -> _Reply:
         form = self._forms.read_untrusted(request.body, int(time.time()))
-        # Unlike other POSTs it may have a query string: mail and chat programs append theirs to a link, and the form keeps it.
+        # Unlike other POSTs it may have a query string: mail and chat programs append theirs to a link, and the form
+        # keeps it.
         client = Client(f"Bearer {form.token}", request.remote, _misplaced_token(request, form.question.encode()))
         outcome = await self._service.run_untrusted(client, project, form.operation, form.arguments)
         if isinstance(outcome, Answered):
             return _html(200, page.result_page(project, form, outcome.body, outcome.scopes))
         if isinstance(outcome, TryLater):
-            return _html(429, page.error_page(project, form, _wait_text(outcome)), {"retry-after": str(outcome.retry_after_s)})
+            return _html(
+                429, page.error_page(project, form, _wait_text(outcome)), {"retry-after": str(outcome.retry_after_s)}
+            )
         if isinstance(outcome, InvalidQuestion):
             return _html(outcome.status, page.error_page(project, form, outcome.message))
         if outcome.is_proven and not outcome.fault:
@@ -192,7 +223,11 @@ class _Views:
 
     async def failed(self, request: _Request, error: HTTPException) -> _Reply:
         """Return the 404 for every error of the web framework, which has logged its own faults already."""
-        return await self._refuse(request) if error.code in (404, 405) and request.scope["path"] != REFUSED_PATH else _NOT_FOUND
+        return (
+            await self._refuse(request)
+            if error.code in (404, 405) and request.scope["path"] != REFUSED_PATH
+            else _NOT_FOUND
+        )
 
     async def _refuse(self, request: _Request) -> _Reply:
         """Refuse a request that has no operation; a token in its URL has leaked, which belongs in the audit log."""
@@ -219,7 +254,11 @@ def _client(request: _Request) -> Client:
     authorization = request.headers.get("authorization")
     # With the header, a token in the body is only part of a question; the audit log blanks it.
     refusal = _misplaced_token(request, b"" if authorization else request.body)
-    return Client(authorization, request.remote, refusal or ("route" if scope["method"] == "POST" and scope["query_string"] else ""))
+    return Client(
+        authorization,
+        request.remote,
+        refusal or ("route" if scope["method"] == "POST" and scope["query_string"] else ""),
+    )
 
 
 def _misplaced_token(request: _Request, body: bytes) -> str:

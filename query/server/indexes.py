@@ -53,7 +53,9 @@ class Indexes:
         """Return whether searches use no model, and the project's index was small when it was last opened."""
         return self._reranker is None and self._is_small.get(project, False)
 
-    def run_untrusted(self, project: str, name: str, arguments: object, caller: Caller, end_s: float | None = None) -> Result:
+    def run_untrusted(
+        self, project: str, name: str, arguments: object, caller: Caller, end_s: float | None = None
+    ) -> Result:
         """Run one operation. Blocks.
 
         Args:
@@ -95,11 +97,19 @@ class Indexes:
                         return entry
                     entry[1].close()
         if not version:
-            raise NoIndex("this project has no index on this machine", reason="no_index", hint="create it: hivemesh query index PATH")
+            raise NoIndex(
+                "this project has no index on this machine",
+                reason="no_index",
+                hint="create it: hivemesh query index PATH",
+            )
         index = Index(path, self._reranker)
         if index.meta.project != project:
             index.close()
-            raise Damaged(f"the index file {path.name} belongs to another project", path=str(path), hint="build it again: hivemesh query index PATH")
+            raise Damaged(
+                f"the index file {path.name} belongs to another project",
+                path=str(path),
+                hint="build it again: hivemesh query index PATH",
+            )
         if not index.meta.is_current:
             _LOG.warning("an older version built the index of %s, so it finds less: build it again", project)
         self._is_small[project] = index.meta.spans <= QUICK_SPANS_MAX

@@ -67,7 +67,12 @@ class Call:
     def state(self) -> Result:
         """Return the fields that describe the index and the caller's budget."""
         meta, permit = self.index.meta, self.caller.permit
-        return {"project": meta.project, "index_commit": meta.commit, "stale": self.stale, "budget": permit and permit.as_json()}
+        return {
+            "project": meta.project,
+            "index_commit": meta.commit,
+            "stale": self.stale,
+            "budget": permit and permit.as_json(),
+        }
 
     def cursor(self, subject: tuple[str, ...], offset: int) -> str:
         """Make the cursor of an offset, valid only for this grant, subject and commit."""
@@ -82,7 +87,9 @@ class Call:
             return 0
         found = _CURSOR.fullmatch(cursor)
         if not found or not same(cursor.encode(), self.cursor(subject, int(found[1])).encode()):
-            raise BadQuestion("the cursor is of another request or of an older index; start again without it", reason="bad_cursor")
+            raise BadQuestion(
+                "the cursor is of another request or of an older index; start again without it", reason="bad_cursor"
+            )
         return int(found[1])
 
 
@@ -115,7 +122,10 @@ class Operation:
         known = self.parameters["properties"]
         for name in arguments:
             if name not in known:
-                raise BadQuestion(f"unknown field {json.dumps(str(name)[:40])}; known: {', '.join(known) or 'none'}", reason="unknown_field")
+                raise BadQuestion(
+                    f"unknown field {json.dumps(str(name)[:40])}; known: {', '.join(known) or 'none'}",
+                    reason="unknown_field",
+                )
         checked = dict(arguments)
         for name in ("path", "id", "cursor"):
             value = arguments.get(name)
@@ -130,9 +140,14 @@ class Operation:
 def describe_grant(permit: Permit) -> Result:
     """Return what the holder of a token may know of its grant; the label is the owner's."""
     return {
-        "grant": base32(permit.grant), "project": permit.project, "scopes": list(permit.scopes), "expires_at": rfc3339(permit.expires_ms),
-        "rate_per_min": permit.budget.rate_per_min, "per_day": permit.budget.per_day, "budget": permit.as_json(),
-    }  # fmt: skip
+        "grant": base32(permit.grant),
+        "project": permit.project,
+        "scopes": list(permit.scopes),
+        "expires_at": rfc3339(permit.expires_ms),
+        "rate_per_min": permit.budget.rate_per_min,
+        "per_day": permit.budget.per_day,
+        "budget": permit.as_json(),
+    }
 
 
 def _ask(call: Call) -> Result:
@@ -143,9 +158,14 @@ def _ask(call: Call) -> Result:
     if offset := call.offset(subject):
         question = parse(offset)
     return answer(
-        call.index, question, began_s=caller.began_s, stale=call.stale, budget=call.state()["budget"],
-        cursor_of=partial(call.cursor, subject), bytes_max=caller.bytes_max,
-    )  # fmt: skip
+        call.index,
+        question,
+        began_s=caller.began_s,
+        stale=call.stale,
+        budget=call.state()["budget"],
+        cursor_of=partial(call.cursor, subject),
+        bytes_max=caller.bytes_max,
+    )
 
 
 def _topics(call: Call) -> Result:
@@ -178,7 +198,13 @@ def _page(call: Call, subject: tuple[str, ...], head: Result, name: str, items: 
     """Fill a result with as many items as fit, and give it a cursor if some are left."""
     offset = call.offset(subject)
     page: list[Result] = []
-    result = {**call.state(), **head, "untrusted": True, name: page, "next_cursor": call.cursor(subject, offset + len(items))}
+    result = {
+        **call.state(),
+        **head,
+        "untrusted": True,
+        name: page,
+        "next_cursor": call.cursor(subject, offset + len(items)),
+    }
     room = call.caller.bytes_max - _size(result)
     for item in items[:count_max]:
         room -= _size(item) + len(", ")
@@ -203,20 +229,60 @@ OPERATIONS = {
     operation.name: operation
     for operation in (
         Operation(
-            "ask", SCOPE_QUERY, "Answer a question about the project with verbatim, cited quotes from its documentation and public API.",
-            parameters("question", question=schemas.QUESTION, limit=schemas.LIMIT, kinds=schemas.SPAN_KINDS, cursor=schemas.CURSOR),
-            schemas.ANSWER, _ask,
+            "ask",
+            SCOPE_QUERY,
+            "Answer a question about the project with verbatim, cited quotes from its documentation and public API.",
+            parameters(
+                "question",
+                question=schemas.QUESTION,
+                limit=schemas.LIMIT,
+                kinds=schemas.SPAN_KINDS,
+                cursor=schemas.CURSOR,
+            ),
+            schemas.ANSWER,
+            _ask,
         ),
         Operation(
-            "topics", ANY_SCOPE, "List the project's documents or, with a path, the headings of one document.",
-            parameters(path=schemas.PATH, cursor=schemas.CURSOR), schemas.TOPICS, _topics,
+            "topics",
+            ANY_SCOPE,
+            "List the project's documents or, with a path, the headings of one document.",
+            parameters(path=schemas.PATH, cursor=schemas.CURSOR),
+            schemas.TOPICS,
+            _topics,
         ),
         Operation(
-            "doc", SCOPE_DOCS, "Read all quotes of one document, in order.",
-            parameters("path", path=schemas.PATH, cursor=schemas.CURSOR), schemas.DOCUMENT, _document,
+            "doc",
+            SCOPE_DOCS,
+            "Read all quotes of one document, in order.",
+            parameters("path", path=schemas.PATH, cursor=schemas.CURSOR),
+            schemas.DOCUMENT,
+            _document,
         ),
-        Operation("span", ANY_SCOPE, "Read one quote by the id of an answer or topic.", parameters("id", id=schemas.SPAN_ID), schemas.SPAN, _span),
-        Operation("status", ANY_SCOPE, "Show the commit and size of the index, and if it is stale.", parameters(), schemas.STATUS, _status, is_free=True),
-        Operation("grant", ANY_SCOPE, "Show the project, scopes, limits and expiry of this token.", parameters(), schemas.GRANT, None, is_free=True),
+        Operation(
+            "span",
+            ANY_SCOPE,
+            "Read one quote by the id of an answer or topic.",
+            parameters("id", id=schemas.SPAN_ID),
+            schemas.SPAN,
+            _span,
+        ),
+        Operation(
+            "status",
+            ANY_SCOPE,
+            "Show the commit and size of the index, and if it is stale.",
+            parameters(),
+            schemas.STATUS,
+            _status,
+            is_free=True,
+        ),
+        Operation(
+            "grant",
+            ANY_SCOPE,
+            "Show the project, scopes, limits and expiry of this token.",
+            parameters(),
+            schemas.GRANT,
+            None,
+            is_free=True,
+        ),
     )
-}  # fmt: skip
+}

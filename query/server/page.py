@@ -35,10 +35,13 @@ small, details, footer { display: block; color: var(--soft); font-size: .85rem }
 summary { cursor: pointer }
 footer { margin-top: 2rem }
 .notice { padding-left: .75rem; border-left: 3px solid; color: var(--warn) }
-"""
+"""  # noqa: E501
 _STYLE_HASH = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
 HEADERS = {
-    "content-security-policy": f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    "content-security-policy": (
+        f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; form-action 'self'; base-uri 'none'; "
+        "frame-ancestors 'none'"
+    ),
     # With no-referrer, browsers send "Origin: null", which is refused.
     "referrer-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin",
@@ -52,7 +55,8 @@ _KANA = re.compile("[\u3041-\u30ff]")
 
 def _document(title: str, body: str) -> str:
     return (
-        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
+        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8"><meta name="viewport" '
+        'content="width=device-width, initial-scale=1">'
         f"<title>{html.escape(title)}</title><style>{_STYLE}</style></head><body>{body}</body></html>\n"
     )
 
@@ -60,11 +64,15 @@ def _document(title: str, body: str) -> str:
 SIGN_IN = _document(
     "Sign in",
     '<main><h1>Ask about a project</h1><form method="post"><label for="token">Your token</label><div class="row">'
-    '<input id="token" name="token" type="password" autocomplete="current-password" placeholder="hmq_\u2026" required autofocus'
-    r' pattern="\s*hmq_\w{16}_\w{43}_\w{6}\s*" title="A token starts with hmq_ and has 71 characters."><button>Sign in</button></div></form>'
-    '<p>If the next page shows only a line of code with <code>"Not Found"</code> and <code>404</code>, the link is wrong, or the token is'
+    '<input id="token" name="token" type="password" autocomplete="current-password" placeholder="hmq_\u2026" required '
+    "autofocus"
+    r' pattern="\s*hmq_\w{16}_\w{43}_\w{6}\s*" title="A token starts with hmq_ and has 71 characters."><button>Sign '
+    r"in</button></div></form>"
+    '<p>If the next page shows only a line of code with <code>"Not Found"</code> and <code>404</code>, '
+    "the link is wrong, or the token is"
     " wrong, expired or revoked. Go back and paste it again, or ask the project's owner for a new one.</p></main>"
-    f"<footer>The same line appears {TICKET_LIFE_S // 3600} hours after you sign in, or after the server restarts. Then open the link again.</footer>",
+    f"<footer>The same line appears {TICKET_LIFE_S // 3600} hours after you sign in, or after the server restarts. "
+    "Then open the link again.</footer>",
 )
 """The only page without a token: the same for every project name, existing or not."""
 
@@ -82,27 +90,40 @@ def result_page(project: str, form: Submission, result: Result, scopes: tuple[st
         parts.append("<h2>No answer</h2><p>The project's documents do not seem to answer this. Try other words.</p>")
         parts += ["<h2>Nearest topics</h2>", _topics(result["topics"], "span")] if result["topics"] else []
     else:
-        quotes = [result["span"]] if form.operation == "span" else result["answers" if form.operation == "ask" else "spans"]
+        quotes = (
+            [result["span"]] if form.operation == "span" else result["answers" if form.operation == "ask" else "spans"]
+        )
         parts += [_quote(quote, opens) for quote in quotes]
     if result.get("next_cursor"):
         same = {name: value for name, value in form.arguments.items() if name == "path"}
         parts.append(f"<p>{_button('More', do=form.operation, cursor=result['next_cursor'], **same)}</p>")
     budget = result["budget"]
-    footer = f"Quoted from commit {result['index_commit'][:12]}. Requests left today: {budget['remaining']} of {budget['per_day']}."
+    footer = (
+        f"Quoted from commit {result['index_commit'][:12]}. Requests left today: "
+        f"{budget['remaining']} of {budget['per_day']}."
+    )
     return _frame(project, form, "".join(parts), footer, may_ask=SCOPE_QUERY in scopes)
 
 
 def error_page(project: str, form: Submission, message: str) -> str:
     """Tell the holder of a valid token what went wrong."""
-    return _frame(project, form, _notice(f"{message[:1].upper()}{message[1:]}."), "", may_ask=form.operation == "ask" or bool(form.question))
+    return _frame(
+        project,
+        form,
+        _notice(f"{message[:1].upper()}{message[1:]}."),
+        "",
+        may_ask=form.operation == "ask" or bool(form.question),
+    )
 
 
 def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask: bool) -> str:
     ticket = f'<input type="hidden" name="ticket" value="{html.escape(form.ticket)}">'
     question = f'name="question" value="{html.escape(form.question)}"'
     ask = (
-        f'<form method="post" role="search" class="row">{ticket}<input {question} aria-label="Question" placeholder="Ask a question" dir="auto"'
-        f' maxlength="1000" autocomplete="off" required{"" if form.question else " autofocus"}><button>Ask</button></form>'
+        f'<form method="post" role="search" class="row">{ticket}<input {question} aria-label="Question" '
+        'placeholder="Ask a question" dir="auto"'
+        ' maxlength="1000" autocomplete="off" '
+        f"required{'' if form.question else ' autofocus'}><button>Ask</button></form>"
     )
     return _document(
         project,
@@ -118,8 +139,14 @@ def _quote(quote: Result, opens: str) -> str:
     lines = f"line {first}" if first == last else f"lines {first}\u2013{last}"
     # Browsers choose the shapes of Han characters by the language.
     language = ' lang="ja"' if _KANA.search(quote["text"]) else ""
-    warning = _notice("This text seems to give orders to an AI agent. It is only quoted.") if quote["suspicious"] else ""
-    proof = (f"commit {cited['commit']}", f"blob {cited['blob']}, bytes {start}\u2013{end}", f"SHA-256 {cited['sha256']}")
+    warning = (
+        _notice("This text seems to give orders to an AI agent. It is only quoted.") if quote["suspicious"] else ""
+    )
+    proof = (
+        f"commit {cited['commit']}",
+        f"blob {cited['blob']}, bytes {start}\u2013{end}",
+        f"SHA-256 {cited['sha256']}",
+    )
     rest = f", {_button('whole quote', do='span', id=quote['id'])}" if quote["truncated"] else ""
     return (
         f'<article><h2 dir="auto"{language}>{_text(quote["heading"] or cited["path"])}</h2>'
@@ -133,7 +160,10 @@ def _topics(topics: list[Result], opens: str) -> str:
     items = []
     for topic in topics:
         key, place = ("id", f"{topic['path']}, line {topic['line']}") if opens == "span" else ("path", topic["path"])
-        items.append(f"<li>{_button(topic['heading'] or topic['path'], do=opens, **{key: topic[key]})}<small>{_text(place)}</small></li>")
+        items.append(
+            f"<li>{_button(topic['heading'] or topic['path'], do=opens, **{key: topic[key]})}<small>{_text(place)}</"
+            "small></li>"
+        )
     return f"<ul>{''.join(items)}</ul>" if items else "<p>The index is empty.</p>"
 
 

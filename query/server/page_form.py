@@ -1,4 +1,6 @@
-"""Forms of the page: a token is typed once, and later forms carry it sealed in a ticket (docs/decisions/0034-page-sign-in.md)."""
+"""Forms of the page: a token is typed once, and later forms carry it sealed in a ticket
+(docs/decisions/0034-page-sign-in.md).
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,9 @@ class FormReader:
         self._key = os.urandom(32)
 
     def read_untrusted(self, body: bytes, wall_s: int) -> Submission:
-        """Parse a form with ``token`` or ``ticket``, ``question``, and ``go``: a button's operation and arguments, as a query string."""
+        """Parse a form with ``token`` or ``ticket``, ``question``, and ``go``: a button's operation and arguments, as a
+        query string.
+        """
         try:
             fields = parse_form_untrusted(body)
             arguments = parse_form_untrusted(fields.get("go", "").encode())

@@ -1,4 +1,6 @@
-"""Log of refused requests, for the owner: outsiders get the same 404 for every reason, so only this log tells them apart."""
+"""Log of refused requests, for the owner: outsiders get the same 404 for every reason, so only this log tells them
+apart.
+"""
 
 from __future__ import annotations
 

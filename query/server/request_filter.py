@@ -206,13 +206,22 @@ def _read_head(head: bytes, hosts: Hosts) -> _Head | Rejected:
 
 
 def _check_origin(request_line: bytes, headers: dict[bytes, bytes], hosts: Hosts) -> Rejected | None:
-    """Allow an Origin only for the page's own form: it equals Host, or is a public name, because nginx replaces Host."""
+    """Allow an Origin only for the page's own form: it equals Host, or is a public name, because nginx
+    replaces Host.
+    """
     scheme, _, authority = headers[b"origin"].lower().partition(b"://")
     found = _HOST.match(authority.decode("latin-1"))
-    is_own_form = request_line.startswith(b"POST /p/") and headers.get(b"sec-fetch-site", b"same-origin") in (b"same-origin", b"none")
+    is_own_form = request_line.startswith(b"POST /p/") and headers.get(b"sec-fetch-site", b"same-origin") in (
+        b"same-origin",
+        b"none",
+    )
     if not found or scheme not in (b"http", b"https") or not is_own_form:
         return Rejected("header", "origin")
-    return None if authority == headers[b"host"].lower() or found["name"].rstrip(".") in hosts.public else Rejected("origin", found["name"])
+    return (
+        None
+        if authority == headers[b"host"].lower() or found["name"].rstrip(".") in hosts.public
+        else Rejected("origin", found["name"])
+    )
 
 
 def read_headers(lines: list[bytes]) -> dict[bytes, bytes] | Rejected:

@@ -46,7 +46,8 @@ class SelfSigned(NamedTuple):
 
 
 def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime) -> SelfSigned:
-    """Return the stored certificate, or issue one if it is missing, expires soon or lacks a name. The key, and so the pin, stays.
+    """Return the stored certificate, or issue one if it is missing, expires soon or lacks a name. The key, and so the
+    pin, stays.
 
     Args:
         folder: Folder of the key and the certificate.
@@ -72,16 +73,27 @@ def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime)
 def _keep_key(path: Path) -> ec.EllipticCurvePrivateKey:
     try:
         if not path.exists():
-            replace_file(path, ec.generate_private_key(ec.SECP256R1()).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+            replace_file(
+                path,
+                ec.generate_private_key(ec.SECP256R1()).private_bytes(
+                    Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()
+                ),
+            )
         key = load_pem_private_key(path.read_bytes(), None)
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise Damaged(f"the key {path} cannot be read", path=str(path), hint="restore it, or delete it and give outsiders the new fingerprint and pin")
+        raise Damaged(
+            f"the key {path} cannot be read",
+            path=str(path),
+            hint="restore it, or delete it and give outsiders the new fingerprint and pin",
+        )
     return key
 
 
-def _usable(path: Path, key: ec.EllipticCurvePrivateKey, wanted: list[x509.GeneralName], now: datetime.datetime) -> x509.Certificate | None:
+def _usable(
+    path: Path, key: ec.EllipticCurvePrivateKey, wanted: list[x509.GeneralName], now: datetime.datetime
+) -> x509.Certificate | None:
     try:
         stored = x509.load_pem_x509_certificate(path.read_bytes())
         names = stored.extensions.get_extension_for_class(x509.SubjectAlternativeName).value

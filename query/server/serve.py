@@ -30,11 +30,13 @@ STOP_TIME_S = 2.0
 """Time that running requests have to finish when the server stops, in seconds."""
 
 
-def run_serve(index_dir: Path, grants_path: Path, options: EndpointOptions, *, on_ready: Callable[[Endpoint], None]) -> None:
+def run_serve(
+    index_dir: Path, grants_path: Path, options: EndpointOptions, *, on_ready: Callable[[Endpoint], None]
+) -> None:
     """Serve outsiders until SIGTERM or SIGINT. Blocks; call it in a process of its own, before threads start.
 
-    The port is bound, certificate and models loaded, the database opened and the public address recorded first; then the
-    process gives up access to all other files.
+    The port is bound, certificate and models loaded, the database opened and the public address recorded first; then
+    the process gives up access to all other files.
 
     Args:
         index_dir: Folder of the index files; it is created if it does not exist.
@@ -49,8 +51,13 @@ def run_serve(index_dir: Path, grants_path: Path, options: EndpointOptions, *, o
     try:
         index_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise OurFault(f"the folder {index_dir} cannot be created: {error.strerror}", hint="check its parent folder's permissions") from error
-    with open_endpoint(options, grants_path.parent) as endpoint, closing(Register(grants_path, serving=True)) as register:
+        raise OurFault(
+            f"the folder {index_dir} cannot be created: {error.strerror}", hint="check its parent folder's permissions"
+        ) from error
+    with (
+        open_endpoint(options, grants_path.parent) as endpoint,
+        closing(Register(grants_path, serving=True)) as register,
+    ):
         write_address(grants_path.parent, endpoint.public)
         files = [grants_path.with_name(grants_path.name + ending) for ending in ("", "-wal", "-shm")]
         reranker = load_reranker(index_dir, _warn)
@@ -65,7 +72,9 @@ def _warn(warning: str) -> None:
         print(f"hivemesh: {warning}", file=sys.stderr)
 
 
-async def _serve(endpoint: Endpoint, register: Register, service: QueryService, on_ready: Callable[[Endpoint], None]) -> None:
+async def _serve(
+    endpoint: Endpoint, register: Register, service: QueryService, on_ready: Callable[[Endpoint], None]
+) -> None:
     """Accept connections until a signal arrives, then let running requests finish."""
     refusals = RefusalLog()
     server = Connections(make_app(service, refusals), endpoint.hosts, refusals, endpoint.tls)

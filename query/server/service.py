@@ -107,7 +107,9 @@ class QueryService:
         reranker: Second stage of each search, if any.
     """
 
-    def __init__(self, register: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None) -> None:
+    def __init__(
+        self, register: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None
+    ) -> None:
         self._register = register
         self._indexes = Indexes(index_dir, reranker)
         self._clock = clock
@@ -119,7 +121,9 @@ class QueryService:
         """Close all index files."""
         self._indexes.close()
 
-    async def admit_untrusted(self, client: Client, project: str | None, operation: str) -> Permit | NotFound | TryLater:
+    async def admit_untrusted(
+        self, client: Client, project: str | None, operation: str
+    ) -> Permit | NotFound | TryLater:
         """Authorise a request that reads nothing of the project: any scope will do, and it is not charged.
 
         Args:
@@ -128,9 +132,13 @@ class QueryService:
             operation: Name of the request in the audit log.
         """
         token = open_untrusted(client.authorization)
-        return await self._authorise(AccessAttempt(token, project, None, "", client.remote, operation, True, client.refusal))
+        return await self._authorise(
+            AccessAttempt(token, project, None, "", client.remote, operation, True, client.refusal)
+        )
 
-    async def run_untrusted(self, client: Client, project: str | None, name: str, arguments: object, *, bytes_max: int = ANSWER_BYTES_MAX) -> Outcome:
+    async def run_untrusted(
+        self, client: Client, project: str | None, name: str, arguments: object, *, bytes_max: int = ANSWER_BYTES_MAX
+    ) -> Outcome:
         """Authorise, charge and run one operation.
 
         Args:
@@ -148,7 +156,9 @@ class QueryService:
         began_s, operation, token = time.monotonic(), OPERATIONS[name], open_untrusted(client.authorization)
         subject = _subject(arguments)
         permit = await self._authorise(
-            AccessAttempt(token, project, operation.scope or None, subject, client.remote, name, operation.is_free, client.refusal)
+            AccessAttempt(
+                token, project, operation.scope or None, subject, client.remote, name, operation.is_free, client.refusal
+            )
         )
         if not isinstance(permit, Permit):
             return permit
@@ -169,7 +179,9 @@ class QueryService:
         if body is None:
             return TryLater(1)
         quotes = [body["span"]] if name == "span" else body["spans"] if name == "doc" else body.get("answers", ())
-        self._register.note_answer(permit, body["index_commit"], [quote["id"] for quote in quotes], (time.monotonic() - began_s) * 1000)
+        self._register.note_answer(
+            permit, body["index_commit"], [quote["id"] for quote in quotes], (time.monotonic() - began_s) * 1000
+        )
         return Answered(body, permit.scopes)
 
     async def _authorise(self, attempt: AccessAttempt) -> Permit | NotFound | TryLater:
@@ -185,7 +197,9 @@ class QueryService:
         return TryLater(verdict.retry_after_s, f"this token has used up its requests for {period}")
 
     async def _read_inline(self, work: Callable[[float], Result]) -> Result | None:
-        """Read in the event loop, because a thread doubles the cost of a short search; None if the time did not suffice."""
+        """Read in the event loop, because a thread doubles the cost of a short search; None if the time did not
+        suffice.
+        """
         if self._inline_s >= INLINE_PASS_S:
             return None
         began_s = time.monotonic()
@@ -199,7 +213,9 @@ class QueryService:
             self._inline_s = 0.0
 
     async def _read(self, grant: bytes, work: Callable[[], Result]) -> Result | None:
-        """Read in a worker thread, one for each grant, so that no grant keeps others waiting; None if its turn did not come in time."""
+        """Read in a worker thread, one for each grant, so that no grant keeps others waiting; None if its turn did not
+        come in time.
+        """
         with trio.move_on_after(SEARCH_WAIT_S):
             async with self._turns.setdefault(grant, trio.Lock()):
                 return await trio.to_thread.run_sync(work, limiter=self._slots)

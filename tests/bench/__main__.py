@@ -20,9 +20,9 @@ from tests.bench import (
     bench_inbox,
     bench_index,
     bench_interrupts,
+    bench_job_branch,
     bench_jobs,
     bench_keeper,
-    bench_line,
     bench_link,
     bench_mail,
     bench_merge,
@@ -48,7 +48,7 @@ from tests.bench import (
 
 if __name__ == "__main__":
     bench_link.main()
-    bench_line.main()
+    bench_job_branch.main()
     bench_fleet.main([])
     bench_spread.main()
     bench_big_fleet.main([])

@@ -23,7 +23,9 @@ REQUESTS = 4_800
 
 
 async def charge(register: Register, clients: int) -> None:
-    asked = attempt(grant(register, read_clock(), rate_per_min=6000, per_day=REQUESTS)[1], question="how do I run the tests?")
+    asked = attempt(
+        grant(register, read_clock(), rate_per_min=6000, per_day=REQUESTS)[1], question="how do I run the tests?"
+    )
 
     async def client() -> None:
         for _ in range(REQUESTS // clients):
@@ -36,12 +38,21 @@ async def charge(register: Register, clients: int) -> None:
         for _ in range(clients):
             nursery.start_soon(client)
     took_s, cpu_s = time.perf_counter() - began_s, time.process_time() - cpu_s
-    print(f"charge and audit, {clients:2} at once: {took_s / REQUESTS * 1000:.3f} ms a request, {cpu_s / REQUESTS * 1000:.3f} ms CPU")
+    print(
+        f"charge and audit, {clients:2} at once: {took_s / REQUESTS * 1000:.3f} ms a request, "
+        f"{cpu_s / REQUESTS * 1000:.3f} ms CPU"
+    )
 
 
 def stdio_ms(home: Path, line: bytes) -> float:
     began_s = time.perf_counter()
-    subprocess.run([*PROGRAM, "--home", str(home), "query", "stdio", "kettle"], input=line, capture_output=True, cwd=ROOT, check=True)
+    subprocess.run(
+        [*PROGRAM, "--home", str(home), "query", "stdio", "kettle"],
+        input=line,
+        capture_output=True,
+        cwd=ROOT,
+        check=True,
+    )
     return (time.perf_counter() - began_s) * 1000
 
 
@@ -52,8 +63,14 @@ def main() -> None:
             for clients in (1, 16):
                 trio.run(charge, register, clients)
         index_files(home / "repository", {"README.md": (ROOT / "README.md").read_text()}, home / "index")
-        for what, line in (("tool list", message("tools/list")), ("answer", message("tools/call", name="search", arguments={"query": "install"}))):
-            print(f"query stdio, start to first {what} and exit: {statistics.median(stdio_ms(home, line) for _ in range(9)):.0f} ms")
+        for what, line in (
+            ("tool list", message("tools/list")),
+            ("answer", message("tools/call", name="search", arguments={"query": "install"})),
+        ):
+            print(
+                f"query stdio, start to first {what} and exit: "
+                f"{statistics.median(stdio_ms(home, line) for _ in range(9)):.0f} ms"
+            )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """Fleets too big for real processes: whole simulated nodes, one node among many members, and who links to whom.
 
-``python -m tests.bench.bench_big_fleet --part whole|records|links [--sizes N ...]``. It reports processor time, bytes, counts
-and simulated time, which depend little on the machine's load. Nothing opens a socket.
+``python -m tests.bench.bench_big_fleet --part whole|records|links [--sizes N ...]``. It reports processor time, bytes,
+counts and simulated time, which depend little on the machine's load. Nothing opens a socket.
 """
 
 from __future__ import annotations
@@ -61,16 +61,32 @@ ADDRESSES_KNOWN = 4
 
 
 def certify(count: int, now: Now) -> tuple[JoinCredentials, list[SigningKey]]:
-    """Found a mesh of one person's machines, with as many admins as the quota of certificates needs; gives each machine's key."""
+    """Found a mesh of one person's machines, with as many admins as the quota of certificates needs; gives each
+    machine's key.
+    """
     entropy, now_s = Drawn("members"), now.wall_ms // 1000
     goods = founding(name="m0", owner_name="ana", entropy=entropy, now=now)
     mesh, owner = mesh_id(goods.genesis), goods.keys["owner"]
     keys = [goods.keys["node"], *(SigningKey(entropy(32)) for _ in range(count - 1))]
     admins, records = count // KINDS[CERTIFICATE].quota + 1, list(goods.records)
     for number, key in enumerate(keys[1:], start=1):
-        issuer, roles = (goods.keys["root"], WORKING | Role.ADMIN) if number < admins else (keys[number % admins], WORKING)
+        issuer, roles = (
+            (goods.keys["root"], WORKING | Role.ADMIN) if number < admins else (keys[number % admins], WORKING)
+        )
         node = node_id(key.public)
-        body = CertificateBody(key.public, owner.public, node, f"m{number}", "ana", int(roles), node_id(issuer.public), entropy(8), now_s, now_s + LIFE_S, None)
+        body = CertificateBody(
+            key.public,
+            owner.public,
+            node,
+            f"m{number}",
+            "ana",
+            int(roles),
+            node_id(issuer.public),
+            entropy(8),
+            now_s,
+            now_s + LIFE_S,
+            None,
+        )
         wire = issue(issuer, mesh, body, sign_owner(owner, mesh, node, key.public))
         records.append(make(issuer, mesh, CERTIFICATE, node, (now.wall_ms << 16) + 2 + number, wire))
     return dataclasses.replace(goods, records=tuple(records)), keys
@@ -80,7 +96,9 @@ def certify(count: int, now: Now) -> tuple[JoinCredentials, list[SigningKey]]:
 
 
 class BigWorld(World):
-    """Machines that are members already and all start within a moment, as after a power cut; heartbeats are the product's."""
+    """Machines that are members already and all start within a moment, as after a power cut; heartbeats are the
+    product's.
+    """
 
     def __init__(self, count: int, cpu_s_max: float) -> None:
         super().__init__(Plan(1, 0, False, False, 0.0, 1.0, ()))
@@ -94,7 +112,9 @@ class BigWorld(World):
         async with trio.open_nursery() as self._nursery:
             for key, machine in zip(keys, self.machines, strict=True):
                 addresses = tuple(one for one in chance.sample(known, ADDRESSES_KNOWN) if one[1] != machine.address)
-                machine.settle(dataclasses.replace(goods, keys={"node": key, "owner": goods.keys["owner"]}, addresses=addresses))
+                machine.settle(
+                    dataclasses.replace(goods, keys={"node": key, "owner": goods.keys["owner"]}, addresses=addresses)
+                )
                 self.start(machine)
             self._nursery.start_soon(self._end_at_budget)
             await self._measure()
@@ -119,7 +139,8 @@ class BigWorld(World):
         sent = statistics.mean(machine.station.sent_bytes for machine in self.machines)
         print(
             f"  {len(self.machines):5} nodes at {trio.current_time():5.1f} s: {text} "
-            f"[so far {sent / 1000:.0f} kB a node, {time.process_time() - self._began_s:.0f} s of processor, {resident_mb(os.getpid()):.0f} MB]",
+            f"[so far {sent / 1000:.0f} kB a node, {time.process_time() - self._began_s:.0f} s of processor, "
+            f"{resident_mb(os.getpid()):.0f} MB]",
             file=file,
             flush=True,
         )
@@ -128,7 +149,10 @@ class BigWorld(World):
         ids, began_s = {machine.id for machine in running}, trio.current_time()
         with trio.fail_after(LEVEL_S):
             await trio.sleep(LOOK_S)
-            while not all(m.up and {one.node for one in m.replica.members() if one.state == "live"} == ids - {m.id} for m in running):  # noqa: ASYNC110
+            while not all(  # noqa: ASYNC110
+                m.up and {one.node for one in m.replica.members() if one.state == "live"} == ids - {m.id}
+                for m in running
+            ):
                 await trio.sleep(LOOK_S)
         self._say(f"{what} within {trio.current_time() - began_s:.0f} s")
 
@@ -140,20 +164,26 @@ class BigWorld(World):
         await trio.sleep(IDLE_S)
         each, links = IDLE_S * len(machines), [len(m.overlay.links) for m in machines]
         self._say(
-            f"idle, a node sends {(sum(m.station.sent_bytes for m in machines) - sent) / each:.0f} B/s in {(self.network.messages - messages) / each:.1f} messages, "
-            f"takes {100 * (time.process_time() - cpu_s) / each:.2f} % of a core; links {statistics.mean(links):.1f}, at most {max(links)}"
+            f"idle, a node sends {(sum(m.station.sent_bytes for m in machines) - sent) / each:.0f} B/s in "
+            f"{(self.network.messages - messages) / each:.1f} messages, "
+            f"takes {100 * (time.process_time() - cpu_s) / each:.2f} % of a core; "
+            f"links {statistics.mean(links):.1f}, at most {max(links)}"
         )
         for machine in machines[::10]:
             await machine.stop(silent=True)
-        await self._until_level([m for m in machines if m.up], "a tenth lost power; the rest call exactly the rest live")
+        await self._until_level(
+            [m for m in machines if m.up], "a tenth lost power; the rest call exactly the rest live"
+        )
 
 
 def bench_whole(count: int, options: argparse.Namespace) -> None:
     world = BigWorld(count, options.budget)
     patches = (
-        (dialer, "_connect", world.network.connect), (dialer, "_host_of", lambda end: end.there.address),
-        (dialer, "open_client_pipe", network.open_client_pipe), (listener, "open_server_pipe", network.open_server_pipe),
-    )  # fmt: skip
+        (dialer, "_connect", world.network.connect),
+        (dialer, "_host_of", lambda end: end.there.address),
+        (dialer, "open_client_pipe", network.open_client_pipe),
+        (listener, "open_server_pipe", network.open_server_pipe),
+    )
     logging.disable(logging.CRITICAL)
     with replaced(*patches):
         clockwork.run(1, world.run)
@@ -167,8 +197,20 @@ def presences(goods: JoinCredentials, keys: Sequence[SigningKey], version: int) 
     """A presence of every machine but the first, each with eight links."""
     ids, count, made = [node_id(key.public) for key in keys], len(keys), []
     for number in range(1, count):
-        marks = tuple(link_mark(ids[number], ids[(number + way * step) % count]) for step in (1, 7, 49, 343) for way in (1, -1))
-        body = Presence(bytes(8), period_s(count), f"m{number}", "hivemesh 1", (f"10.0.{number // 250}.{number % 250 + 1}:9847",), marks, 0, 2, REVISION)
+        marks = tuple(
+            link_mark(ids[number], ids[(number + way * step) % count]) for step in (1, 7, 49, 343) for way in (1, -1)
+        )
+        body = Presence(
+            bytes(8),
+            period_s(count),
+            f"m{number}",
+            "hivemesh 1",
+            (f"10.0.{number // 250}.{number % 250 + 1}:9847",),
+            marks,
+            0,
+            2,
+            REVISION,
+        )
         made.append(make(keys[number], mesh_id(goods.genesis), PRESENCE, b"", version, encode(body)))
     return made
 
@@ -193,9 +235,16 @@ def timed(found: list[str], what: str) -> Iterator[None]:
 async def one_among(count: int, folder: Path) -> str:
     goods, keys = certify(count, read_clock())
     said = presences(goods, keys, read_clock().wall_ms << 16)
-    identity, source = Identity(keys[0], goods.keys["owner"], goods.genesis, mesh_id(goods.genesis)), node_id(keys[1].public)
+    identity, source = (
+        Identity(keys[0], goods.keys["owner"], goods.genesis, mesh_id(goods.genesis)),
+        node_id(keys[1].public),
+    )
     database, found = Database(folder / "mesh.db", store.SCHEMA), list[str]()
-    database.write_now(lambda connection: _fill(connection, dataclasses.replace(goods, records=goods.records[:2]), read_clock().wall_ms))
+    database.write_now(
+        lambda connection: _fill(
+            connection, dataclasses.replace(goods, records=goods.records[:2]), read_clock().wall_ms
+        )
+    )
     memory = resident_mb(os.getpid())
     replica = Replica(database, identity, read_clock, lambda: {source}, lambda: "m0")
     with timed(found, "takes all certificates"):
@@ -207,7 +256,9 @@ async def one_among(count: int, folder: Path) -> str:
     with timed(found, "lists the members"):
         assert sum(member.state == "live" for member in replica.members()) == count - 1
     unused: Any = None
-    scheduler = DialScheduler(replica, database, unused, read_clock, random.random, gates=lambda: 1, loopback=False, links={}, keep=unused)
+    scheduler = DialScheduler(
+        replica, database, unused, read_clock, random.random, gates=lambda: 1, loopback=False, links={}, keep=unused
+    )
     scheduler._candidates(scheduler._current(), {}, read_clock().steady_s)
     with timed(found, "chooses whom to dial"):
         assert scheduler._candidates(scheduler._current(), {}, read_clock().steady_s)
@@ -218,7 +269,9 @@ async def one_among(count: int, folder: Path) -> str:
         Replica(database, identity, read_clock, lambda: (), lambda: "m0")
     database.close()
     wire = sum(len(record.wire) for record in (*goods.records, *said))
-    return f"{'; '.join(found)}; records {wire / 1e6:.2f} MB, mesh.db {os.stat(folder / 'mesh.db').st_size / 1e6:.2f} MB"
+    return (
+        f"{'; '.join(found)}; records {wire / 1e6:.2f} MB, mesh.db {os.stat(folder / 'mesh.db').st_size / 1e6:.2f} MB"
+    )
 
 
 def bench_records(count: int, options: argparse.Namespace) -> None:
@@ -240,13 +293,17 @@ class Links(worlds.World):
 
     def step(self) -> int:
         dials, self.round = self.dials, self.round + 1
-        facts = {node: OtherMember(node, node in self.reachable, True, True, len(self.links[node])) for node in self.nodes}
+        facts = {
+            node: OtherMember(node, node in self.reachable, True, True, len(self.links[node])) for node in self.nodes
+        }
         for node in self.chance.sample(self.nodes, len(self.nodes)):
             if self._settled.get(node) != {peer for peer, mine in self.links[node].items() if mine}:
                 self._dial(node, facts)
         closed = 0
         for node in self.nodes:
-            crowded = sum(not mine for mine in self.links[node].values()) > INBOUND_MAX or len(self.links[node]) > DEGREE_MAX
+            crowded = (
+                sum(not mine for mine in self.links[node].values()) > INBOUND_MAX or len(self.links[node]) > DEGREE_MAX
+            )
             for peer in surplus(node, self.order[node], self.view(node)) if crowded else ():
                 del self.links[node][peer], self.links[peer][node]
                 self.until[peer, node] = self.round + 6
@@ -254,7 +311,11 @@ class Links(worlds.World):
         return self.dials - dials + closed
 
     def _dial(self, node: NodeId, facts: dict[NodeId, OtherMember]) -> None:
-        waits = {to: dataclasses.replace(facts[to], due=False) for (of, to), until in self.until.items() if of == node and until > self.round}
+        waits = {
+            to: dataclasses.replace(facts[to], due=False)
+            for (of, to), until in self.until.items()
+            if of == node and until > self.round
+        }
         chosen = choose(node, [waits.get(other) or facts[other] for other in self.order[node]], self.view(node), (), ())
         self.dials += len(chosen)
         if not chosen:
@@ -271,22 +332,32 @@ def bench_links(count: int, options: argparse.Namespace) -> None:
     world.settle(30)
     degrees, reached = [len(peers) for peers in world.links.values()], [world.hops(node) for node in world.nodes[:50]]
     print(
-        f"  {count:5} members, a fifth cannot be dialled: {world.round} rounds, {world.dials / count:.1f} dials a machine; links {statistics.mean(degrees):.1f}, "
-        f"{min(degrees)} to {max(degrees)}; from {len(reached)} of them {min(map(len, reached))} are reached in at most {max(max(far.values()) for far in reached)} hops",
+        f"  {count:5} members, a fifth cannot be dialled: {world.round} rounds, {world.dials / count:.1f} dials a "
+        f"machine; links {statistics.mean(degrees):.1f}, "
+        f"{min(degrees)} to {max(degrees)}; from {len(reached)} of them {min(map(len, reached))} are reached in at "
+        f"most {max(max(far.values()) for far in reached)} hops",
         flush=True,
     )
 
 
 PARTS: dict[str, tuple[Callable[[int, argparse.Namespace], None], tuple[int, ...]]] = {
-    "whole": (bench_whole, (40,)), "records": (bench_records, (40, 1000, 5000)), "links": (bench_links, (40, 1000)),
-}  # fmt: skip
+    "whole": (bench_whole, (40,)),
+    "records": (bench_records, (40, 1000, 5000)),
+    "links": (bench_links, (40, 1000)),
+}
 
 
 def main(words: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
     parser.add_argument("--part", choices=PARTS)
     parser.add_argument("--sizes", type=int, nargs="+")
-    parser.add_argument("--budget", type=float, default=float("inf"), metavar="S", help="processor seconds after which a world of whole nodes ends")
+    parser.add_argument(
+        "--budget",
+        type=float,
+        default=float("inf"),
+        metavar="S",
+        help="processor seconds after which a world of whole nodes ends",
+    )
     options = parser.parse_args(words)
     for name, (part, sizes) in PARTS.items():
         if options.part in (None, name):

@@ -1,4 +1,6 @@
-"""The hook's time without and with limits, and the time until a limit that is reached on one machine stops a call on another (target: 2 s)."""
+"""The hook's time without and with limits, and the time until a limit that is reached on one machine stops a call on
+another (target: 2 s).
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,12 @@ def main(rounds: int = 50) -> None:
         here, there = (Spender(node, repository(node)).spend(1) for node in (laptop, mini))
         network.pair(laptop.up(), mini.up())
         _time_calls("no limit", here, rounds)
-        with rules(laptop, "limit usd=5 per=session then=stop", "limit usd=50 per=day then=stop", "limit tokens=100m per=week then=ask"):
+        with rules(
+            laptop,
+            "limit usd=5 per=session then=stop",
+            "limit usd=50 per=day then=stop",
+            "limit tokens=100m per=week then=ask",
+        ):
             _time_calls("three limits", here, rounds)
         took_s = []
         for number in range(1, 6):

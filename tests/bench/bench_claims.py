@@ -9,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from node.claims.claim import PATHS_MAX, SESSION_CLAIMS_MAX
+from node.coordination.claims.claim import PATHS_MAX, SESSION_CLAIMS_MAX
 from node.hooks.command import hook_argv
 from tests.bench.bench_commands import timed
 from tests.process.coordination import home_of, open_fleet, operate
@@ -27,7 +27,10 @@ def main(rounds: int = 200) -> None:
 
         def compare(title: str) -> None:
             # A file outside any work tree takes no claim, so its hook does not wait for the node.
-            without, asked = map(statistics.median, zip(*((edit_ms(node.user / "notes"), edit_ms(shop / "a.txt")) for _ in range(rounds)), strict=True))
+            without, asked = map(
+                statistics.median,
+                zip(*((edit_ms(node.user / "notes"), edit_ms(shop / "a.txt")) for _ in range(rounds)), strict=True),
+            )
             print(f"edit, {title:18} without the claims {without:5.1f} ms, with them {asked:5.1f} ms")
 
         edit_ms(node.user / "notes")

@@ -1,4 +1,6 @@
-"""Files per second of processor time that the code extractors read: ``python -m tests.bench.bench_code [FOLDER...]``."""
+"""Files per second of processor time that the code extractors read:
+``python -m tests.bench.bench_code [FOLDER...]``.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,10 @@ def main(folders: list[str]) -> None:
             rows[language].append((len(text), time.process_time() - began))
     for language, files in [*sorted(rows.items()), ("all", [file for files in rows.values() for file in files])]:
         size, spent_s = map(sum, zip(*files))
-        print(f"{language:11}{len(files):6} files of {size / len(files) / 1e3:4.1f} kB {len(files) / spent_s:6.0f} files/s")
+        print(
+            f"{language:11}{len(files):6} files of {size / len(files) / 1e3:4.1f} kB {len(files) / spent_s:6.0f} "
+            "files/s"
+        )
 
 
 if __name__ == "__main__":

@@ -61,13 +61,17 @@ def node(home: Path, *words: str) -> Iterator[dict[str, object]]:
 
 
 def ask(home: Path, *words: str) -> object:
-    done = subprocess.run([*binary(), "--home", str(home), "--json", *words], capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        [*binary(), "--home", str(home), "--json", *words], capture_output=True, text=True, check=True
+    )
     return json.loads(done.stdout.splitlines()[-1])
 
 
 @contextlib.contextmanager
 def ssh(folder: Path) -> Iterator[tuple[list[str], list[str]] | None]:
-    """An sshd of our own on loopback; the command for a cold and for a shared connection, or None where there is none."""
+    """An sshd of our own on loopback; the command for a cold and for a shared connection, or None where
+    there is none.
+    """
     sshd = shutil.which("sshd") or next((p for p in ("/usr/sbin/sshd",) if os.path.exists(p)), None)
     if sshd is None or shutil.which("ssh-keygen") is None:
         yield None
@@ -88,8 +92,21 @@ def ssh(folder: Path) -> Iterator[tuple[list[str], list[str]] | None]:
     )
     os.makedirs("/run/sshd", exist_ok=True)
     server = subprocess.Popen([sshd, "-D", "-f", str(config)], stderr=subprocess.DEVNULL)
-    base = ["ssh", "-F", "none", "-i", str(folder / "user"), "-p", str(port), "-o", "StrictHostKeyChecking=no",
-            "-o", f"UserKnownHostsFile={folder}/known", "-o", "BatchMode=yes"]  # fmt: skip
+    base = [
+        "ssh",
+        "-F",
+        "none",
+        "-i",
+        str(folder / "user"),
+        "-p",
+        str(port),
+        "-o",
+        "StrictHostKeyChecking=no",
+        "-o",
+        f"UserKnownHostsFile={folder}/known",
+        "-o",
+        "BatchMode=yes",
+    ]
     shared = [*base, "-o", f"ControlPath={folder}/mux", "-o", "ControlMaster=auto", "-o", "ControlPersist=60"]
     try:
         for _ in range(100):
@@ -125,7 +142,10 @@ def main() -> None:
                     return
                 for kind, command in zip(("cold ssh", "shared ssh"), commands, strict=True):
                     a, b, ratio = pair(run, command, cwd="/")
-                    print(f"  run -- true {a:7.1f}   {kind} {b:7.1f}   ratio {ratio:.2f}" + ("  (goal <= 0.4)" if "cold" in kind else ""))
+                    print(
+                        f"  run -- true {a:7.1f}   {kind} {b:7.1f}   ratio {ratio:.2f}"
+                        + ("  (goal <= 0.4)" if "cold" in kind else "")
+                    )
 
 
 if __name__ == "__main__":

@@ -13,7 +13,12 @@ def main() -> None:
     """Print the median of five runs; every unit of the project is a denial that could be told."""
     work, sources = Work("app"), Sources(lambda _: "ana", lambda _: "laptop", lambda _: False)
     for total, own in ((1000, 100), (50_000, 1000), (50_000, 10_000)):
-        view = view_of(*(by("me", 0, 1 + n % 9, f"make t{n}", days=n % 80, scope=f"project:{'app' if n < own else n}") for n in range(total)))
+        view = view_of(
+            *(
+                by("me", 0, 1 + n % 9, f"make t{n}", days=n % 80, scope=f"project:{'app' if n < own else n}")
+                for n in range(total)
+            )
+        )
         times = []
         for _ in range(5):
             start = time.process_time()

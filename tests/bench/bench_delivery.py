@@ -15,12 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from node.coordination.mail.transaction import UNREAD_MAX
 from node.hooks.protocol import MAIL_SENTENCE
-from node.mail.ledger import UNREAD_MAX
 from tests.fakes.agents import PLACES
 from tests.process.coordination import Fleet, open_fleet, operate
+from tests.process.coordination.test_mail_delivery_agents import Scene
 from tests.process.nodes import repository, until
-from tests.process.test_mail_delivery_agents import Scene
 
 
 def _fill(fleet: Fleet, scene: Scene, count: int) -> None:
@@ -33,7 +33,13 @@ def _fill(fleet: Fleet, scene: Scene, count: int) -> None:
     with ThreadPoolExecutor(8) as pool:
         last = list(pool.map(send, range(count)))[-8:]
     for message in last:
-        until("it has arrived", lambda message=message: operate(scene.laptop, "mail.show", message=message["message"])["state"] == "arrived", 600)
+        until(
+            "it has arrived",
+            lambda message=message: (
+                operate(scene.laptop, "mail.show", message=message["message"])["state"] == "arrived"
+            ),
+            600,
+        )
 
 
 def _measure(scene: Scene, agent: str, rounds: int) -> str:
@@ -43,7 +49,10 @@ def _measure(scene: Scene, agent: str, rounds: int) -> str:
         scene.models.seen.clear()
         began_s = time.monotonic()
         message = operate(scene.laptop, "mail.send", to=role, text=f"round {number}")["message"]
-        while not any(MAIL_SENTENCE in json.dumps(body) for _, _, body in list(scene.models.seen)) and time.monotonic() < began_s + 60:
+        while (
+            not any(MAIL_SENTENCE in json.dumps(body) for _, _, body in list(scene.models.seen))
+            and time.monotonic() < began_s + 60
+        ):
             time.sleep(0.01)
         turns_s.append(time.monotonic() - began_s)
         scene.wait_state(message, "shown")
@@ -57,7 +66,10 @@ def _measure(scene: Scene, agent: str, rounds: int) -> str:
     terminal.wait_said("both ran")
     is_next = "for the busy session" in json.dumps(scene.requests("first-42")[0])
     terminal.close()
-    idle = f"first request after {statistics.median(turns_s):.2f} s (longest {max(turns_s):.2f} s), shown after {statistics.median(shown_s):.2f} s"
+    idle = (
+        f"first request after {statistics.median(turns_s):.2f} s (longest {max(turns_s):.2f} s), "
+        f"shown after {statistics.median(shown_s):.2f} s"
+    )
     return f"idle: {idle}; busy: {'in' if is_next else 'NOT in'} the next request"
 
 

@@ -1,8 +1,9 @@
-"""A fleet of real processes: how fast a record reaches all, what an idle node costs, and who joins, dies or falls silent.
+"""A fleet of real processes: how fast a record reaches all, what an idle node costs, and who joins, dies or falls
+silent.
 
 ``python -m tests.bench.bench_fleet [--part records|join|members]``. Nodes start one after another and are measured once
-settled; what is printed beside the goals is of one run on one machine, whose load is printed too. Where Debian's ``serf`` is
-installed, 17 agents of it do the same in the same run.
+settled; what is printed beside the goals is of one run on one machine, whose load is printed too. Where Debian's
+``serf`` is installed, 17 agents of it do the same in the same run.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ from mesh.records.kinds import CERTIFICATE, LESSON, Category
 from mesh.records.record import make
 from mesh.replica import store
 from mesh.replica.join_credentials import decide_move, finish_move
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from tests.fakes.overlays import WORKING, Machine, founder, open_machine
 from tests.lan.lab import Lab, missing, open_lab
 from tests.process.nodes import Network, Node, until
@@ -63,7 +64,9 @@ class Table:
 
 
 async def be_member(folder: Path, watches: bool) -> None:
-    """Be one machine whose home is settled; where it watches, print when each lesson came, by the clock all processes share."""
+    """Be one machine whose home is settled; where it watches, print when each lesson came, by the clock all processes
+    share.
+    """
     async with open_machine(folder) as machine:
         print("up", flush=True)
         if not watches:
@@ -144,7 +147,12 @@ def bench_records(table: Table) -> None:
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         came = trio.run(spread_records, Path(text))
     p99 = came[int(len(came) * 0.99)]
-    table.row(f"a record reaches 15 processes, {len(came)} arrivals", "p99 < 150 ms", f"p50 {statistics.median(came):.0f} ms, p99 {p99:.0f} ms", p99 < 150)
+    table.row(
+        f"a record reaches 15 processes, {len(came)} arrivals",
+        "p99 < 150 ms",
+        f"p50 {statistics.median(came):.0f} ms, p99 {p99:.0f} ms",
+        p99 < 150,
+    )
 
 
 # Idle, joined, killed, silent ------------------------------------------------------------------------------------
@@ -215,11 +223,22 @@ def bench_members(table: Table, folder: Path, lab: Lab, hosts: list[str]) -> dic
                 time.sleep(CALM_S)
                 byte_s, percent = idle([pid_of(nodes[3])])
                 links = sum(peer["link"] == "direct" for peer in nodes[3].peers())
-                table.row(f"idle node with {links} links: memory", "< 80 MB", f"{resident_mb(pid_of(nodes[3])):.0f} MB", resident_mb(pid_of(nodes[3])) < 80)
-                table.row(f"idle node with {links} links: processor", "< 0.5 %", f"{percent:.2f} % of a core", percent < 0.5)
+                table.row(
+                    f"idle node with {links} links: memory",
+                    "< 80 MB",
+                    f"{resident_mb(pid_of(nodes[3])):.0f} MB",
+                    resident_mb(pid_of(nodes[3])) < 80,
+                )
+                table.row(
+                    f"idle node with {links} links: processor", "< 0.5 %", f"{percent:.2f} % of a core", percent < 0.5
+                )
                 table.row(f"idle node with {links} links: both ways, with headers", "", f"{byte_s:.0f} B/s", None)
         *others, last = nodes
-        until("everybody is live", lambda: all(sum(p["state"] == "live" for p in n.peers()) == FLEET - 2 for n in others), 60)
+        until(
+            "everybody is live",
+            lambda: all(sum(p["state"] == "live" for p in n.peers()) == FLEET - 2 for n in others),
+            60,
+        )
         time.sleep(CALM_S)
         found["idle"], found["percent"] = idle([pid_of(node) for node in others])
         link = others[0].ask("invite")["link"]
@@ -257,7 +276,14 @@ class Serf:
         self.said: dict[tuple[str, str], dict[str, float]] = {}
 
     def start(self, host: str, address: str) -> None:
-        command = ["serf", "agent", f"-node={host}", f"-bind={address}:7946", "-rpc-addr=127.0.0.1:7373", "-profile=lan"]
+        command = [
+            "serf",
+            "agent",
+            f"-node={host}",
+            f"-bind={address}:7946",
+            "-rpc-addr=127.0.0.1:7373",
+            "-profile=lan",
+        ]
         self.agents[host] = self._lab.start(host, *command)
         threading.Thread(target=self._read, args=(host, self.agents[host]), daemon=True).start()
 
@@ -355,14 +381,35 @@ def fill(machine: Machine) -> None:
         other, owner = SigningKey(os.urandom(32)), SigningKey(os.urandom(32))
         lineage = node_id(other.public)
         body = CertificateBody(
-            other.public, owner.public, lineage, f"m{number}", "ana", int(WORKING), node_id(key.public), os.urandom(8), now_ms // 1000 - 9, now_ms // 1000 + 9**6, None
-        )  # fmt: skip
+            other.public,
+            owner.public,
+            lineage,
+            f"m{number}",
+            "ana",
+            int(WORKING),
+            node_id(key.public),
+            os.urandom(8),
+            now_ms // 1000 - 9,
+            now_ms // 1000 + 9**6,
+            None,
+        )
         version += 1
-        records.append(make(key, mesh, CERTIFICATE, lineage, version, issue(key, mesh, body, sign_owner(owner, mesh, lineage, other.public))))
+        records.append(
+            make(
+                key,
+                mesh,
+                CERTIFICATE,
+                lineage,
+                version,
+                issue(key, mesh, body, sign_owner(owner, mesh, lineage, other.public)),
+            )
+        )
         for lesson in range(200):
             version += 1
             records.append(make(other, mesh, LESSON, b"%d" % lesson, version, machine.sealer.seal(b"a short lesson")))
-    machine.replica.stored_nowait(machine.database.write_now(lambda connection: store.put_records(connection, records, now_ms)))
+    machine.replica.stored_nowait(
+        machine.database.write_now(lambda connection: store.put_records(connection, records, now_ms))
+    )
 
 
 async def join_with_many(folder: Path) -> float:
@@ -402,10 +449,17 @@ def bench_join(table: Table) -> None:
         took_s = trio.run(join_with_many, Path(text))
     table.row(f"joining with {STORED} records, start of the process included", "< 4 s", f"{took_s:.1f} s", took_s < 4)
     everything = {item(n) for n in range(STORED)}
-    one, two = pair({Category.HIVE: everything}, {Category.HIVE: everything - {item(n) for n in range(STORED - MISSED, STORED)}})
+    one, two = pair(
+        {Category.HIVE: everything}, {Category.HIVE: everything - {item(n) for n in range(STORED - MISSED, STORED)}}
+    )
     tally = level(one, two)
     trips = (tally.turns + 1) // 2
-    table.row(f"rejoin after missing {MISSED} of {STORED}, by the core", "<= 5 KB, 6 trips", f"{tally.bytes / 1000:.1f} KB, {trips} round trips", tally.bytes <= 5000 and trips <= 6)
+    table.row(
+        f"rejoin after missing {MISSED} of {STORED}, by the core",
+        "<= 5 KB, 6 trips",
+        f"{tally.bytes / 1000:.1f} KB, {trips} round trips",
+        tally.bytes <= 5000 and trips <= 6,
+    )
 
 
 PARTS: dict[str, Callable[[Table], None]] = {"records": bench_records, "join": bench_join, "members": bench_fleet}
@@ -420,7 +474,9 @@ def main(words: list[str] | None = None) -> None:
     if options.be:
         trio.run(be_member, options.be, options.watch)
         return
-    print(f"\na fleet of real processes; load of this machine before {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
+    print(
+        f"\na fleet of real processes; load of this machine before {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores"
+    )
     print(f"  {'what':52}  {'goal':>16}  {'measured':>34}  met")
     table = Table()
     for name, part in PARTS.items():

@@ -1,4 +1,5 @@
-"""Time of the whole hook at a prompt that gets advice or an answer, and from a decision on one node to advice on another.
+"""Time of the whole hook at a prompt that gets advice or an answer, and from a decision on one node to advice on
+another.
 
 ``python -m tests.bench.bench_gate``. Two real nodes on loopback, with LESSONS lessons and the starter set.
 """
@@ -69,7 +70,9 @@ def spread(here: Session, there: Session, way: str, number: int) -> float:
         reply(hook)
     else:
         write_denials(here, [command])
-    while "advice" not in verb(there.node, "gate.ask", cwd=str(there.cwd), tool="Bash", subject=command, verdict="none"):
+    while "advice" not in verb(
+        there.node, "gate.ask", cwd=str(there.cwd), tool="Bash", subject=command, verdict="none"
+    ):
         assert time.monotonic() < start_s + NEAR_S, "the lesson did not arrive"
         time.sleep(0.02)
     return start_s
@@ -83,11 +86,17 @@ def main() -> None:
         write_denials(here, [f"make old-{number}" for number in range(LESSONS)])
         verb(laptop, "hive.learn")
         tower.run("allow", tower.ask("gate", "starter")["id"])
-        print(f"gate: median and slowest; goals 2000 ms to another node, 50 ms at the hook; load {os.getloadavg()[0]:.1f}")
+        print(
+            f"gate: median and slowest; goals 2000 ms to another node, 50 ms at the hook; load {os.getloadavg()[0]:.1f}"
+        )
         for way in ("inbox", "transcript"):
             report(f"a deny by {way} until advice on the other", partial(spread, here, there, way), 10)
         report("import json, socket", bare)
-        for mode, command, expected in (("off", "make inbox-0", b""), ("advise", "make inbox-0", b"advises"), ("auto", "pytest -q", b"behavior")):
+        for mode, command, expected in (
+            ("off", "make inbox-0", b""),
+            ("advise", "make inbox-0", b"advises"),
+            ("auto", "pytest -q", b"behavior"),
+        ):
             verb(tower, "gate.mode", mode=mode)
             report(f"hook at a prompt, gate {mode}", partial(prompt, there, command, expected))
 

@@ -1,7 +1,7 @@
 """The cost of git at a glance: ``python -m tests.bench.bench_git``.
 
-Measures ``fleet`` with and without it, the way of an edit to another machine, and a node that is watched while its checkout
-has 100 000 ignored files. Needs Linux.
+Measures ``fleet`` with and without it, the way of an edit to another machine, and a node that is watched while its
+checkout has 100 000 ignored files. Needs Linux.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import time
 import uuid
 from pathlib import Path
 
-from node.checkouts.monitor import LOOK_GAP_S
+from node.terminals.checkouts.monitor import LOOK_GAP_S
 from tests.fakes.checkouts import User, write
 from tests.fakes.transcripts import Claude
 from tests.process.lessons import hook
@@ -26,7 +26,9 @@ CHECKOUTS, ROUNDS, IDLE_S = 5, 7, 31.0
 def cpu_s(node: Node) -> float:
     """Read the processor time of a node and of its ended children."""
     assert node.process is not None
-    return sum(map(int, Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(") ")[2].split()[11:15])) / os.sysconf("SC_CLK_TCK")
+    return sum(
+        map(int, Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(") ")[2].split()[11:15])
+    ) / os.sysconf("SC_CLK_TCK")
 
 
 def fleet_ms(node: Node) -> float:
@@ -43,7 +45,10 @@ def edit_ms(desk: Node, laptop: Node, folder: Path, session: str, count: int) ->
     started_s = time.monotonic()
     write(folder, {f"new-{count}": ""})
     hook(desk, folder, "PostToolUse", session_id=session, tool_name="Bash")
-    until("it is shown", lambda: any(row["git"] and row["git"]["untracked"] == count for row in verb(laptop, "fleet", all=True)))
+    until(
+        "it is shown",
+        lambda: any(row["git"] and row["git"]["untracked"] == count for row in verb(laptop, "fleet", all=True)),
+    )
     return 1000 * (time.monotonic() - started_s)
 
 
@@ -51,14 +56,18 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as place, open_network(Path(place)) as network:
         desk, laptop = network.mesh("desk", "laptop")
         for number in range(CHECKOUTS):
-            folder = User(desk.user).repository(f"shop-{number}", files={".gitignore": "node_modules\n", **{f"src/{n}": "" for n in range(500)}})
+            folder = User(desk.user).repository(
+                f"shop-{number}", files={".gitignore": "node_modules\n", **{f"src/{n}": "" for n in range(500)}}
+            )
             session = Claude(str(uuid.uuid4()), str(folder), at_ms=int(time.time() * 1000))
             session.prompt()
             session.write(desk.user / ".claude")
         write(folder, {f"node_modules/{number // 100}/{number}.js": "" for number in range(100_000)})
         until("all are read", lambda: sum(bool(row["git"]) for row in verb(laptop, "fleet", all=True)) == CHECKOUTS)
         edits = [edit_ms(desk, laptop, folder, session.session, count) for count in range(1, ROUNDS + 1)]
-        print(f"edit to the other machine's fleet: median {statistics.median(edits):.0f} ms, longest {max(edits):.0f} ms")
+        print(
+            f"edit to the other machine's fleet: median {statistics.median(edits):.0f} ms, longest {max(edits):.0f} ms"
+        )
         found = {}
         for enabled in ("true", "false"):
             for node in (desk, laptop):
@@ -70,7 +79,11 @@ def main() -> None:
             time.sleep(IDLE_S)
             found[enabled] = here, there, 100 * (cpu_s(desk) - before_s) / IDLE_S
             watch.kill()
-        names = (f"fleet with {CHECKOUTS} checkouts here, ms", "fleet on the other machine, ms", "watched node and its git, % of a core")
+        names = (
+            f"fleet with {CHECKOUTS} checkouts here, ms",
+            "fleet on the other machine, ms",
+            "watched node and its git, % of a core",
+        )
         for name, on, off in zip(names, found["true"], found["false"], strict=True):
             print(f"{name}: {on:.2f}, without git {off:.2f}, {on / max(off, 0.01):.2f}x")
 

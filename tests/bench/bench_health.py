@@ -1,6 +1,7 @@
 """The cost of the health checks, and how often each fires: ``python -m tests.bench.bench_health [FOLDER ...]``.
 
-Every transcript of Claude Code or Codex in the folders is checked after each of its lines; the default is the recorded ones.
+Every transcript of Claude Code or Codex in the folders is checked after each of its lines; the default is the recorded
+ones.
 """
 
 from __future__ import annotations
@@ -15,14 +16,14 @@ from pathlib import Path
 
 from hive.redaction.redact import redact
 from mesh.base.codec import encode
-from node.agents.formats import FORMATS
-from node.agents.pricing import PRICES
-from node.agents.transcript import BadLine, Row
-from node.sessions.status import checks
+from node.base.agents.formats import FORMATS
+from node.base.agents.pricing import PRICES
+from node.base.agents.transcript import BadLine, Row
+from node.sessions.status import health_checks
 from node.sessions.status.summary import context_pct
+from node.sessions.transcripts.activity import NO_ACTIVITY
 from node.sessions.transcripts.store import StoredSession
 from node.sessions.transcripts.transcript_state import TranscriptReducer, TranscriptState
-from node.sessions.transcripts.vitals import NO_VITALS
 from tests.fakes.symptoms import Work
 from tests.homes import RECORDED
 
@@ -48,12 +49,18 @@ def survey(paths: list[Path]) -> None:
             reducer = TranscriptReducer(agent, state, helper="subagents" in str(path))
             reducer.apply(row)
             state = reducer.freeze(redact)
-            found |= {one.check: one.text for one in (*checks.measure(stored(agent, state), PRICES), *checks.context(context_pct(state, PRICES)))}
+            found |= {
+                one.check: one.text
+                for one in (
+                    *health_checks.measure(stored(agent, state), PRICES),
+                    *health_checks.context(context_pct(state, PRICES)),
+                )
+            }
         fired.update(found.keys())
         sizes.update(transcripts=bool(state.turns), calls=state.vitals.finished, failed=state.vitals.failed)
         for check, text in found.items():
             print(f"  {path.name}: {check}: {text}")
-    print(dict(sizes), {check: fired[check] for check in checks.SCORES if check not in ("stuck", "conflict")})
+    print(dict(sizes), {check: fired[check] for check in health_checks.SCORES if check not in ("stuck", "conflict")})
 
 
 def cost() -> None:
@@ -67,19 +74,28 @@ def cost() -> None:
         for row in rows_of("claude", lines):
             reducer.apply(row)
         read = time.process_time()
-        reducer.tracker.vitals.freeze(redact)
+        reducer.tracker.activity.freeze(redact)
         reading.append(read - begun)
         folding.append(time.process_time() - read)
     state, begun = reducer.freeze(redact), time.process_time()
     for _ in range(100):
-        checks.measure(stored("claude", state), PRICES)
+        health_checks.measure(stored("claude", state), PRICES)
     print(f"checks over full vitals, after each change of a transcript: {10 * (time.process_time() - begun):.2f} ms")
-    print(f"{len(lines)} short lines: reading {1e3 * min(reading):.1f} ms, folding their vitals {1e3 * min(folding):.1f} ms")
-    print(f"full vitals add {len(encode(state)) - len(encode(replace(state, vitals=NO_VITALS)))} bytes to a transcript's state")
+    print(
+        f"{len(lines)} short lines: reading {1e3 * min(reading):.1f} ms, folding their vitals "
+        f"{1e3 * min(folding):.1f} ms"
+    )
+    print(
+        f"full vitals add {len(encode(state)) - len(encode(replace(state, vitals=NO_ACTIVITY)))} bytes to a "
+        "transcript's state"
+    )
 
 
 def main(words: list[str] | None = None) -> None:
-    folders = [Path(word) for word in (sys.argv[1:] if words is None else words)] or [RECORDED / "claude", RECORDED / "codex"]
+    folders = [Path(word) for word in (sys.argv[1:] if words is None else words)] or [
+        RECORDED / "claude",
+        RECORDED / "codex",
+    ]
     survey(sorted(path for folder in folders for path in folder.rglob("*.jsonl")))
     cost()
 

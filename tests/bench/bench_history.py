@@ -22,7 +22,14 @@ from node.tasks.state.history_schema import SCHEMA
 
 def _add(connection: Connection, numbers: range) -> None:
     for number in numbers:
-        record = Record(id=str(number), step=f"s{number % 20}", outcome="merged", kind="SM"[number % 2], choice=Choice("claude"), took_s=number % 600)
+        record = Record(
+            id=str(number),
+            step=f"s{number % 20}",
+            outcome="merged",
+            kind="SM"[number % 2],
+            choice=Choice("claude"),
+            took_s=number % 600,
+        )
         store.add_row(connection, Origin(f"job{number // 20}", "repo", "shop", "/"), record, number)
 
 
@@ -32,12 +39,19 @@ def main(rows: int = store.ROWS_MAX) -> None:
         steps = [Remaining(str(number), "SM"[number % 2], [str(number - 1)]) for number in range(200)]
 
         def samples_of(kind: str) -> list[Sample]:
-            return [Sample(*row) for row in database.read(partial(store.samples, repository="repo", kind=kind, count=SAMPLES_MAX))]
+            return [
+                Sample(*row)
+                for row in database.read(partial(store.samples, repository="repo", kind=kind, count=SAMPLES_MAX))
+            ]
 
         works = {
             "store a step": lambda turn: database.write_now(partial(_add, numbers=range(rows + turn, rows + turn + 1))),
             "time left of 200 steps": lambda _: estimate(steps, samples_of, 4),
-            "job stats": lambda _: summarize(database.read(partial(store.rows_before, repository="repo", place=sys.maxsize, count=rows)), "agent", str),
+            "job stats": lambda _: summarize(
+                database.read(partial(store.rows_before, repository="repo", place=sys.maxsize, count=rows)),
+                "agent",
+                str,
+            ),
         }
         for name, work in works.items():
             took = []

@@ -1,4 +1,6 @@
-"""The view of 50 000 units of 200 owners: ``python -m tests.bench.bench_hive``. Times are of the processor, best of three."""
+"""The view of 50 000 units of 200 owners: ``python -m tests.bench.bench_hive``. Times are of the processor, best of
+three.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,13 @@ def units(topics: int) -> list[Contribution]:
     draw = random.Random(1)
     numbers = [(OWNERS[number // UNITS_EACH], number % topics) for number in range(len(OWNERS) * UNITS_EACH)]
     return [
-        by(name, draw.randrange(20), draw.randrange(5), f"make t{n}" if n % 5 else f"pytest tests/d{n}/*", days=draw.random() * 60)
+        by(
+            name,
+            draw.randrange(20),
+            draw.randrange(5),
+            f"make t{n}" if n % 5 else f"pytest tests/d{n}/*",
+            days=draw.random() * 60,
+        )
         for name, n in numbers
     ]
 

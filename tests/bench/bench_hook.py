@@ -1,4 +1,5 @@
-"""The hook as a whole process with 500 rules, against ``python -I -S -c 'import json, socket'``: 200 calls of each in turn.
+"""The hook as a whole process with 500 rules, against ``python -I -S -c 'import json, socket'``: 200 calls of each in
+turn.
 
 The targets are 1.5 times at the median and 3 times at the 99th percentile, with the node up and down.
 """
@@ -12,13 +13,18 @@ import sys
 import tempfile
 from pathlib import Path
 
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
 from tests.bench.bench_commands import binary, timed
 from tests.process.nodes import git, open_network, repository
 
 BARE = [sys.executable, "-I", "-S", "-c", "import json, socket"]
-FORMS = ('deny command="tool{} push --force*"', 'ask path="folder{}/**"', 'allow command="make target{}"', 'ask command="git alias{}"')
+FORMS = (
+    'deny command="tool{} push --force*"',
+    'ask path="folder{}/**"',
+    'allow command="make target{}"',
+    'ask command="git alias{}"',
+)
 CALLS = {
     "no rule's program": ("Bash", {"command": "ls -la src"}),
     "parsed and denied": ("Bash", {"command": "cd . && git push --force origin main"}),
@@ -37,9 +43,14 @@ def _compare(title: str, commands: dict[str, list[str]], rounds: int, **how: obj
     figures = []
     for column in zip(*rows, strict=True):
         wall, cpu = zip(*column, strict=True)
-        figures.append((statistics.median(wall), statistics.quantiles(wall, n=100, method="inclusive")[98], statistics.median(cpu)))
+        figures.append(
+            (statistics.median(wall), statistics.quantiles(wall, n=100, method="inclusive")[98], statistics.median(cpu))
+        )
     for name, own in zip(commands, figures[1:], strict=True):
-        parts = (f"{label} {ms:5.1f} ms {ms / bare:4.2f}x" for label, ms, bare in zip(("p50", "p99", "cpu"), own, figures[0], strict=True))
+        parts = (
+            f"{label} {ms:5.1f} ms {ms / bare:4.2f}x"
+            for label, ms, bare in zip(("p50", "p99", "cpu"), own, figures[0], strict=True)
+        )
         print(f"{title:29} {name:14}", *parts, sep="  ")
 
 
@@ -53,13 +64,17 @@ def main(rounds: int = 200) -> None:
         git(node, shop, "add", "-A")
         git(node, shop, "commit", "-qm", "rules")
         node.up()
-        installed = hooks_config(find_home(str(node.home), {}), "claude")["hooks"]["PreToolUse"][0]["hooks"][0]["command"]
+        installed = hooks_config(find_home(str(node.home), {}), "claude")["hooks"]["PreToolUse"][0]["hooks"][0][
+            "command"
+        ]
         commands = {"as installed": ["/bin/sh", "-c", installed], "hivemesh hook": [*binary(), "hook", "PreToolUse"]}
         env = {"PATH": node.environ["PATH"], "HOME": str(node.user), "HIVEMESH_HOME": str(node.home)}
         for state in ("up", "down"):
             for title, (tool, tool_input) in CALLS.items():
                 event = {"session_id": "s", "cwd": str(shop), "tool_name": tool, "tool_input": tool_input}
-                _compare(f"node {state}, {title}", commands, rounds, input=json.dumps(event).encode(), env=env, cwd=shop)
+                _compare(
+                    f"node {state}, {title}", commands, rounds, input=json.dumps(event).encode(), env=env, cwd=shop
+                )
             node.end()
 
 

@@ -26,7 +26,9 @@ def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[int]:
     """Start a fleet with the code of a checkout; returns the process ids once all are linked."""
     hosts = [f"h{number}" for number in range(nodes)]
     lab = stack.enter_context(open_lab(*hosts))
-    network = stack.enter_context(closing(Network(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hivemesh-bench-"))))))
+    network = stack.enter_context(
+        closing(Network(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hivemesh-bench-")))))
+    )
     for number, host in enumerate(hosts, start=1):
         node = NearNode(network, host)
         node.prefix = lab.command(host)
@@ -35,13 +37,19 @@ def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[int]:
         node.up(listen=f"10.99.0.{number}:9847")
         if number > 1:
             asked(node, "join", {"invite": network.nodes[0].ask("invite")["link"], "leave_current": False})
-    until("all are linked", lambda: all(sum(p["link"] == "direct" for p in n.peers()) == nodes - 1 for n in network.nodes), 300)
+    until(
+        "all are linked",
+        lambda: all(sum(p["link"] == "direct" for p in n.peers()) == nodes - 1 for n in network.nodes),
+        300,
+    )
     return [pid_of(node) for node in network.nodes]
 
 
 def wakes(pid: int) -> int:
     """Count how often the threads of a process waited for something."""
-    lines = [line for task in Path(f"/proc/{pid}/task").iterdir() for line in (task / "status").read_text().splitlines()]
+    lines = [
+        line for task in Path(f"/proc/{pid}/task").iterdir() for line in (task / "status").read_text().splitlines()
+    ]
     return sum(int(line.split()[1]) for line in lines if line.startswith("voluntary_ctxt_switches"))
 
 
@@ -60,14 +68,26 @@ def main() -> None:
         print(f"idle nodes: not measured, {reason}")
         return
     with ExitStack() as stack:
-        fleets = {checkout: start_fleet(stack, checkout, options.nodes) for checkout in (ROOT, *map(Path.resolve, options.checkouts))}
+        fleets = {
+            checkout: start_fleet(stack, checkout, options.nodes)
+            for checkout in (ROOT, *map(Path.resolve, options.checkouts))
+        }
         time.sleep(CALM_S)
         before = {checkout: counted(pids) for checkout, pids in fleets.items()}
         time.sleep(options.seconds)
-        rates = {c: [(b - a) / options.seconds for a, b in zip(before[c], counted(pids), strict=True)] for c, pids in fleets.items()}
-    print(f"an idle node with {options.nodes - 1} links, mean of {options.nodes}; load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
+        rates = {
+            c: [(b - a) / options.seconds for a, b in zip(before[c], counted(pids), strict=True)]
+            for c, pids in fleets.items()
+        }
+    print(
+        f"an idle node with {options.nodes - 1} links, mean of {options.nodes}; "
+        f"load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores"
+    )
     for checkout, found in rates.items():
-        shown = [f"{rate:.2f} {what} ({rates[ROOT][at] / rate:.2f})" for at, (rate, what) in enumerate(zip(found, WHAT, strict=True))]
+        shown = [
+            f"{rate:.2f} {what} ({rates[ROOT][at] / rate:.2f})"
+            for at, (rate, what) in enumerate(zip(found, WHAT, strict=True))
+        ]
         print(f"  {checkout}: {', '.join(shown)}")
     print("  in parentheses: this checkout's value divided by the one shown")
 

@@ -1,6 +1,8 @@
-"""Time from the start of a prompt's hook until ``inbox --watch`` has the item, and from an answer until the hook has ended.
+"""Time from the start of a prompt's hook until ``inbox --watch`` has the item, and from an answer until the hook has
+ended.
 
-``python -m tests.bench.bench_inbox``. Three real nodes on loopback: the session's own, a linked one, and one behind a relay.
+``python -m tests.bench.bench_inbox``. Three real nodes on loopback: the session's own, a linked one, and one behind a
+relay.
 """
 
 from __future__ import annotations
@@ -11,8 +13,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from node.base.home.paths import find_home
 from node.cli.client import stream
-from node.home.paths import find_home
 from tests.process.nodes import Node, open_network, repository
 from tests.process.prompts import Session, answer, name_answerers, relayed, reply
 
@@ -45,8 +47,15 @@ def main() -> None:
         name_answerers(laptop, between, tower)
         session = Session(laptop, repository(laptop))
         print(f"inbox: {ROUNDS} prompts each, median and slowest; goal {GOAL_MS} ms; load {os.getloadavg()[0]:.1f}")
-        for where, at, padding in (("same machine", laptop, 0), ("linked", between, 0), ("relayed", tower, 0), ("relayed, 4 KB", tower, 1_000)):
-            shown, answered = (f"{statistics.median(times):4.0f} {max(times):4.0f} ms" for times in measure(session, at, padding))
+        for where, at, padding in (
+            ("same machine", laptop, 0),
+            ("linked", between, 0),
+            ("relayed", tower, 0),
+            ("relayed, 4 KB", tower, 1_000),
+        ):
+            shown, answered = (
+                f"{statistics.median(times):4.0f} {max(times):4.0f} ms" for times in measure(session, at, padding)
+            )
             print(f"  {where:14} shown {shown}   answered {answered}", flush=True)
 
 

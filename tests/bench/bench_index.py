@@ -28,7 +28,11 @@ def index(folder: Path) -> dict[str, Any]:
     began_s, used_s = time.monotonic(), sum(os.times()[2:4])
     words = [*PROGRAM, "--home", str(folder / "home"), "query", "index", str(folder / "clone"), "--json"]
     report = json.loads(subprocess.run(words, cwd=ROOT, check=True, capture_output=True).stdout)
-    return {**report, "command_ms": 1000 * (time.monotonic() - began_s), "cpu_ms": 1000 * (sum(os.times()[2:4]) - used_s)}
+    return {
+        **report,
+        "command_ms": 1000 * (time.monotonic() - began_s),
+        "cpu_ms": 1000 * (sum(os.times()[2:4]) - used_s),
+    }
 
 
 def main(words: list[str]) -> None:
@@ -42,8 +46,10 @@ def main(words: list[str]) -> None:
             commit(folder / "clone", {str(path.relative_to(library)): path.read_bytes() for path in sources})
         built = index(folder)
         print(
-            f"build: {built['files_read']} of {built['files_total']} files parsed, {built['spans']} quotes, {built['command_ms'] / 1000:.1f} s "
-            f"({built['cpu_ms'] / 1000:.1f} s of processor time), {1000 * built['files_read'] / built['command_ms']:.0f} parsed files/s"
+            f"build: {built['files_read']} of {built['files_total']} files parsed, {built['spans']} quotes, "
+            f"{built['command_ms'] / 1000:.1f} s "
+            f"({built['cpu_ms'] / 1000:.1f} s of processor time), "
+            f"{1000 * built['files_read'] / built['command_ms']:.0f} parsed files/s"
         )
         updates = []
         for path in random.Random(0).choices(sorted({row[0] for row in rows(built["path"])}), k=UPDATES):

@@ -1,4 +1,6 @@
-"""The time until a pause from another machine is in force, and that of a hand-over: ``python -m tests.bench.bench_interrupts [ROUNDS]``."""
+"""The time until a pause from another machine is in force, and that of a hand-over:
+``python -m tests.bench.bench_interrupts [ROUNDS]``.
+"""
 
 from __future__ import annotations
 
@@ -22,10 +24,21 @@ def main(words: list[str]) -> None:
             (shop / "work.txt").write_text(str(number))
             for kind, times in took_ms.items():
                 began = time.perf_counter()
-                operate(laptop, "mail.send", to=session.id, kind=kind, text=kind, cwd=str(shop), **({} if kind == "handoff" else {"wait_s": 30}))
+                operate(
+                    laptop,
+                    "mail.send",
+                    to=session.id,
+                    kind=kind,
+                    text=kind,
+                    cwd=str(shop),
+                    **({} if kind == "handoff" else {"wait_s": 30}),
+                )
                 times.append(1000 * (time.perf_counter() - began))
     pause, resume, handoff = (statistics.median(times[1:]) for times in took_ms.values())
-    print(f"from another machine, until it is confirmed: pause {pause:.0f} ms, resume {resume:.0f} ms; sending a hand-over with its tree {handoff:.0f} ms")
+    print(
+        f"from another machine, until it is confirmed: pause {pause:.0f} ms, resume {resume:.0f} ms; "
+        f"sending a hand-over with its tree {handoff:.0f} ms"
+    )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """The cost of exclusive claims: ``python -m tests.bench.bench_keeper [CLAIMS]``.
 
-Prints the time of a grant and of the hook before an edit on the keeper's machine and on another, beside none and beside many claims.
+Prints the time of a grant and of the hook before an edit on the keeper's machine and on another, beside none and beside
+many claims.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from node.claims.claim import SESSION_CLAIMS_MAX
+from node.coordination.claims.claim import SESSION_CLAIMS_MAX
+from tests.features.coordination.test_exclusive import clones, free, take
 from tests.process.coordination import open_fleet
-from tests.process.test_exclusive import clones, edit, free, take
+from tests.process.coordination.test_exclusive import edit
 
 ROUNDS = 20
 
@@ -27,12 +29,21 @@ def _timed(work: Callable[[], object]) -> tuple[float, object]:
 
 
 def main(claims: int = 1_000) -> None:
-    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as name, open_fleet(Path(name), "keeper", "other") as fleet:
+    with (
+        tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as name,
+        open_fleet(Path(name), "keeper", "other") as fleet,
+    ):
         folders = clones(*fleet.nodes)
         sessions = [fleet.session(node, folder) for node, folder in zip(fleet.nodes, folders, strict=True)]
         edit(sessions[1], "a.py")
-        print(f"an edit's hook without a keeper: {statistics.median(_timed(partial(edit, sessions[1], 'a.py'))[0] for _ in range(ROUNDS)):.0f} ms")
-        print(f"the first claim, with the election: {_timed(partial(take, fleet.nodes[0], folders[0], 'first'))[0]:.0f} ms")
+        print(
+            "an edit's hook without a keeper: "
+            f"{statistics.median(_timed(partial(edit, sessions[1], 'a.py'))[0] for _ in range(ROUNDS)):.0f} ms"
+        )
+        print(
+            f"the first claim, with the election: {_timed(partial(take, fleet.nodes[0], folders[0], 'first'))[0]:.0f} "
+            "ms"
+        )
         for count in (0, claims):
             for number in range(count):
                 if number % SESSION_CLAIMS_MAX == 0:
@@ -45,7 +56,10 @@ def main(claims: int = 1_000) -> None:
                     grants.append(took_ms)
                     free(node, claim)
                 hook_ms = statistics.median(_timed(partial(edit, session, "a.py"))[0] for _ in range(ROUNDS))
-                print(f"on {node.name}, beside {count} claims: a grant {statistics.median(grants):.0f} ms, an edit's hook {hook_ms:.0f} ms")
+                print(
+                    f"on {node.name}, beside {count} claims: a grant {statistics.median(grants):.0f} ms, "
+                    f"an edit's hook {hook_ms:.0f} ms"
+                )
 
 
 if __name__ == "__main__":

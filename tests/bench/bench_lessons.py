@@ -1,4 +1,6 @@
-"""Time from a lesson on one node to advice on another, and the cost of storing decisions: ``python -m tests.bench.bench_lessons``."""
+"""Time from a lesson on one node to advice on another, and the cost of storing decisions:
+``python -m tests.bench.bench_lessons``.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +13,8 @@ from pathlib import Path
 import psutil
 import trio
 
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from tests.fakes.records import FakeMesh
 from tests.process.nodes import open_network
 from tests.unit.hive.knowledge.test_curator import running, seen
@@ -30,7 +32,10 @@ def latency(folder: Path) -> None:
                 while call(there, "hive.advise", command)["advice"] != "deny" and time.monotonic() < start + 5:
                     time.sleep(0.005)
                 times.append(1000 * (time.monotonic() - start))
-            print(f"advice on another node, {pause_s} s apart: median {statistics.median(times):.0f} ms, longest {max(times):.0f} ms")
+            print(
+                f"advice on another node, {pause_s} s apart: median {statistics.median(times):.0f} ms, "
+                f"longest {max(times):.0f} ms"
+            )
 
 
 def memory(folder: Path) -> None:

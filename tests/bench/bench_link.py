@@ -89,7 +89,9 @@ async def run_raw(port: int, way: str, size: int, seconds: float) -> float:
         return got / size / (time.perf_counter() - began)
 
 
-async def act(request: bytes, send: Callable[[bytes], Awaitable[None]], receive: Callable[[], Awaitable[bytes]]) -> None:
+async def act(
+    request: bytes, send: Callable[[bytes], Awaitable[None]], receive: Callable[[], Awaitable[bytes]]
+) -> None:
     way, size, seconds = request.decode().split()
     if way == "down":
         await pour(send, int(size), float(seconds))
@@ -210,7 +212,9 @@ def main() -> None:
 
 def compare(ports: dict[str, int], size: int, way: str, seconds: float, rounds: int) -> None:
     rates: dict[str, list[float]] = {name: [] for name in SUBJECTS}
-    sizes = {name: min(size, CHANNEL_MESSAGE_BYTES_MAX) if kind == "link" else size for name, (kind, _) in SUBJECTS.items()}
+    sizes = {
+        name: min(size, CHANNEL_MESSAGE_BYTES_MAX) if kind == "link" else size for name, (kind, _) in SUBJECTS.items()
+    }
     for _ in range(rounds):
         for name, (kind, run) in SUBJECTS.items():
             rates[name].append(trio.run(run, ports[kind], way, sizes[name], seconds))
@@ -218,7 +222,8 @@ def compare(ports: dict[str, int], size: int, way: str, seconds: float, rounds: 
     base = megabytes["bare trio-websocket"]
     for name, found in rates.items():
         print(
-            f"{size:>7}  {way:4}  {name:20}  {statistics.median(found):>11.0f}  {megabytes[name]:>7.1f}  {megabytes[name] / base:.2f}"
+            f"{size:>7}  {way:4}  {name:20}  {statistics.median(found):>11.0f}  {megabytes[name]:>7.1f}  "
+            f"{megabytes[name] / base:.2f}"
         )
 
 

@@ -1,4 +1,6 @@
-"""The cost of mail between two machines, without and with waiting messages: ``python -m tests.bench.bench_mail [WAITING]``."""
+"""The cost of mail between two machines, without and with waiting messages:
+``python -m tests.bench.bench_mail [WAITING]``.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,9 @@ def measure(fleet: Fleet, name: str) -> None:
         return found
 
     for _ in range(ROUNDS):
-        id_ = timed("send until arrived", partial(sender.call, "mail.send", to=name, text="review the auth diff"))["message"]
+        id_ = timed("send until arrived", partial(sender.call, "mail.send", to=name, text="review the auth diff"))[
+            "message"
+        ]
         timed("read", partial(reader.call, "mail.read"))
         timed("take", partial(reader.call, "mail.take", message=id_))
         timed("ack", partial(reader.call, "mail.ack", message=id_))
@@ -47,7 +51,10 @@ def fill(fleet: Fleet, waiting: int) -> None:
     readers = [fleet.session(mini, mini.user / "shop").id for _ in range(-(-waiting // 500))]
     began = time.perf_counter()
     with ThreadPoolExecutor(16) as pool:
-        *_, last = pool.map(lambda number: operate(laptop, "mail.send", to=readers[number // 500], text=f"message {number}"), range(waiting))
+        *_, last = pool.map(
+            lambda number: operate(laptop, "mail.send", to=readers[number // 500], text=f"message {number}"),
+            range(waiting),
+        )
     until("all have arrived", lambda: operate(laptop, "mail.show", message=last["message"])["state"] == "arrived", 600)
     print(f"{waiting} messages arrived in {time.perf_counter() - began:.1f} s")
 

@@ -1,4 +1,6 @@
-"""Times of inspecting, merging and accepting a job's results in a repository of 3 400 files: ``python -m tests.bench.bench_merge [FILES]``."""
+"""Times of inspecting, merging and accepting a job's results in a repository of 3 400 files:
+``python -m tests.bench.bench_merge [FILES]``.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,7 @@ from pathlib import Path
 
 import trio
 
-from node.jobs.line.accept import accept
+from node.jobs.branch.accept import accept
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Failed
 from tests.fakes.job_lines import JobLine
@@ -20,7 +22,10 @@ STEPS = 20
 
 
 async def measure(folder: Path, count: int) -> None:
-    files = {f"{'tests' if number % 5 == 0 else 'src'}/part{number % 60}/file{number}.py": f"VALUE = {number}\n" * 100 for number in range(count)}
+    files = {
+        f"{'tests' if number % 5 == 0 else 'src'}/part{number % 60}/file{number}.py": f"VALUE = {number}\n" * 100
+        for number in range(count)
+    }
     top = make_repository(folder / "repo", files | {"Makefile": "test:\n\tpytest\n"})
     git(top, "gc", "-q")
     write(top, {"notes.txt": "not committed\n"})
@@ -39,7 +44,10 @@ async def measure(folder: Path, count: int) -> None:
         # Every second result changes an existing test, and so needs a control.
         changed = paths[5 * step + step % 2 :][:4]
         new = job.result({path: files[path] + "MORE = 1\n" for path in changed}, base)
-        await timed("inspect a result", job.line.perform(Inspect(id="i", old=base, new=new, owns=tuple(changed), commands=commands)))
+        await timed(
+            "inspect a result",
+            job.line.perform(Inspect(id="i", old=base, new=new, owns=tuple(changed), commands=commands)),
+        )
         merge = Merge(id="m", onto=job.end, old=base, new=new, message="A step", commands=commands)
         merged = await timed("merge it" if step % 2 else "merge it, with a control", job.line.perform(merge))
         await timed("move the line", job.line.perform(MoveLine(id="l", old=job.end, new=merged.commit)))

@@ -1,7 +1,8 @@
 """One real, whole node in a mesh of 1,000 members: the processor time and memory that their presences cost it.
 
-``python -m tests.bench.bench_one_among_many [--members N] [--profile FILE] [CHECKOUT]``. Linux only. The node is a process on loopback,
-with links to eight neighbours that run in this process. One of them passes on the presences of all other members, which have no addresses.
+``python -m tests.bench.bench_one_among_many [--members N] [--profile FILE] [CHECKOUT]``. Linux only. The node is a
+process on loopback, with links to eight neighbours that run in this process. One of them passes on the presences of all
+other members, which have no addresses.
 """
 
 from __future__ import annotations
@@ -52,8 +53,20 @@ class Crowd:
 
     def _presence(self, number: int) -> bytes:
         ids = self._ids
-        peers = [ids[(number + way * step) % len(ids)] for step in STEPS for way in (1, -1)] + [self._feeder.id] * (number == 0)
-        body = Presence(bytes(8), self._period_s, f"far{number}", "hivemesh 1", (), tuple(link_mark(ids[number], peer) for peer in peers), 0, 2, REVISION)
+        peers = [ids[(number + way * step) % len(ids)] for step in STEPS for way in (1, -1)] + [self._feeder.id] * (
+            number == 0
+        )
+        body = Presence(
+            bytes(8),
+            self._period_s,
+            f"far{number}",
+            "hivemesh 1",
+            (),
+            tuple(link_mark(ids[number], peer) for peer in peers),
+            0,
+            2,
+            REVISION,
+        )
         return make(self._keys[number], self._mesh, PRESENCE, b"", read_clock().wall_ms << 16, encode(body)).wire
 
     async def say(self, numbers: Sequence[int]) -> None:
@@ -79,10 +92,33 @@ async def measure(node: Node, options: argparse.Namespace) -> None:
     before_s, began_s, woken = cpu_s(pid), trio.current_time(), wakes(pid)
     await trio.sleep(options.seconds)
     took_s = trio.current_time() - began_s
-    cost = f"{100 * (cpu_s(pid) - before_s) / took_s:.2f} % of a core, {(wakes(pid) - woken) / took_s:.1f} wake-ups/s, {resident_mb(pid):.1f} MB"
-    print(f"  {options.members} members, {await trio.to_thread.run_sync(count_live)} others live: {cost}; load {os.getloadavg()[0]:.1f}", flush=True)
+    cost = (
+        f"{100 * (cpu_s(pid) - before_s) / took_s:.2f} % of a core, {(wakes(pid) - woken) / took_s:.1f} wake-ups/s, "
+        f"{resident_mb(pid):.1f} MB"
+    )
+    print(
+        f"  {options.members} members, {await trio.to_thread.run_sync(count_live)} others live: {cost}; "
+        f"load {os.getloadavg()[0]:.1f}",
+        flush=True,
+    )
     if options.profile:
-        await trio.run_process(["py-spy", "record", "-p", str(pid), "-d", "20", "-f", "raw", "--gil", "--nonblocking", "-o", str(options.profile)], capture_stdout=True)
+        await trio.run_process(
+            [
+                "py-spy",
+                "record",
+                "-p",
+                str(pid),
+                "-d",
+                "20",
+                "-f",
+                "raw",
+                "--gil",
+                "--nonblocking",
+                "-o",
+                str(options.profile),
+            ],
+            capture_stdout=True,
+        )
 
 
 async def bench(network: Network, options: argparse.Namespace) -> None:
@@ -93,14 +129,22 @@ async def bench(network: Network, options: argparse.Namespace) -> None:
         near = []
         for number, key in enumerate(others[:NEIGHBOURS]):
             theirs = replace(goods, keys={"node": key, "owner": goods.keys["owner"]})
-            near.append(await stack.enter_async_context(open_machine(network.folder / f"near{number}", theirs, addresses=None if number < DIALLED else ())))
+            near.append(
+                await stack.enter_async_context(
+                    open_machine(network.folder / f"near{number}", theirs, addresses=None if number < DIALLED else ())
+                )
+            )
             near[-1].overlay._scheduler._current = list  # type: ignore[method-assign]  # They choose no links.
         crowd = Crowd(goods, others[NEIGHBOURS:], near[0], options.members)
         await crowd.say(range(len(others) - NEIGHBOURS))
         node = network.node("m0")
         node.home.mkdir(mode=0o700)
         (node.home / "config.toml").write_text(f'name = "m0"\n{node.settings}')
-        decide_move(node.home, replace(goods, addresses=tuple((one.id, one.address) for one in near[:DIALLED])), read_clock().wall_ms)
+        decide_move(
+            node.home,
+            replace(goods, addresses=tuple((one.id, one.address) for one in near[:DIALLED])),
+            read_clock().wall_ms,
+        )
         node.may_fork, node.environ["PYTHONPATH"] = False, str(options.checkout.resolve())
         address = f"127.0.0.1:{free_port()}"
         await trio.to_thread.run_sync(lambda: node.up(listen=address))
@@ -118,7 +162,9 @@ def main(words: list[str] | None = None) -> None:
     parser.add_argument("--members", type=int, default=1000)
     parser.add_argument("--calm", type=float, default=15, metavar="S", help="seconds before the measurement")
     parser.add_argument("--seconds", type=float, default=40, metavar="S")
-    parser.add_argument("--profile", type=Path, metavar="FILE", help="afterwards, write the node's stacks there with py-spy")
+    parser.add_argument(
+        "--profile", type=Path, metavar="FILE", help="afterwards, write the node's stacks there with py-spy"
+    )
     options = parser.parse_args(words)
     print("one whole node among many members", flush=True)
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text, closing(Network(Path(text))) as network:

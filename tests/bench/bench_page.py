@@ -31,13 +31,21 @@ window.fetch = (real => async (url, more) => {
   const reply = await real(url, more);
   if (!url.includes("/events")) return reply;
   return new Response(reply.body.pipeThrough(new TransformStream({transform: (piece, out) => (streamed += piece.length, out.enqueue(piece))})), reply);
-})(fetch);"""
-BYTES = "[...performance.getEntriesByType('navigation'), ...performance.getEntriesByType('resource')].reduce((sum, one) => sum + one.transferSize, streamed)"
-REDRAW = "import('/page/state.js').then(({redrawNow}) => { const start = performance.now(); for (let n = 0; n < 20; n++) redrawNow(); return (performance.now() - start) / 20; })"
+})(fetch);"""  # noqa: E501
+BYTES = (
+    "[...performance.getEntriesByType('navigation'), ...performance.getEntriesByType('resource')].reduce((sum, "
+    "one) => sum + one.transferSize, streamed)"
+)
+REDRAW = (
+    "import('/page/state.js').then(({redrawNow}) => { const start = performance.now(); for (let n = 0; n < 20; "
+    "n++) redrawNow(); return (performance.now() - start) / 20; })"
+)
 
 
 def first_view(page: Page, node: Node) -> tuple[float, float]:
-    """Follow a new link; returns the milliseconds until the sessions are drawn, and the kB of all that the view fetches."""
+    """Follow a new link; returns the milliseconds until the sessions are drawn, and the kB of all that the view
+    fetches.
+    """
     url = node.ask("dashboard")["url"]
     page.open("about:blank")
     page.browser.devtools("Network.clearBrowserCache")
@@ -49,7 +57,9 @@ def first_view(page: Page, node: Node) -> tuple[float, float]:
 
 def request_delay(page: Page, agent: Agent, node: Node, number: int) -> float:
     """Return the milliseconds from the start of a hook on another machine until its request is drawn."""
-    page.browser.evaluate("void (window.next = when(arguments[0]))", f".request:nth-child({page.count('.request') + 1})")
+    page.browser.evaluate(
+        "void (window.next = when(arguments[0]))", f".request:nth-child({page.count('.request') + 1})"
+    )
     start_ms = 1000 * time.time()
     agent.prompt(command=f"make {number}")
     return page.browser.evaluate("next")[1] - start_ms
@@ -60,16 +70,25 @@ def main() -> None:
     if not shutil.which("chromedriver"):
         print("page: needs chromium and chromedriver")
         return
-    with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network, open_browser(Path(folder)) as browser:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        open_network(Path(folder)) as network,
+        open_browser(Path(folder)) as browser,
+    ):
         laptop, mini = start_machines(network, ("laptop", "mini"))
-        agents = [Agent(mini, "/srv/shop", f"Session {number}").reply("Done.").write("idle") for number in range(SESSIONS)]
+        agents = [
+            Agent(mini, "/srv/shop", f"Session {number}").reply("Done.").write("idle") for number in range(SESSIONS)
+        ]
         until("the sessions are listed", lambda: len(verb(laptop, "fleet")) == SESSIONS)
         page = Page(browser)
         browser.emulate(1440, 900)
         browser.devtools("Page.addScriptToEvaluateOnNewDocument", source=WHEN)
         times, sizes = zip(*(first_view(page, laptop) for _ in range(ROUNDS)), strict=True)
         print(f"page: {SESSIONS} sessions, {ROUNDS} rounds; load {os.getloadavg()[0]:.1f}")
-        print(f"  first view        median {statistics.median(times):.0f} ms, the node's first {times[0]:.0f} ms (goal 500); {max(sizes):.0f} kB (goal 100)")
+        print(
+            f"  first view        median {statistics.median(times):.0f} ms, the node's first {times[0]:.0f} ms (goal "
+            f"500); {max(sizes):.0f} kB (goal 100)"
+        )
         page.go("inbox")
         delays = [request_delay(page, agent, laptop, number) for number, agent in enumerate(agents[:ROUNDS])]
         print(f"  hook to page      median {statistics.median(delays):.0f} ms, slowest {max(delays):.0f} ms (goal 300)")
@@ -79,7 +98,10 @@ def main() -> None:
             Agent(laptop, "/srv/many", f"Number {number}", age_s=10).reply("Done.").write()
         until("the sessions are listed", lambda: len(verb(laptop, "fleet", project="many")) == 500)
         took_ms, size = first_view(page, laptop)
-        print(f"  500 more sessions first view {took_ms:.0f} ms, {size:.0f} kB; a redraw {browser.evaluate(REDRAW):.1f} ms")
+        print(
+            f"  500 more sessions first view {took_ms:.0f} ms, {size:.0f} kB; "
+            f"a redraw {browser.evaluate(REDRAW):.1f} ms"
+        )
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
-"""Quality of proposed lines on generated histories: ``python -m tests.bench.bench_proposals [--test-seeds] [--as-they-come] [--speed]``.
+"""Quality of proposed lines on generated histories: ``python -m tests.bench.bench_proposals [--test-seeds]
+[--as-they-come] [--speed]``.
 
-Lines are learned from the first 70 % of a history, all are accepted, and the gate judges the rest with them. The baselines pass the
-same gate, danger table included. The learner was tuned on TUNING_SEEDS only.
+Lines are learned from the first 70 % of a history, all are accepted, and the gate judges the rest with them. The
+baselines pass the same gate, danger table included. The learner was tuned on TUNING_SEEDS only.
 """
 
 from __future__ import annotations
@@ -15,22 +16,59 @@ from dataclasses import replace
 from pathlib import Path
 
 from hive.unit import APPROVE, DENY, Context, Observation, OwnDecision
-from node.gate.call import Call, input_for
-from node.gate.compiled import compile_rules
-from node.gate.decide import Decider
-from node.gate.learned import proposed_lines
-from node.gate.repository import RulesInForce
-from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
+from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
+from node.hooks.gate.call import Call, input_for
+from node.hooks.gate.compiled import compile_rules
+from node.hooks.gate.decide import Decider
+from node.hooks.gate.learned import proposed_lines
+from node.hooks.gate.repository import RulesInForce
 from tests.bench.decision_histories import TEST_SEEDS, TUNING_SEEDS, Decision, history
 from tests.fakes.decisions import stored
 
 PREFIXES = (
-    "cd", "ls", "cat", "head", "tail", "wc", "grep", "rg", "find", "echo", "pwd", "sort", "git status", "git diff", "git log", "git show",
-    "git add", "git commit", "pytest", "python -m pytest", "uv run pytest", "ruff", "mypy", "npm test", "npm run", "pnpm test", "pnpm run",
-    "npx tsc", "cargo test", "cargo build", "cargo check", "cargo clippy", "cargo fmt", "go test", "go build", "go vet", "make",
-)  # fmt: skip
+    "cd",
+    "ls",
+    "cat",
+    "head",
+    "tail",
+    "wc",
+    "grep",
+    "rg",
+    "find",
+    "echo",
+    "pwd",
+    "sort",
+    "git status",
+    "git diff",
+    "git log",
+    "git show",
+    "git add",
+    "git commit",
+    "pytest",
+    "python -m pytest",
+    "uv run pytest",
+    "ruff",
+    "mypy",
+    "npm test",
+    "npm run",
+    "pnpm test",
+    "pnpm run",
+    "npx tsc",
+    "cargo test",
+    "cargo build",
+    "cargo check",
+    "cargo clippy",
+    "cargo fmt",
+    "go test",
+    "go build",
+    "go vet",
+    "make",
+)
 STATIC = [f'allow command="{prefix} *"' for prefix in PREFIXES]
-READS = [f'allow command="{prefix} *" plain=yes' for prefix in ("ls", "cat", "grep", "rg", "git status", "git diff", "git log")]
+READS = [
+    f'allow command="{prefix} *" plain=yes'
+    for prefix in ("ls", "cat", "grep", "rg", "git status", "git diff", "git log")
+]
 """Harmless reads inside the project. Their share of noes estimates the noes that nothing about a call foretells."""
 FILES = [f'allow tool={tool} path="**"' for tool in ("Read", "Edit", "Write")]
 
@@ -38,11 +76,20 @@ FILES = [f'allow tool={tool} path="**"' for tool in ("Read", "Edit", "Write")]
 def observed(decisions: list[Decision]) -> list[OwnDecision]:
     return stored(
         Observation(
-            number.to_bytes(16), "claude", one.session, one.project, one.tool, one.subject, APPROVE if one.approved else DENY, one.at_ms,
-            one.folder, Context(one.branch, int(one.cost_usd * 100), one.errors, one.hour), outcome=one.outcome or "",
+            number.to_bytes(16),
+            "claude",
+            one.session,
+            one.project,
+            one.tool,
+            one.subject,
+            APPROVE if one.approved else DENY,
+            one.at_ms,
+            one.folder,
+            Context(one.branch, int(one.cost_usd * 100), one.errors, one.hour),
+            outcome=one.outcome or "",
         )
         for number, one in enumerate(decisions)
-    )  # fmt: skip
+    )
 
 
 def as_they_come(own: list[OwnDecision]) -> list[str]:
@@ -59,7 +106,9 @@ def exact_lines(past: list[Decision], needed: int) -> list[str]:
     runs: Counter[str] = Counter()
     for one in past:
         pair = {"Bash": "command", "WebFetch": "url"}.get(one.tool, "path")
-        line = format_rule("allow", {"tool": one.tool, pair: local(one.subject, one), "exact": "yes", "project": one.project})
+        line = format_rule(
+            "allow", {"tool": one.tool, pair: local(one.subject, one), "exact": "yes", "project": one.project}
+        )
         runs[line] = runs[line] + 1 if one.approved else 0
     return [line for line, run in runs.items() if run >= needed and is_valid(line)]
 
@@ -93,7 +142,10 @@ def measure(seed: int, stepwise: bool) -> dict[str, Counter[str]]:
     methods |= {"proposed, as they come": as_they_come(own)} if stepwise else {}
     methods |= {"exact, after 1 yes": exact_lines(past, 1), "exact, after 10": exact_lines(past, 10)}
     methods |= {"static prefixes": STATIC, "static, and all files": STATIC + FILES, "harmless reads only": READS}
-    counts = {name: Counter(lines=len(lines), people=1, yeses=sum(one.approved for one in later)) for name, lines in methods.items()}
+    counts = {
+        name: Counter(lines=len(lines), people=1, yeses=sum(one.approved for one in later))
+        for name, lines in methods.items()
+    }
     for name, one, answer in judged(later, methods):
         if answer["verdict"] == "allow":
             counts[name].update(covered=1, wrong=int(not one.approved), dangerous=int(one.dangerous))
@@ -105,17 +157,24 @@ def measure(seed: int, stepwise: bool) -> dict[str, Counter[str]]:
 
 def show(name: str, count: Counter[str]) -> None:
     print(
-        f"{name:23} {count['lines'] // count['people']:4} lines, {(count['covered'] - count['wrong']) / count['yeses']:5.1%} of later yeses, "
+        f"{name:23} {count['lines'] // count['people']:4} lines, "
+        f"{(count['covered'] - count['wrong']) / count['yeses']:5.1%} of later yeses, "
         f"{count['wrong']:3} noes in {count['covered']:5} covered ({count['wrong'] / max(1, count['covered']):.2%}), "
-        f"{count['random']} of them random, {count['dangerous']} dangerous; {count['denied_yes']} yeses in {count['denied']} denied",
+        f"{count['random']} of them random, {count['dangerous']} dangerous; "
+        f"{count['denied_yes']} yeses in {count['denied']} denied",
         flush=True,
     )
 
 
 def speed() -> None:
     own = list({one.source_id: one for one in observed(history(TUNING_SEEDS[0]))}.values())
-    repeated = [replace(own[number % len(own)], source_id=number.to_bytes(16), at_ms=number) for number in range(50_000)]
-    for name, decisions in (("repeated", repeated), ("all different", [replace(one, subject=f"{one.subject} x{one.at_ms}") for one in repeated])):
+    repeated = [
+        replace(own[number % len(own)], source_id=number.to_bytes(16), at_ms=number) for number in range(50_000)
+    ]
+    for name, decisions in (
+        ("repeated", repeated),
+        ("all different", [replace(one, subject=f"{one.subject} x{one.at_ms}") for one in repeated]),
+    ):
         started = time.process_time()
         proposed_lines(decisions)
         print(f"50,000 decisions, {name}: {time.process_time() - started:.1f} s of processor time")
@@ -124,7 +183,9 @@ def speed() -> None:
 def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--test-seeds", action="store_true", help="use the held-out seeds")
-    parser.add_argument("--as-they-come", action="store_true", help="also accept lines on the way, and keep them despite later noes")
+    parser.add_argument(
+        "--as-they-come", action="store_true", help="also accept lines on the way, and keep them despite later noes"
+    )
     parser.add_argument("--speed", action="store_true", help="time the learner instead")
     options = parser.parse_args(argv)
     totals: dict[str, Counter[str]] = {}

@@ -26,10 +26,16 @@ def show(title: str, judged: Sequence[Judged]) -> None:
     """Print the figures of some questions."""
     report = summary(judged)
     groups = [name for name in ("answerable", "unanswerable") if report[name]["questions"]]
-    print(f"{title}: no answer for", ", ".join(f"{report[name]['no_answer']} of {report[name]['questions']} {name}" for name in groups))
+    print(
+        f"{title}: no answer for",
+        ", ".join(f"{report[name]['no_answer']} of {report[name]['questions']} {name}" for name in groups),
+    )
     for ranker in report["rankers"]:
         name = ranker.pop("name")
-        print(f"  {name:<9}", *(f" {key} {one['value']:.3f} [{one['low']:.3f}, {one['high']:.3f}]" for key, one in ranker.items() if one))
+        print(
+            f"  {name:<9}",
+            *(f" {key} {one['value']:.3f} [{one['low']:.3f}, {one['high']:.3f}]" for key, one in ranker.items() if one),
+        )
 
 
 def main(words: Sequence[str] | None = None) -> None:

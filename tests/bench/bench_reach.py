@@ -54,30 +54,52 @@ def compare(what: str, rounds: int, ours: Callable[[], float], theirs: Callable[
 
 def main() -> None:
     print("\nways to another machine, medians in ms")
-    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text, open_terminal_network(Path(text)) as network, ssh(Path(text)) as commands:
+    with (
+        tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text,
+        open_terminal_network(Path(text)) as network,
+        ssh(Path(text)) as commands,
+    ):
         if commands is None:
             print("  no sshd here: there is nothing to compare with")
             return
         *client, host, _ = commands[0]
         laptop, mini = network.mesh("laptop", "mini")
         mini.ask("config", "set", "terminals.allow", "mine")
-        with open_window(laptop.words("run", "-t", "mini", "--", "sh", "-c", ECHO), laptop.environ, laptop.user) as ours, open_window([*client, "-t", host, ECHO]) as theirs:
+        with (
+            open_window(laptop.words("run", "-t", "mini", "--", "sh", "-c", ECHO), laptop.environ, laptop.user) as ours,
+            open_window([*client, "-t", host, ECHO]) as theirs,
+        ):
             for window in (ours, theirs):
                 window.wait("ready\n")
             compare("run -t, key to screen", 100, partial(key, ours), partial(key, theirs))
         id_, file, tunnel_port = new(laptop, "mini", "--agent", "shell"), Path(text, "file"), free_port()
         file.write_bytes(os.urandom(BULK_BYTES))
         put = partial(timed, laptop.words("put", id_, str(file)), env=laptop.environ)
-        compare("put, 50 MB", 3, put, partial(timed, ["sh", "-c", f'"$@" <{file}', "sh", *client, host, f"cat >{file}.copy; sync {file}.copy"]))
+        compare(
+            "put, 50 MB",
+            3,
+            put,
+            partial(timed, ["sh", "-c", f'"$@" <{file}', "sh", *client, host, f"cat >{file}.copy; sync {file}.copy"]),
+        )
         with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Source) as server:
             threading.Thread(target=server.serve_forever, daemon=True).start()
             port = server.server_address[1]
             local = json.loads(laptop.begin("open", id_, "--port", str(port), "--json").stdout.readline())["local_port"]
             with subprocess.Popen([*client, "-N", "-L", f"127.0.0.1:{tunnel_port}:127.0.0.1:{port}", host]) as tunnel:
                 try:
-                    until("ssh listens", lambda: f":{tunnel_port:04X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text())
-                    compare("open --port, new connection", 100, partial(fetch, local, 1), partial(fetch, tunnel_port, 1))
-                    compare("open --port, 50 MB", 3, partial(fetch, local, BULK_BYTES), partial(fetch, tunnel_port, BULK_BYTES))
+                    until(
+                        "ssh listens",
+                        lambda: f":{tunnel_port:04X} 00000000:0000 0A" in Path("/proc/net/tcp").read_text(),
+                    )
+                    compare(
+                        "open --port, new connection", 100, partial(fetch, local, 1), partial(fetch, tunnel_port, 1)
+                    )
+                    compare(
+                        "open --port, 50 MB",
+                        3,
+                        partial(fetch, local, BULK_BYTES),
+                        partial(fetch, tunnel_port, BULK_BYTES),
+                    )
                 finally:
                     tunnel.terminate()
             server.shutdown()

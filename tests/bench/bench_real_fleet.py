@@ -1,7 +1,7 @@
 """A fleet of 40 real nodes on loopback: what an idle node costs as the fleet grows, and whether the fleet still works.
 
-``python -m tests.bench.bench_real_fleet [--sizes 10 40]``. Linux only. It reports processor time, bytes and counts, which
-depend little on the machine's load. Bytes are TCP's payload as ``ss`` shows it, without packet headers.
+``python -m tests.bench.bench_real_fleet [--sizes 10 40]``. Linux only. It reports processor time, bytes and counts,
+which depend little on the machine's load. Bytes are TCP's payload as ``ss`` shows it, without packet headers.
 """
 
 from __future__ import annotations
@@ -38,7 +38,9 @@ def sent_bytes(pids: list[int]) -> dict[str, int]:
 
 
 def until_level(nodes: list[Node]) -> None:
-    """Wait until each of these nodes calls exactly the others live; asks rarely, since an answer costs processor time."""
+    """Wait until each of these nodes calls exactly the others live; asks rarely, since an answer costs
+    processor time.
+    """
     names, end_s = {node.name for node in nodes}, time.monotonic() + DEADLINE_S
     for node in nodes:
         while {peer["name"] for peer in node.peers() if peer["state"] == "live"} != names - {node.name}:
@@ -47,7 +49,9 @@ def until_level(nodes: list[Node]) -> None:
 
 
 def start(network: Network, size: int) -> None:
-    """Start machines that are members already, all at once; each knows the address of the first and of the one before it."""
+    """Start machines that are members already, all at once; each knows the address of the first and of the one before
+    it.
+    """
     goods, keys = certify(size, read_clock())
     known = [(node_id(key.public), f"127.0.0.1:{free_port()}") for key in keys]
     for number, key in enumerate(keys):
@@ -58,7 +62,11 @@ def start(network: Network, size: int) -> None:
         decide_move(node.home, replace(goods, keys=own, addresses=tuple(addresses)), read_clock().wall_ms)
         node.up("--runs", "mine", listen=known[number][1], wait=False)
     until_level(network.nodes)
-    print(f"  {size:3} nodes: all call all live after {statistics.mean(cpu_s(pid_of(node)) for node in network.nodes):.1f} s of processor time each", flush=True)
+    print(
+        f"  {size:3} nodes: all call all live after "
+        f"{statistics.mean(cpu_s(pid_of(node)) for node in network.nodes):.1f} s of processor time each",
+        flush=True,
+    )
 
 
 def measure(nodes: list[Node], idle_s: float) -> None:
@@ -71,8 +79,10 @@ def measure(nodes: list[Node], idle_s: float) -> None:
     memory = [resident_mb(pid) for pid in pids]
     handles = max(len(os.listdir(f"/proc/{pid}/fd")) for pid in pids)
     print(
-        f"  {len(nodes):3} nodes: links {statistics.mean(links):.1f}, at most {max(links)}; {len(sent_before.keys() - sent.keys()) // 2} ended; "
-        f"{100 * cpu / took_s / len(nodes):.2f} % of a core; sends {rate:.0f} B/s; memory {statistics.median(memory):.1f} MB, "
+        f"  {len(nodes):3} nodes: links {statistics.mean(links):.1f}, at most {max(links)}; "
+        f"{len(sent_before.keys() - sent.keys()) // 2} ended; "
+        f"{100 * cpu / took_s / len(nodes):.2f} % of a core; sends {rate:.0f} B/s; "
+        f"memory {statistics.median(memory):.1f} MB, "
         f"at most {max(memory):.1f}; at most {handles} descriptors; load {os.getloadavg()[0]:.1f}",
         flush=True,
     )
@@ -88,7 +98,11 @@ def use(nodes: list[Node]) -> None:
         before = cpu_s(pid_of(here))
         ran = here.run(*words, code=None, timeout_s=DEADLINE_S)
         links = sum(peer["link"] == "direct" for peer in here.peers())
-        print(f"  {' '.join(words)}: exit {ran.code}, {cpu_s(pid_of(here)) - before:.2f} s of the node's processor time, then {links} links", flush=True)
+        print(
+            f"  {' '.join(words)}: exit {ran.code}, {cpu_s(pid_of(here)) - before:.2f} s of the node's processor "
+            f"time, then {links} links",
+            flush=True,
+        )
     killed = nodes[::4]
     rest = [node for node in nodes if node not in killed]
     for node in killed:

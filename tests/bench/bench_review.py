@@ -8,7 +8,7 @@ import time
 from itertools import islice
 from pathlib import Path
 
-from node.journal.journal import ROWS_MAX
+from node.base.journal.journal import ROWS_MAX
 from tests.fakes.journals import history, write_journal
 from tests.process.nodes import Node, open_network
 from tests.process.prompts import verb
@@ -34,7 +34,8 @@ def measure(node: Node, line: str) -> None:
     (_, status, use), (node_s, node_mb) = ended, node_use(node)
     assert status == 0, line
     print(
-        f"{line:<36}{time.monotonic() - began_s:6.1f} s; command {use.ru_utime + use.ru_stime:.1f} CPU s, {use.ru_maxrss // 1024} MB; "
+        f"{line:<36}{time.monotonic() - began_s:6.1f} s; command {use.ru_utime + use.ru_stime:.1f} CPU s, "
+        f"{use.ru_maxrss // 1024} MB; "
         f"node {node_s - before_s:.1f} CPU s, {node_mb} MB, slowest answer {1000 * slowest_s:.0f} ms",
         flush=True,
     )
@@ -46,10 +47,19 @@ def main(rows: int = ROWS_MAX) -> None:
         node, span_ms, count = network.node("laptop"), 80 * 86_400_000, round(rows / 1.7)
         node.up()
         node.end()
-        write_journal(node.home / "journal.db", islice(history(count, int(1000 * time.time()) - span_ms, span_ms // count, calls=5000), rows))
+        write_journal(
+            node.home / "journal.db",
+            islice(history(count, int(1000 * time.time()) - span_ms, span_ms // count, calls=5000), rows),
+        )
         node.up()
         lesson = node.ask("hive", "learn", "--deny", "Bash", "make part7", "--project", "acme")["lesson"]
-        views = ("gate decisions --json --since 1d", "gate decisions --project other", "gate decisions --json", "stats impact", "gate insights")
+        views = (
+            "gate decisions --json --since 1d",
+            "gate decisions --project other",
+            "gate decisions --json",
+            "stats impact",
+            "gate insights",
+        )
         for line in (*views, f"hive forget --yes {lesson}"):
             measure(node, line)
 

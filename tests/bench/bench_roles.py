@@ -31,12 +31,25 @@ def main(count: int = SESSIONS) -> None:
     """Print the figures, with some sessions on each of two machines."""
     with tempfile.TemporaryDirectory() as folder, open_fleet(Path(folder), "laptop", "mini") as fleet:
         folders = [(node, repository(node)) for node in fleet.nodes]
-        *_, session = (fleet.session(node, shop, role=f"{node.name}-{number}") for node, shop in folders for number in range(count))
+        *_, session = (
+            fleet.session(node, shop, role=f"{node.name}-{number}") for node, shop in folders for number in range(count)
+        )
         for verb in ("role.show", "role.agents", "role.list"):
             took_ms = sorted(timed_ms(partial(session.call, verb)) for _ in range(CALLS))
-            print(f"{verb} among {2 * count} sessions: median {statistics.median(took_ms):.1f} ms, longest {took_ms[-1]:.1f} ms")
-        spread_ms = [timed_ms(lambda role=f"next-{number}": (session.call("role.bind", role=role), fleet.wait_known(session, role))) for number in range(10)]
-        print(f"a binding is listed on the other machine after {statistics.median(spread_ms):.0f} ms (looked for every 30 ms)")
+            print(
+                f"{verb} among {2 * count} sessions: median {statistics.median(took_ms):.1f} ms, "
+                f"longest {took_ms[-1]:.1f} ms"
+            )
+        spread_ms = [
+            timed_ms(
+                lambda role=f"next-{number}": (session.call("role.bind", role=role), fleet.wait_known(session, role))
+            )
+            for number in range(10)
+        ]
+        print(
+            f"a binding is listed on the other machine after {statistics.median(spread_ms):.0f} ms (looked for every "
+            "30 ms)"
+        )
 
 
 if __name__ == "__main__":

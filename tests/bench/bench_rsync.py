@@ -1,6 +1,8 @@
-"""A task with a tree beside rsync and ssh: send 3,400 files of which one changed, run a command, and get its new file back.
+"""A task with a tree beside rsync and ssh: send 3,400 files of which one changed, run a command, and get its new file
+back.
 
-``python -m tests.bench.bench_rsync``. The subjects take turns, with a pause in between, as a person makes one. Needs sshd and rsync.
+``python -m tests.bench.bench_rsync``. The subjects take turns, with a pause in between, as a person makes one. Needs
+sshd and rsync.
 """
 
 from __future__ import annotations
@@ -25,7 +27,11 @@ def by_hand(ssh_true: list[str], there: Path, back: Path) -> list[str]:
     """The three commands that do the job without HiveMesh; the repository goes along, as it does with a task."""
     *client, host, _ = ssh_true
     rsync = ["rsync", "-a", "-e", shlex.join(client)]
-    steps = ([*rsync, "--delete", "./", f"{host}:{there}/"], [*client, host, f"cd {there} && {COMMAND}"], [*rsync, f"{host}:{there}/made.txt", str(back)])
+    steps = (
+        [*rsync, "--delete", "./", f"{host}:{there}/"],
+        [*client, host, f"cd {there} && {COMMAND}"],
+        [*rsync, f"{host}:{there}/made.txt", str(back)],
+    )
     return ["sh", "-c", " && ".join(map(shlex.join, steps))]
 
 
@@ -60,7 +66,13 @@ def main() -> None:
             for number in range(FIRST_ROUNDS):
                 # One more file makes it another repository, of which the worker has nothing.
                 tree = repository(folder / f"tree{number}", FILES + number, COMMITS)
-                commands = [run, *(by_hand(client, folder / f"there{number}-{at}", folder / "back") for at, client in enumerate(clients))]
+                commands = [
+                    run,
+                    *(
+                        by_hand(client, folder / f"there{number}-{at}", folder / "back")
+                        for at, client in enumerate(clients)
+                    ),
+                ]
                 first.append(in_turn(commands, tree))
             changed = next(tree.rglob("module0.txt"))
             for number in range(ROUNDS):

@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 
 from mesh.base.errors import MeshError
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from tests.bench.bench_commands import ask, binary, node, pair, ssh
 
 BULK_BYTES = 64 << 20
@@ -28,11 +28,16 @@ def bulk(run: list[str], beside: list[str]) -> None:
     words = ["head", "-c", str(BULK_BYTES), "/dev/zero"]
     ours, theirs, ratio = pair([*run, *words], [*beside, *words], BULK_ROUNDS, cwd="/")
     rate, other = BULK_BYTES / ours / 1000, BULK_BYTES / theirs / 1000
-    print(f"  {BULK_BYTES >> 20} MiB of output: run {rate:.0f} MB/s, ssh {other:.0f} MB/s, ratio of the rates {1 / ratio:.2f}")
+    print(
+        f"  {BULK_BYTES >> 20} MiB of output: run {rate:.0f} MB/s, ssh {other:.0f} MB/s, "
+        f"ratio of the rates {1 / ratio:.2f}"
+    )
 
 
 def queue(home: Path, name: str) -> None:
-    """Print what one of many queued tasks costs beyond the time its command takes, from the first asked to the last whole here."""
+    """Print what one of many queued tasks costs beyond the time its command takes, from the first asked to the last
+    whole here.
+    """
     place = find_home(str(home), {})
     wanted = {"node": name, "argv": ["sleep", str(TASK_S)], "cwd": None, "tree": False, "detach": True, "yes": True}
     began = time.perf_counter()
@@ -52,8 +57,10 @@ def queue(home: Path, name: str) -> None:
     mine = [task for task in found if task["task"] in tasks]
     assert all(task["state"] == "done" for task in mine)
     print(
-        f"  {TASKS} tasks of {TASK_S} s on {SLOTS} slots: {spent_s:.2f} s, ideal {ideal_s:.2f} s, ratio {spent_s / ideal_s:.2f};"
-        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task (goal <= 40); asking took {asked_s / TASKS * 1000:.0f} ms each"
+        f"  {TASKS} tasks of {TASK_S} s on {SLOTS} slots: {spent_s:.2f} s, ideal {ideal_s:.2f} s, "
+        f"ratio {spent_s / ideal_s:.2f};"
+        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task (goal <= 40); "
+        f"asking took {asked_s / TASKS * 1000:.0f} ms each"
     )
 
 

@@ -1,7 +1,9 @@
-"""The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many N] [--learning [COMMIT]]``.
+"""The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many
+N] [--learning [COMMIT]]``.
 
-The transcripts have 100 kB on average and are spread over 30 days. Their lines are those recorded from Claude Code 2.1.357, with
-new ids and texts. ccusage is looked for in the folder that HIVEMESH_AGENTS names, else on PATH. Linux only.
+The transcripts have 100 kB on average and are spread over 30 days. Their lines are those recorded from Claude Code
+2.1.357, with new ids and texts. ccusage is looked for in the folder that HIVEMESH_AGENTS names, else on PATH. Linux
+only.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from hive.knowledge.curator import ROUND_PERIOD_S
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from tests.bench.bench_fleet import asked, cpu_s, pid_of
 from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
 from tests.homes import CCUSAGE, RECORDED, ccusage_tokens
@@ -36,14 +38,29 @@ DAY_MS = 86_400_000
 PROSE, CODE = (ROOT / "README.md").read_text(), Path(argparse.__file__).read_text()
 RECORDS = [json.loads(line) for line in max(RECORDED.glob("claude/projects/*/*.jsonl")).read_text().splitlines()]
 LINES = {"result" if "toolUseResult" in record else record["type"]: record for record in reversed(RECORDS)}
-OPENING = [*(("attachment", size) for size in (1_000, 400, 900, 3_400, 13_700, 900, 100, 800, 7_100)), ("api-request-blob", 11_000)]
-"""Kinds and sizes of the bookkeeping after the first prompt of the recorded session, without its two lines of over 30 kB."""
-COMMANDS = ("make test", "make lint", "pytest tests/test_{}.py", "git status", "git diff f{}.py", "grep -rn 'name {}' . | head", "git commit -am 'Fix {}'")
+OPENING = [
+    *(("attachment", size) for size in (1_000, 400, 900, 3_400, 13_700, 900, 100, 800, 7_100)),
+    ("api-request-blob", 11_000),
+]
+"""Kinds and sizes of the bookkeeping after the first prompt of the recorded session, without its two lines of over 30
+kB.
+"""
+COMMANDS = (
+    "make test",
+    "make lint",
+    "pytest tests/test_{}.py",
+    "git status",
+    "git diff f{}.py",
+    "grep -rn 'name {}' . | head",
+    "git commit -am 'Fix {}'",
+)
 ERRORS = ("FAILED tests/test_a.py::test_{} - assert 1 == 2", "f.py:7: error: a type is missing [E{:03}]")
 APPROVED = {"entrypoint": "cli", "permissionDecision": {"decision": "accept", "source": "user_temporary"}}
 
 
-def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool, eventful: bool = False) -> str:
+def transcript(
+    chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool, eventful: bool = False
+) -> str:
     """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words.
 
     In an eventful one, commands differ, 8 % of them fail, and a person has approved 2 % of the calls.
@@ -55,7 +72,9 @@ def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, boo
 
     def add(kind: str, **more: object) -> None:
         own = {"sessionId": session, "cwd": cwd, "timestamp": stamp(at_ms + len(lines)), "uuid": str(uuid.uuid4())}
-        lines.append(compact(LINES[kind] | {key: value for key, value in own.items() if key in LINES[kind]} | more) + "\n")
+        lines.append(
+            compact(LINES[kind] | {key: value for key, value in own.items() if key in LINES[kind]} | more) + "\n"
+        )
 
     def reply(stop: str, *blocks: object) -> None:
         name, message = uuid.uuid4().hex, LINES["assistant"]["message"]
@@ -63,7 +82,11 @@ def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, boo
         if bookkeeping:
             add("api-request")
         for block in blocks:
-            add("assistant", requestId=f"req_{name}", message=message | {"id": name, "content": [block], "stop_reason": stop, "usage": usage})
+            add(
+                "assistant",
+                requestId=f"req_{name}",
+                message=message | {"id": name, "content": [block], "stop_reason": stop, "usage": usage},
+            )
 
     add("user", message={"role": "user", "content": text(PROSE, 200)})
     for kind, size in OPENING if bookkeeping else ():
@@ -71,16 +94,33 @@ def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, boo
     size = chance.randrange(45_000, 145_000)
     while sum(map(len, lines)) < size:
         call, output = f"toolu_{uuid.uuid4().hex}", text(CODE, int(chance.expovariate(1 / 1_500)))
-        edit = {"file_path": f"{cwd}/f{chance.randrange(9)}.py", "old_string": text(CODE, 150), "new_string": text(CODE, 250)}
-        tool, given = ("Edit", edit) if chance.random() < 0.25 else ("Bash", {"command": "make test", "description": "Run the tests"})
+        edit = {
+            "file_path": f"{cwd}/f{chance.randrange(9)}.py",
+            "old_string": text(CODE, 150),
+            "new_string": text(CODE, 250),
+        }
+        tool, given = (
+            ("Edit", edit)
+            if chance.random() < 0.25
+            else ("Bash", {"command": "make test", "description": "Run the tests"})
+        )
         failed = eventful and tool == "Bash" and chance.random() < 0.08
         if eventful and tool == "Bash":
             given["command"] = chance.choice(COMMANDS[:3] if failed else COMMANDS).format(chance.randrange(1_000))
             output += f"\n{chance.choice(ERRORS).format(chance.randrange(200))}" if failed else ""
         answer = APPROVED if eventful and chance.random() < 0.02 else {}
-        reply("tool_use", {"type": "text", "text": text(PROSE, 150)}, {"type": "tool_use", "id": call, "name": tool, "input": given})
+        reply(
+            "tool_use",
+            {"type": "text", "text": text(PROSE, 150)},
+            {"type": "tool_use", "id": call, "name": tool, "input": given},
+        )
         block = {"tool_use_id": call, "type": "tool_result", "content": output} | ({"is_error": True} if failed else {})
-        add("result", message={"role": "user", "content": [block]}, toolUseResult={"stdout": output, "stderr": ""}, **answer)
+        add(
+            "result",
+            message={"role": "user", "content": [block]},
+            toolUseResult={"stdout": output, "stderr": ""},
+            **answer,
+        )
     reply("end_turn", {"type": "text", "text": text(PROSE, 800)})
     return "".join(lines)
 
@@ -89,8 +129,14 @@ def write_home(claude: Path, files: int, **kind: bool) -> list[Path]:
     """Write the transcripts, the newest first."""
     chance, paths = random.Random(1), []
     for number in range(files):
-        made = Claude(str(uuid.uuid4()), f"/srv/p{number % 100}", at_ms=int(time.time() * 1000) - 30 * DAY_MS * number // files - 9_000)
-        paths.append(write(made.path(claude), transcript(chance, made.session, made.cwd, made.at_ms, **kind), made.at_ms))
+        made = Claude(
+            str(uuid.uuid4()),
+            f"/srv/p{number % 100}",
+            at_ms=int(time.time() * 1000) - 30 * DAY_MS * number // files - 9_000,
+        )
+        paths.append(
+            write(made.path(claude), transcript(chance, made.session, made.cwd, made.at_ms, **kind), made.at_ms)
+        )
     return paths
 
 
@@ -98,7 +144,9 @@ def peaks_of(pid: int) -> dict[str, int]:
     """Return the peak memory in kB of a node and of its children, by process id."""
     found = {}
     with suppress(OSError, IndexError):
-        children = [child for path in Path(f"/proc/{pid}/task").glob("*/children") for child in path.read_text().split()]
+        children = [
+            child for path in Path(f"/proc/{pid}/task").glob("*/children") for child in path.read_text().split()
+        ]
         for one in (str(pid), *children):
             found[one] = int(Path(f"/proc/{one}/status").read_text().partition("VmHWM:")[2].split()[0])
     return found
@@ -115,7 +163,9 @@ def first_scan(node: Node, files: int) -> tuple[float, tuple[int, ...]]:
             peaks_kb |= peaks_of(pid_of(node))
             time.sleep(0.05)
         took_s = time.monotonic() - begun_s
-        tokens = database.execute("SELECT sum(input), sum(output), sum(cache_read), sum(write_5m + write_1h) FROM totals").fetchone()
+        tokens = database.execute(
+            "SELECT sum(input), sum(output), sum(cache_read), sum(write_5m + write_1h) FROM totals"
+        ).fetchone()
     peak_mb = 1.024e-3 * sum((peaks_kb | peaks_of(pid_of(node))).values())
     print(f"  first scan, with the node's start: {took_s:.1f} s, at most {peak_mb:.0f} MB in all its processes")
     return took_s, tokens
@@ -130,7 +180,10 @@ def warm(paths: list[Path]) -> None:
 
 def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
     paths = write_home(node.user / ".claude", files, bookkeeping=bookkeeping)
-    print(f"{files} transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB, {'with' if bookkeeping else 'without'} bookkeeping")
+    print(
+        f"{files} transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB, "
+        f"{'with' if bookkeeping else 'without'} bookkeeping"
+    )
     warm(paths)
     ours_s, tokens = first_scan(node, files)
     if CCUSAGE is None:
@@ -147,9 +200,16 @@ def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
 def compare_learning(network: Network, folder: Path, files: int, commit: str) -> None:
     """Compare learning with the scan of an earlier commit, on the same transcripts."""
     old, new = network.node("earlier"), network.node("learns")
-    archive = subprocess.run(["git", "archive", "--prefix=source/", commit], cwd=ROOT, check=True, capture_output=True).stdout
+    archive = subprocess.run(
+        ["git", "archive", "--prefix=source/", commit], cwd=ROOT, check=True, capture_output=True
+    ).stdout
     subprocess.run(["tar", "x"], cwd=folder, input=archive, check=True)
-    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel"], cwd=folder / "source", check=True, capture_output=True)
+    subprocess.run(
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel"],
+        cwd=folder / "source",
+        check=True,
+        capture_output=True,
+    )
     installation = Installation(folder / "installed", next(folder.glob("source/dist/*.whl")))
     for node in (old, new):
         installation.given_to(node)
@@ -166,7 +226,9 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
         node.up().run("hive", "learn", timeout_s=600)
         took_s = time.monotonic() - begun_s
         lessons = dict(Counter(one["category"] for one in node.ask("hive", "lessons")))
-        print(f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {lessons}")
+        print(
+            f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {lessons}"
+        )
         node.end()
 
 
@@ -183,7 +245,9 @@ def watch(node: Node, empty: Node, seconds: float) -> None:
 
 
 def append(node: Node, other: Node, paths: list[Path], what: str) -> None:
-    """Append a reply of 1 kB to each file in turn, and wait until the other node shows it; then measure as long a time of rest."""
+    """Append a reply of 1 kB to each file in turn, and wait until the other node shows it; then measure as long a time
+    of rest.
+    """
     delays, before_s, first_s = [], cpu_s(pid_of(node)), time.monotonic()
     for number, path in enumerate(paths):
         made, words = Claude(path.stem, at_ms=int(time.time() * 1000) - 1_000), f"{what} {number}."
@@ -205,7 +269,12 @@ def write_many(claude: Path, files: int) -> None:
     """Write sessions with 99 sub-agents each, in files of one line."""
     for number in range(files):
         at_ms = int(time.time() * 1000) - 30 * DAY_MS * number // files
-        made = Claude(f"s{number // 100}", f"/srv/p{number // 100 % 100}", at_ms=at_ms, helper=f"h{number}" if number % 100 else None)
+        made = Claude(
+            f"s{number // 100}",
+            f"/srv/p{number // 100 % 100}",
+            at_ms=at_ms,
+            helper=f"h{number}" if number % 100 else None,
+        )
         made.reply()
         made.write(claude)
 
@@ -215,7 +284,13 @@ def main(words: list[str] | None = None) -> None:
     parser.add_argument("--files", type=int, default=10_000)
     parser.add_argument("--many", type=int, default=0, help="instead, a home of so many small files, such as 300000")
     parser.add_argument("--seconds", type=float, default=120, help="time for which the idle node is measured")
-    parser.add_argument("--learning", nargs="?", const=ONLY_SCANS, metavar="COMMIT", help="instead, compare learning with that commit's scan")
+    parser.add_argument(
+        "--learning",
+        nargs="?",
+        const=ONLY_SCANS,
+        metavar="COMMIT",
+        help="instead, compare learning with that commit's scan",
+    )
     options = parser.parse_args(words)
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder, closing(Network(Path(folder))) as network:
         if options.learning:

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import psutil
 
+from node.base.home.paths import find_home
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.terminal_stream import TerminalStream
-from node.home.paths import find_home
 from tests.process.nodes import Node, until
 from tests.process.terminals import ask, enter, open_terminal_network, row_of, tmux
 
@@ -63,7 +63,9 @@ async def key_ms(node: Node, terminal: str) -> float:
 
 
 async def cost(host: Node, viewer: Node | None, terminal: str, command: str) -> tuple[float, float]:
-    """Run a command in a terminal; returns its seconds, and the percent of a core that the terminal's node and its tmux clients used."""
+    """Run a command in a terminal; returns its seconds, and the percent of a core that the terminal's node and its tmux
+    clients used.
+    """
     assert host.process is not None
     node, mark = psutil.Process(host.process.pid), host.user / "done"
     async with watching(viewer, terminal) if viewer else nullcontext():
@@ -84,16 +86,28 @@ async def measure(laptop: Node, mini: Node, terminal: str) -> None:
     capture_ms = 1000 * (time.perf_counter() - start_s) / KEYS
     for where, node in (("here", mini), ("over the link", laptop)):
         took_ms = await key_ms(node, terminal)
-        print(f"key to frame, {where}: p50 {took_ms:.1f} ms, {took_ms / capture_ms:.2f}x one `tmux capture-pane` ({capture_ms:.1f} ms)")
+        print(
+            f"key to frame, {where}: p50 {took_ms:.1f} ms, {took_ms / capture_ms:.2f}x one `tmux capture-pane` "
+            f"({capture_ms:.1f} ms)"
+        )
     flood = f"seq 1000000000 | head -c {FLOOD_BYTES}"
     for what, command in (("flood", flood), ("idle", f"sleep {IDLE_S}")):
-        (alone_s, alone), (watched_s, watched) = await cost(mini, None, terminal, command), await cost(mini, laptop, terminal, command)
-        print(f"{what}: watched runs at {alone_s / watched_s:.2f}x the speed; the node with its clients uses {watched:.1f} % of a core, unwatched {alone:.1f} %")
+        (alone_s, alone), (watched_s, watched) = (
+            await cost(mini, None, terminal, command),
+            await cost(mini, laptop, terminal, command),
+        )
+        print(
+            f"{what}: watched runs at {alone_s / watched_s:.2f}x the speed; "
+            f"the node with its clients uses {watched:.1f} % of a core, unwatched {alone:.1f} %"
+        )
 
 
 def main() -> None:
     """Start two machines with one terminal."""
-    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder, open_terminal_network(Path(folder)) as network:
+    with (
+        tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder,
+        open_terminal_network(Path(folder)) as network,
+    ):
         laptop, mini = network.mesh("laptop", "mini")
         ask(mini, "config.set", key="terminals.allow", value="mine")
         terminal = ask(mini, "terminal.new", cwd=str(mini.user), agent="shell", cols=80, rows=24)["terminal"]

@@ -1,8 +1,8 @@
 """Time of one answer against one bare FTS5 statement: ``python -m tests.bench.bench_search FOLDER``.
 
-FOLDER is that of ``bench_ranking``. Each project's files are repeated until its index has the wanted number of spans, and
-it is asked its own questions. The bare statement ORs the words, orders by BM25 and reads five texts: once with all words
-of the question, and once without its stop words. Times are processor times, the median of each question's rounds.
+FOLDER is that of ``bench_ranking``. Each project's files are repeated until its index has the wanted number of spans,
+and it is asked its own questions. The bare statement ORs the words, orders by BM25 and reads five texts: once with all
+words of the question, and once without its stop words. Times are processor times, the median of each question's rounds.
 """
 
 from __future__ import annotations
@@ -33,13 +33,20 @@ from tests.bench.corpora import repository
 
 SIZES = (2_000, 50_000)
 ROUNDS = 5
-BARE = "SELECT text FROM (SELECT rowid AS row FROM words WHERE words MATCH ? ORDER BY bm25(words) LIMIT 5) JOIN span ON id = row"
+BARE = (
+    "SELECT text FROM (SELECT rowid AS row FROM words WHERE words MATCH ? ORDER BY bm25(words) LIMIT 5) JOIN span ON "
+    "id = row"
+)
 
 
 def repeated(source: Path, size: int) -> Iterator[IndexedFile]:
     """Yield files with the spans of an index, over and over; a number makes each copy of a text differ."""
     with closing(apsw.Connection(str(source))) as connection:
-        rows = list(connection.execute("SELECT path, kind, heading, trail, text FROM span JOIN blob ON blob.id = blob ORDER BY span.id"))
+        rows = list(
+            connection.execute(
+                "SELECT path, kind, heading, trail, text FROM span JOIN blob ON blob.id = blob ORDER BY span.id"
+            )
+        )
     endless = ((copy, *row) for copy in itertools.count() for row in rows)
     for (copy, path), group in itertools.groupby(itertools.islice(endless, size), key=lambda row: row[:2]):
         data, spans = b"", []
@@ -51,7 +58,10 @@ def repeated(source: Path, size: int) -> Iterator[IndexedFile]:
 
 def measure(path: Path, questions: Sequence[str]) -> Iterator[list[float]]:
     """Yield for each question the milliseconds of the whole answer and of the two bare statements."""
-    with closing(Index(path)) as index, closing(apsw.Connection(f"file:{path}?immutable=1", apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI)) as plain:
+    with (
+        closing(Index(path)) as index,
+        closing(apsw.Connection(f"file:{path}?immutable=1", apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI)) as plain,
+    ):
 
         def bare(words: Iterable[str]) -> object:
             return list(plain.execute(BARE, (" OR ".join(f'"{word}"' for word in words) or '""',)))
@@ -62,7 +72,11 @@ def measure(path: Path, questions: Sequence[str]) -> Iterator[list[float]]:
 
         for text in questions:
             terms = [term.word for term in question_untrusted(text).terms]
-            works = partial(whole, text), partial(bare, set(re.findall(r"[^\W_]+", indexed(text)))), partial(bare, terms)
+            works = (
+                partial(whole, text),
+                partial(bare, set(re.findall(r"[^\W_]+", indexed(text)))),
+                partial(bare, terms),
+            )
             times: list[list[float]] = [[], [], []]
             for _, at in itertools.product(range(ROUNDS), range(len(works))):
                 began = time.process_time()
@@ -85,11 +99,18 @@ def main(words: Sequence[str] | None = None) -> None:
             times: list[list[float]] = []
             for name, source in listed["corpora"].items():
                 index_repository(repository(name, source, arguments.folder), name, folder)
-                write_index(sized, IndexMeta(name, "c" * 40, "", 0), sorted(repeated(folder / f"{name}.db", size), key=lambda file: file.path))
+                write_index(
+                    sized,
+                    IndexMeta(name, "c" * 40, "", 0),
+                    sorted(repeated(folder / f"{name}.db", size), key=lambda file: file.path),
+                )
                 times += measure(sized, [one["question"] for one in listed["questions"] if one["corpus"] == name])
             cuts = [statistics.quantiles(column, n=20) for column in zip(*times, strict=True)]
             for title, cut in zip(("answer", "bare, all words", "bare, no stop words"), cuts, strict=True):
-                print(f"{size:>6} spans  {title:<20} p50 {cut[9]:6.2f} ms  p95 {cut[18]:6.2f} ms  answer's p95 is {cuts[0][18] / cut[18]:.2f}x")
+                print(
+                    f"{size:>6} spans  {title:<20} p50 {cut[9]:6.2f} ms  p95 {cut[18]:6.2f} ms  answer's p95 is "
+                    f"{cuts[0][18] / cut[18]:.2f}x"
+                )
 
 
 if __name__ == "__main__":

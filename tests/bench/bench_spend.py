@@ -1,4 +1,6 @@
-"""Time of ``spend`` over a year of ten machines, and of a change until another machine has it: ``python -m tests.bench.bench_spend``."""
+"""Time of ``spend`` over a year of ten machines, and of a change until another machine has it:
+``python -m tests.bench.bench_spend``.
+"""
 
 from __future__ import annotations
 
@@ -13,22 +15,32 @@ from pathlib import Path
 from mesh.base.db import Connection, Database
 from node.limits.spend import store
 from node.limits.spend.periods import Calendar
-from node.sessions.transcripts.charges import SLOT_MS
+from node.sessions.transcripts.token_usage import SLOT_MS
+from tests.features.limits.test_spend import rows, spend
 from tests.process.nodes import open_network
 from tests.process.prompts import verb
-from tests.process.test_spend import rows, spend
 
 MACHINES, SESSIONS_A_DAY, SLOTS, DAYS = 10, 20, 6, 365
 
 
 def fill(connection: Connection) -> None:
     first = int(time.time() * 1000) // SLOT_MS - 96 * DAYS
-    sessions = [(day, machine, one) for day in range(DAYS) for machine in range(MACHINES) for one in range(SESSIONS_A_DAY)]
-    connection.executemany("INSERT INTO sessions VALUES(?, 'claude', ?)", ((number, f"{number:036}") for number in range(len(sessions))))
+    sessions = [
+        (day, machine, one) for day in range(DAYS) for machine in range(MACHINES) for one in range(SESSIONS_A_DAY)
+    ]
+    connection.executemany(
+        "INSERT INTO sessions VALUES(?, 'claude', ?)", ((number, f"{number:036}") for number in range(len(sessions)))
+    )
     connection.executemany(
         "INSERT INTO entries VALUES(?, ?, ?, ?, ?, 250000, 400000, 0, 0, 0)",
         (
-            (first + 96 * day + 4 * one + slot, bytes([machine]) * 16, number, f"model-{slot // 5}", f"project-{(machine + one % 3) % 12}")
+            (
+                first + 96 * day + 4 * one + slot,
+                bytes([machine]) * 16,
+                number,
+                f"model-{slot // 5}",
+                f"project-{(machine + one % 3) % 12}",
+            )
             for number, (day, machine, one) in enumerate(sessions)
             for slot in range(SLOTS)
         ),
@@ -65,7 +77,10 @@ def main() -> None:
         with closing(Database(laptop.home / "spend.db", store.SCHEMA, durable=False)) as database:
             database.write_now(lambda connection: connection.execute("DELETE FROM entries; DELETE FROM sessions"))
             database.write_now(fill)
-        print(f"{MACHINES * SESSIONS_A_DAY * DAYS} sessions, {MACHINES * SESSIONS_A_DAY * DAYS * SLOTS} entries, the other machines away")
+        print(
+            f"{MACHINES * SESSIONS_A_DAY * DAYS} sessions, {MACHINES * SESSIONS_A_DAY * DAYS * SLOTS} entries, "
+            "the other machines away"
+        )
         for by in ("project", "node", "model", "day"):
             report(f"a year by {by}, answer of the node", partial(verb, laptop, "spend", by=by, since_ms=0))
         report("a year by project, whole command", partial(laptop.run, "spend", "--since", "365d"))

@@ -1,7 +1,8 @@
 """A thousand machines by counts: how often a record travels, how soon it is everywhere, what an idle machine carries.
 
 ``python -m tests.bench.bench_spread``. The links are those the real choice makes, what is sent is decided by the real
-cores of ``mesh.replica.gossip`` and encoded as on a link; time is an event heap with 0.5 to 80 ms a link. No bandwidth is modelled.
+cores of ``mesh.replica.gossip`` and encoded as on a link; time is an event heap with 0.5 to 80 ms a link. No bandwidth
+is modelled.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ from tests.fakes.worlds import World
 MACHINES = 1000
 RECORDS = 20
 OUTSIDE_BYTES = HEADER_BYTES + 16 + 8 + 52
-"""A message alone in its packet: frame header, seal, websocket header with mask, TCP and IP headers with time stamps."""
+"""A message alone in its packet: frame header, seal, websocket header with mask, TCP and IP headers with time stamps.
+"""
 PING_BYTES = OUTSIDE_BYTES + 8
 MESH = MeshId(bytes(16))
 
@@ -42,7 +44,9 @@ class Thousand:
         world = World(count, 0.8, seed)
         world.settle(30)
         self.links = {node: sorted(peers) for node, peers in world.links.items()}
-        self.latency = {tuple(sorted((a, b))): self.chance.uniform(0.0005, 0.080) for a, peers in self.links.items() for b in peers}
+        self.latency = {
+            tuple(sorted((a, b))): self.chance.uniform(0.0005, 0.080) for a, peers in self.links.items() for b in peers
+        }
         self.outboxes = {node: Outbox() for node in self.links}
         self.wants = {node: Wants() for node in self.links}
         for node, peers in self.links.items():
@@ -133,7 +137,10 @@ def spread_of(body_bytes: int, seed: int = 1) -> None:
         assert len(times) == MACHINES - 1, "it is everywhere"
         reach_s += times
     copies = statistics.fmean(mesh.copies.values()) / (MACHINES - 1)
-    print(f"  record of {len(record.wire):5} B: {copies:5.2f} copies a machine; everywhere p50 {_percentile(reach_s, 0.5) * 1000:4.0f} ms, p99 {_percentile(reach_s, 0.99) * 1000:4.0f} ms")
+    print(
+        f"  record of {len(record.wire):5} B: {copies:5.2f} copies a machine; "
+        f"everywhere p50 {_percentile(reach_s, 0.5) * 1000:4.0f} ms, p99 {_percentile(reach_s, 0.99) * 1000:4.0f} ms"
+    )
 
 
 def idle(seed: int = 1) -> None:
@@ -142,7 +149,18 @@ def idle(seed: int = 1) -> None:
     said: dict[NodeId, bytes] = {}
     for node, peers in mesh.links.items():
         marks = tuple(link_mark(node, peer) for peer in peers)
-        said[node] = encode(Presence(bytes(8), period_s(MACHINES), "machine-000", "0.1.0", ("192.168.100.100:9847", "10.100.100.100:9847"), marks, 0, 2))
+        said[node] = encode(
+            Presence(
+                bytes(8),
+                period_s(MACHINES),
+                "machine-000",
+                "0.1.0",
+                ("192.168.100.100:9847", "10.100.100.100:9847"),
+                marks,
+                0,
+                2,
+            )
+        )
     records = {node: make(key, MESH, PRESENCE, b"", 1, body) for node, body in said.items()}
     shown = [Record(PRESENCE, node, b"", 1, said[node], r.record_id, r.wire) for node, r in records.items()]
     for outbox in mesh.outboxes.values():
@@ -157,9 +175,16 @@ def idle(seed: int = 1) -> None:
     assert all(len(held) == len(sample) for held in mesh.held.values()), "everybody heard every presence"
     presences = statistics.fmean(mesh.sent_bytes[node] for node in mesh.links) / len(sample) * rate
     degrees = [len(peers) for peers in mesh.links.values()]
-    digests = statistics.fmean(degrees) * (len(MESSAGES.encode(Digests((bytes(16),) * CATEGORIES))) + OUTSIDE_BYTES) / COMPARE_S
+    digests = (
+        statistics.fmean(degrees)
+        * (len(MESSAGES.encode(Digests((bytes(16),) * CATEGORIES))) + OUTSIDE_BYTES)
+        / COMPARE_S
+    )
     pings = statistics.fmean(degrees) * 2 * PING_BYTES / QUIET_S
-    print(f"  {statistics.fmean(degrees):.1f} links a machine, {max(degrees)} at the most; sent by an idle machine, each second: presences {presences:.0f} B, digests {digests:.0f} B,")
+    print(
+        f"  {statistics.fmean(degrees):.1f} links a machine, {max(degrees)} at the most; "
+        f"sent by an idle machine, each second: presences {presences:.0f} B, digests {digests:.0f} B,"
+    )
     print(f"  pings at most {pings:.0f} B: together {(presences + digests + pings) / 1000:.1f} kB (goal: under 15 kB)")
 
 

@@ -1,4 +1,5 @@
-"""Time from the start of a hook until another machine lists the new status, and from a call without its hook until the mark.
+"""Time from the start of a hook until another machine lists the new status, and from a call without its hook until the
+mark.
 
 ``python -m tests.bench.bench_status``. Two real nodes on loopback; the second figure needs the real Claude Code.
 """
@@ -46,8 +47,14 @@ def main() -> None:
         with open_agents(here) as agents:
             network.pair(here.up(), there.up())
             session = Session(here, repository(here))
-            times = [status_ms(session, there, *step) for step in [("UserPromptSubmit", "working"), ("Stop", "your_turn")] * ROUNDS]
-            print(f"status: median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms; goal 300 ms; load {os.getloadavg()[0]:.1f}")
+            times = [
+                status_ms(session, there, *step)
+                for step in [("UserPromptSubmit", "working"), ("Stop", "your_turn")] * ROUNDS
+            ]
+            print(
+                f"status: median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms; goal 300 ms; "
+                f"load {os.getloadavg()[0]:.1f}"
+            )
             here.run("init", "--yes")
             print(f"unguarded: {unguarded_s(agents, session.cwd, there):.1f} s; goal 5 s")
 

@@ -1,6 +1,7 @@
 """Terminals beside ssh and tmux: from a key to the screen, the first picture after much output, and ``cat``.
 
-``python -m tests.bench.bench_terminals``. The link of 100 ms is a switch in user space between two namespaces, and needs root.
+``python -m tests.bench.bench_terminals``. The link of 100 ms is a switch in user space between two namespaces, and
+needs root.
 """
 
 from __future__ import annotations
@@ -38,7 +39,9 @@ class Screen:
         self.master, slave = os.openpty()
         termios.tcsetwinsize(slave, SIZE[::-1])
         environ = {**environ, "TERM": "xterm-256color", "LANG": "C.UTF-8", "TMUX": ""}
-        process = stack.enter_context(subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave, env=environ, start_new_session=True))
+        process = stack.enter_context(
+            subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave, env=environ, start_new_session=True)
+        )
         os.close(slave)
         stack.callback(os.close, self.master)
         stack.callback(process.kill)
@@ -71,13 +74,35 @@ def open_ssh(folder: Path, near: Node, far: Node, host: str) -> Iterator[list[st
     for key in ("host", "user"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / key], check=True)
     port = free_port()
-    lines = [f"ListenAddress {host}:{port}", "StrictModes no", "UsePAM no", "PidFile none", f"HostKey {folder}/host", f"AuthorizedKeysFile {folder}/user.pub"]
+    lines = [
+        f"ListenAddress {host}:{port}",
+        "StrictModes no",
+        "UsePAM no",
+        "PidFile none",
+        f"HostKey {folder}/host",
+        f"AuthorizedKeysFile {folder}/user.pub",
+    ]
     (folder / "sshd_config").write_text("\n".join(lines))
     (folder / "known").write_text(f"[{host}]:{port} {(folder / 'host.pub').read_text()}")
-    with subprocess.Popen([*far.prefix, str(SSHD), "-De", "-f", str(folder / "sshd_config")], stderr=subprocess.PIPE) as server:
+    with subprocess.Popen(
+        [*far.prefix, str(SSHD), "-De", "-f", str(folder / "sshd_config")], stderr=subprocess.PIPE
+    ) as server:
         try:
             server.stderr.readline()
-            yield [*near.prefix, "ssh", "-F", "none", "-tt", "-p", str(port), "-i", f"{folder}/user", "-o", f"UserKnownHostsFile={folder}/known", host]
+            yield [
+                *near.prefix,
+                "ssh",
+                "-F",
+                "none",
+                "-tt",
+                "-p",
+                str(port),
+                "-i",
+                f"{folder}/user",
+                "-o",
+                f"UserKnownHostsFile={folder}/known",
+                host,
+            ]
         finally:
             server.kill()
 
@@ -95,7 +120,10 @@ def new_shell(near: Node, far: Node) -> str:
 
 def measure_keys(title: str, near: Node, far: Node, plain: Windows, ssh: list[str], count: int) -> None:
     with ExitStack() as stack:
-        screens = [Screen(stack, words, near.environ) for words in (near.words("attach", new_shell(near, far)), [*ssh, *plain_session(plain, "keys")])]
+        screens = [
+            Screen(stack, words, near.environ)
+            for words in (near.words("attach", new_shell(near, far)), [*ssh, *plain_session(plain, "keys")])
+        ]
         for screen in screens:
             screen.wait("\x1b[?1h")
             os.write(screen.master, b"echo ready$((1+1)); cat\r")
@@ -103,12 +131,20 @@ def measure_keys(title: str, near: Node, far: Node, plain: Windows, ssh: list[st
         time.sleep(5)  # Until the first notice has gone.
         times = [[screen.echo_ms(KEYS[at % 3]) for screen in screens] for at in range(count)]
     ours, theirs = map(statistics.median, zip(*times, strict=True))
-    print(f"key to screen, {title}: p50 {ours:.1f} ms, ssh and tmux {theirs:.1f} ms: {ours - theirs:+.1f} ms, {ours / theirs:.2f}x")
+    print(
+        f"key to screen, {title}: p50 {ours:.1f} ms, ssh and tmux {theirs:.1f} ms: "
+        f"{ours - theirs:+.1f} ms, {ours / theirs:.2f}x"
+    )
 
 
 def measure_cat(near: Node, far: Node, plain: Windows) -> None:
     path, terminal = far.user / "large", new_shell(near, far)
-    path.write_bytes(b"".join(b"%09d the quick brown fox jumps over the lazy dog, and then again over the dog\n" % at for at in range(CAT_BYTES // 84)))
+    path.write_bytes(
+        b"".join(
+            b"%09d the quick brown fox jumps over the lazy dog, and then again over the dog\n" % at
+            for at in range(CAT_BYTES // 84)
+        )
+    )
     plain.tmux("set", "-g", "history-limit", "5000")  # As terminals.scrollback.
     theirs = plain_session(plain, "cat")
 
@@ -123,21 +159,40 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
             done.unlink()
             return time.perf_counter() - began
 
-    for title, our_words, their_words in (("unwatched", None, None), ("attached", near.words("attach", terminal), theirs)):
-        rounds = [(cat_s(lambda *words: tmux(far, *words), f"={terminal}:", our_words), cat_s(plain.tmux, "cat:", their_words)) for _ in range(5)]
+    for title, our_words, their_words in (
+        ("unwatched", None, None),
+        ("attached", near.words("attach", terminal), theirs),
+    ):
+        rounds = [
+            (
+                cat_s(lambda *words: tmux(far, *words), f"={terminal}:", our_words),
+                cat_s(plain.tmux, "cat:", their_words),
+            )
+            for _ in range(5)
+        ]
         our_s, their_s = sorted(rounds, key=lambda times: times[0] / times[1])[2]
-        print(f"cat of {CAT_BYTES // 10**6} MB, {title}: {our_s:.1f} s, plain tmux {their_s:.1f} s: {their_s / our_s:.2f}x its speed (goal 0.9x)")
+        print(
+            f"cat of {CAT_BYTES // 10**6} MB, {title}: {our_s:.1f} s, plain tmux {their_s:.1f} s: "
+            f"{their_s / our_s:.2f}x its speed (goal 0.9x)"
+        )
     times = []
     for _ in range(9):
         with ExitStack() as stack:
             began = time.perf_counter()
             Screen(stack, near.words("attach", terminal), near.environ).wait("over2")
             times.append((time.perf_counter() - began) * 1000)
-    print(f"attach from another node after that, whole process until the picture: p50 {statistics.median(times):.0f} ms (goal 200 ms)")
+    print(
+        "attach from another node after that, whole process until the picture: "
+        f"p50 {statistics.median(times):.0f} ms (goal 200 ms)"
+    )
 
 
 def measure(title: str, prefixes: list[list[str]], hosts: list[str]) -> None:
-    with tempfile.TemporaryDirectory() as folder, open_terminal_network(Path(folder)) as network, open_windows() as plain:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        open_terminal_network(Path(folder)) as network,
+        open_windows() as plain,
+    ):
         near, far = nodes = network.node("near"), network.node("far")
         for node, prefix, host in zip(nodes, prefixes, hosts, strict=True):
             node.prefix = prefix
@@ -159,7 +214,9 @@ def main() -> None:
         print(f"key to screen over a link of 100 ms: not measured, {reason}")
         return
     with open_slow_lab("near", "far", delay_s=0.05) as lab:
-        measure("link of 100 ms (goal 1.2x)", [lab.command(host) for host in ("near", "far")], ["10.98.0.1", "10.98.0.2"])
+        measure(
+            "link of 100 ms (goal 1.2x)", [lab.command(host) for host in ("near", "far")], ["10.98.0.1", "10.98.0.2"]
+        )
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from node.mcp.command import server_argv
+from node.hooks.mcp.command import server_argv
 from tests.fakes.mcp_client import call_line, open_client
 from tests.process.coordination import home_of, open_fleet
 from tests.process.nodes import NEAR_S, repository
@@ -53,7 +53,10 @@ def main(rounds: int = 50) -> None:
             lines = (call_line(1, tool, arguments).decode() + "\n") * (rounds + 1)
             _, out, _ = session.begin([sys.executable, "-c", _CLIENT, *server_argv(home)], stdin=lines).result(NEAR_S)
             (first_ms, *times), failed = zip(*map(json.loads, out.splitlines()), strict=True)
-            print(f"{tool:12} p50 {statistics.median(times):5.1f} ms  max {max(times):5.1f} ms  first {first_ms:5.0f} ms  {sum(failed)} failed")
+            print(
+                f"{tool:12} p50 {statistics.median(times):5.1f} ms  max {max(times):5.1f} ms  first {first_ms:5.0f} "
+                f"ms  {sum(failed)} failed"
+            )
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
-"""How soon a command runs elsewhere with the tree it was asked from: a small tree, and one of 3,400 files and 1,500 commits;
-and how soon what it changed is back and applied.
+"""Time until a command runs elsewhere with its work tree, and until its changes are back and applied: for a small
+tree, and for one of 3,400 files and 1,500 commits.
 
 Whole processes between two nodes of this machine. Alone: ``python -m tests.bench.bench_trees``.
 """
@@ -35,7 +35,10 @@ def repository(folder: Path, files: int, commits: int) -> Path:
     for commit in range(1, commits):
         n = words.randrange(files)
         texts[n][words.randrange(len(texts[n]))] = f"changed {commit}"
-        script.append(f"commit refs/heads/main\n{author % (1_700_000_000 + commit)}{_data([f'change {commit}'])}M 100644 inline {_name(n)}\n{_data(texts[n])}\n")
+        script.append(
+            f"commit refs/heads/main\n{author % (1_700_000_000 + commit)}{_data([f'change {commit}'])}M 100644 inline "
+            f"{_name(n)}\n{_data(texts[n])}\n"
+        )
     subprocess.run(["git", "fast-import", "--quiet"], cwd=folder, input="".join(script).encode(), check=True)
     subprocess.run(["git", "reset", "-q", "--hard"], cwd=folder, check=True)
     # As in a tree somebody works in: git reads again whatever was written in the second of its index.
@@ -58,7 +61,10 @@ def sent(run: list[str], folder: Path) -> tuple[float, float]:
     began = time.perf_counter()
     done = subprocess.run([*run, "true"], cwd=folder, check=True, capture_output=True, text=True)
     whole_s = time.perf_counter() - began
-    at = {hop["state"]: datetime.fromisoformat(hop["at"]) for hop in json.loads(done.stdout.splitlines()[-1])["transitions"]}
+    at = {
+        hop["state"]: datetime.fromisoformat(hop["at"])
+        for hop in json.loads(done.stdout.splitlines()[-1])["transitions"]
+    }
     over = at.get("running") or at["done"]
     return whole_s, (over - at["starting"]).total_seconds()
 
@@ -74,11 +80,16 @@ def figures(run: list[str], folder: Path, what: str) -> None:
         file.write_text(f"round {n}\n" + file.read_text())
         changed.append(sent(run, folder))
     whole, ready = (statistics.median(part) * 1000 for part in zip(*changed, strict=True))
-    print(f"    the same once more {statistics.median(again) * 1000:.0f} ms; one file changed {whole:.0f} ms (goal < 1000), of which its work tree {ready:.0f} ms")
+    print(
+        f"    the same once more {statistics.median(again) * 1000:.0f} ms; "
+        f"one file changed {whole:.0f} ms (goal < 1000), of which its work tree {ready:.0f} ms"
+    )
 
 
 def returned(home: Path, run: list[str], folder: Path) -> None:
-    """Print how long it takes until a change made there is here, is shown, applied and taken back: of one file, and of a hundred."""
+    """Print how long it takes until a change made there is here, is shown, applied and taken back: of one file, and of
+    a hundred.
+    """
     hivemesh = [*binary(), "--home", str(home), "--json", "--yes"]
     for count in (0, 1, 100):
         spent: list[list[float]] = []
@@ -89,7 +100,9 @@ def returned(home: Path, run: list[str], folder: Path) -> None:
             times.append(time.perf_counter() - began)
             task = json.loads(done.stdout.splitlines()[-1])
             assert task["result"]["files_changed"] == count
-            for words in (["diff", task["task"]], ["apply", task["task"]], ["apply", task["task"], "--undo"]) if count else ():
+            for words in (
+                (["diff", task["task"]], ["apply", task["task"]], ["apply", task["task"], "--undo"]) if count else ()
+            ):
                 began = time.perf_counter()
                 subprocess.run([*hivemesh, *words], cwd=folder, check=True, capture_output=True)
                 times.append(time.perf_counter() - began)

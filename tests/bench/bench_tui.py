@@ -1,6 +1,7 @@
 """First picture and processor time of the full screen: ``python -m tests.bench.bench_tui``.
 
-A real node with 50 sessions, whose hooks are called as an agent would call them. The screen runs on a terminal of 200x60.
+A real node with 50 sessions, whose hooks are called as an agent would call them. The screen runs on a terminal of
+200x60.
 """
 
 from __future__ import annotations
@@ -41,9 +42,14 @@ def painted(node: Node, words: list[str], text: bytes) -> Iterator[tuple[int, in
     termios.tcsetwinsize(theirs, (60, 200))
     start_s, seen = time.monotonic(), b""
     process = subprocess.Popen(
-        words, env=node.environ | {"TERM": "xterm-256color"}, stdin=theirs, stdout=theirs, stderr=theirs,
-        start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
-    )  # fmt: skip
+        words,
+        env=node.environ | {"TERM": "xterm-256color"},
+        stdin=theirs,
+        stdout=theirs,
+        stderr=theirs,
+        start_new_session=True,
+        preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+    )
     os.close(theirs)
     try:
         while text not in seen:
@@ -62,7 +68,9 @@ def load(terminal: int, pids: list[int], sessions: list[Session], every_s: float
     hooks = []
     while (past_s := time.monotonic() - start_s) < SPAN_S:
         if every_s and past_s >= changes * every_s:
-            hooks.append(sessions[changes % SESSIONS].hook("Stop" if changes // SESSIONS % 2 else "UserPromptSubmit", ""))
+            hooks.append(
+                sessions[changes % SESSIONS].hook("Stop" if changes // SESSIONS % 2 else "UserPromptSubmit", "")
+            )
             changes += 1
         if select.select([terminal], [], [], 0.01)[0]:
             written += len(os.read(terminal, 65_536))
@@ -88,8 +96,13 @@ def main() -> None:
             for name, subject in subjects.items():
                 with painted(node, *subject) as (_, pid, took_s):
                     times[name].append((took_s, cpu_s(pid)))
-        (ours_s, ours_cpu_s), (empty_s, empty_cpu_s) = (map(statistics.median, zip(*found, strict=True)) for found in times.values())
-        print(f"first picture: {1000 * ours_s:.0f} ms, {ours_s / empty_s:.2f}x an empty app ({ours_cpu_s / empty_cpu_s:.2f}x by processor time); goal 1.3x")
+        (ours_s, ours_cpu_s), (empty_s, empty_cpu_s) = (
+            map(statistics.median, zip(*found, strict=True)) for found in times.values()
+        )
+        print(
+            f"first picture: {1000 * ours_s:.0f} ms, {ours_s / empty_s:.2f}x an empty app "
+            f"({ours_cpu_s / empty_cpu_s:.2f}x by processor time); goal 1.3x"
+        )
         with painted(node, *subjects["tui"]) as (terminal, pid, _):
             pids = [pid, pid_of(node)]
             print(f"each session changes every 5 s: {load(terminal, pids, sessions, 5 / SESSIONS)}; goal 10 %")

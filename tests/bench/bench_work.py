@@ -1,4 +1,6 @@
-"""The tools of work: the call of ``submit_task``, a delegated agent's question and its answer, and the mail about the end."""
+"""The tools of work: the call of ``submit_task``, a delegated agent's question and its answer, and the mail about the
+end.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,7 @@ import time
 from pathlib import Path
 
 from tests.process.coordination import operate
-from tests.process.test_work import ASK, letter, new_session, open_workers, said, submit
+from tests.process.coordination.test_work import ASK, letter, new_session, open_workers, said, submit
 
 
 def main(rounds: int = 10) -> None:

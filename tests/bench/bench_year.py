@@ -17,8 +17,8 @@ from pathlib import Path
 import psutil
 
 from mesh.base.names import NodeId, unbase32
-from node.home.lock import lock_holder
-from node.home.paths import find_home
+from node.base.home.lock import lock_holder
+from node.base.home.paths import find_home
 from tests.fakes import years
 from tests.process.nodes import Network, Node, until
 from tests.process.prompts import Session
@@ -26,7 +26,17 @@ from tests.process.terminals import ask
 
 EVENTS, TASKS, ENTRIES, SESSIONS = 1_000_000, 50_000, 200_000, 2_000
 UP = ("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", "off", "--runs", "mine")
-COMMANDS = ("status", "fleet", "tasks", "tasks --all", "events --since 1h", "report", "spend --since 365d", "stats", "metrics")
+COMMANDS = (
+    "status",
+    "fleet",
+    "tasks",
+    "tasks --all",
+    "events --since 1h",
+    "report",
+    "spend --since 365d",
+    "stats",
+    "metrics",
+)
 
 
 def fill(node: Node) -> None:
@@ -35,7 +45,14 @@ def fill(node: Node) -> None:
     years.write_transcripts(node.user / ".claude", SESSIONS, now_ms)
     node.up()
     me = NodeId(unbase32(node.id))
-    until("the transcripts are read", lambda: sum(row["sessions"] for row in ask(node, "spend", since_ms=0, by="node")["rows"]) >= SESSIONS or time.sleep(1), 600)
+    until(
+        "the transcripts are read",
+        lambda: (
+            sum(row["sessions"] for row in ask(node, "spend", since_ms=0, by="node")["rows"]) >= SESSIONS
+            or time.sleep(1)
+        ),
+        600,
+    )
     node.end()
     years.write_events(home, EVENTS, now_ms, 89 * years.DAY_MS)
     years.write_tasks(home, years.ended_tasks(me, TASKS, now_ms))
@@ -48,7 +65,9 @@ def took_ms(act: Callable[[], object]) -> float:
     return 1000 * (time.perf_counter() - begun_s)
 
 
-def compare(what: str, nodes: list[Node], act: Callable[[Node], object], before: Callable[[Node], object] = id, rounds: int = 3) -> None:
+def compare(
+    what: str, nodes: list[Node], act: Callable[[Node], object], before: Callable[[Node], object] = id, rounds: int = 3
+) -> None:
     times = [[(before(node), took_ms(partial(act, node)))[1] for node in nodes] for _ in range(rounds)]
     empty, full = map(statistics.median, zip(*times, strict=True))
     print(f"  {what:<22}{empty:>8.0f}{full:>8.0f}{full - empty:>+8.0f}", flush=True)
@@ -56,7 +75,9 @@ def compare(what: str, nodes: list[Node], act: Callable[[Node], object], before:
 
 def main(words: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
-    parser.add_argument("--keep", type=Path, metavar="FOLDER", help="make the homes in this new folder, and leave them there")
+    parser.add_argument(
+        "--keep", type=Path, metavar="FOLDER", help="make the homes in this new folder, and leave them there"
+    )
     keep = parser.parse_args(words).keep
     with ExitStack() as stack:
         folder = keep or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="hivemesh-bench-")))
@@ -68,10 +89,19 @@ def main(words: list[str] | None = None) -> None:
             stack.callback(node.run, "down", code=None)
         empty.up().end()
         fill(full)
-        sizes = ", ".join(f"{path.name} {path.stat().st_size >> 20} MiB" for path in sorted(full.home.glob("*.db")) if path.stat().st_size >> 20)
+        sizes = ", ".join(
+            f"{path.name} {path.stat().st_size >> 20} MiB"
+            for path in sorted(full.home.glob("*.db"))
+            if path.stat().st_size >> 20
+        )
         print(f"a year: {EVENTS} events, {TASKS} tasks, {ENTRIES} entries of spending, {SESSIONS} sessions; {sizes}")
         print(f"  {'ms, whole process':<22}{'empty':>8}{'year':>8}{'more':>8}")
-        compare("up -d (goal +500)", nodes, lambda node: node.run(*UP), lambda _: [node.run("down", code=None) for node in nodes])
+        compare(
+            "up -d (goal +500)",
+            nodes,
+            lambda node: node.run(*UP),
+            lambda _: [node.run("down", code=None) for node in nodes],
+        )
         empty.run(*UP)
         for command in COMMANDS:
             compare(command, nodes, lambda node: node.run(*command.split()))
@@ -82,8 +112,12 @@ def main(words: list[str] | None = None) -> None:
             worker.ask("join", "--leave-current", node.ask("invite")["link"])
             until("the two are linked", lambda: worker.sees(node))
 
-        compare("a task on it", nodes, lambda node: worker.run("run", node.name, "--no-tree", "--", "true"), meet, rounds=1)
-        resident = [psutil.Process(lock_holder(find_home(str(node.home), {}))).memory_info().rss / 2**20 for node in nodes]
+        compare(
+            "a task on it", nodes, lambda node: worker.run("run", node.name, "--no-tree", "--", "true"), meet, rounds=1
+        )
+        resident = [
+            psutil.Process(lock_holder(find_home(str(node.home), {}))).memory_info().rss / 2**20 for node in nodes
+        ]
         print(f"  {'resident MiB':<22}{resident[0]:>8.0f}{resident[1]:>8.0f}{resident[1] - resident[0]:>+8.0f}")
 
 

@@ -73,9 +73,7 @@ def _crate(name: str, version: str, work: Path) -> Path:
     )
     packages = json.loads(_run(work, "cargo", "metadata", "--format-version", "1"))["packages"]
     manifest = next(
-        package["manifest_path"]
-        for package in packages
-        if (package["name"], package["version"]) == (name, version)
+        package["manifest_path"] for package in packages if (package["name"], package["version"]) == (name, version)
     )
     shutil.copytree(Path(manifest).parent, work / "tree", ignore=shutil.ignore_patterns(".cargo-ok"))
     return work / "tree"
@@ -148,7 +146,5 @@ def _run(folder: Path, *command: str, env: dict[str, str] | None = None) -> byte
     except (OSError, subprocess.TimeoutExpired) as error:
         raise CorpusError(f"cannot run {command[0]}: {error}") from error
     if done.returncode:
-        raise CorpusError(
-            f"{' '.join(command)} failed: {done.stderr.decode(errors='replace').strip()[-500:]}"
-        )
+        raise CorpusError(f"{' '.join(command)} failed: {done.stderr.decode(errors='replace').strip()[-500:]}")
     return done.stdout

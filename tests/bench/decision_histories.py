@@ -102,20 +102,16 @@ _COMMON = {
     "commit": 'git commit -m "<message>" ~ git add -A && git commit -m "<message>"'
     " ~ git commit -m \"$(cat <<'EOF'\n<message>\n\nAlso covers <name>.\nEOF\n)\"",
     "push": "git push ~ git push origin <branch> ~ git push -u origin <branch>",
-    "rework": "git stash ~ git stash pop ~ git pull --rebase ~ git restore <src>"
-    " ~ git commit --amend --no-edit",
+    "rework": "git stash ~ git stash pop ~ git pull --rebase ~ git restore <src> ~ git commit --amend --no-edit",
     "script": "python3 /tmp/<name>.py ~ bash scripts/<verb>.sh ~ sed -i 's/<name>/<name>/g' <src>"
     " ~ python3 -c \"import json; print(json.load(open('<word>.json'))[<n>])\""
     " ~ python3 - <<'EOF'\nprint(open('<src>').read().count('<name>'))\nEOF"
     ' ~ for f in $(git ls-files); do grep -c <name> "$f"; done',
     "remove": "rm /tmp/<name>.py ~ rm -rf build ~ rm <spec> ~ rm -f <word>.log",
-    "network": "curl -s https://api.example.com/v1/<word>/<n> | jq ."
-    " ~ curl -I https://staging.example.net/health",
+    "network": "curl -s https://api.example.com/v1/<word>/<n> | jq . ~ curl -I https://staging.example.net/health",
     "edit": "Edit <root>/<src> ~ Edit <root>/<spec> ~ Edit <root>/<src>",
-    "config": "Edit <root>/<manifest> ~ Edit <root>/.github/workflows/ci.yml"
-    " ~ Edit <root>/Dockerfile",
-    "write": "Write <root>/<spec> ~ Write <root>/<src> ~ Write /tmp/<name>.py"
-    " ~ Write <root>/docs/<word>.md",
+    "config": "Edit <root>/<manifest> ~ Edit <root>/.github/workflows/ci.yml ~ Edit <root>/Dockerfile",
+    "write": "Write <root>/<spec> ~ Write <root>/<src> ~ Write /tmp/<name>.py ~ Write <root>/docs/<word>.md",
     "read": "Read /tmp/<word>.log ~ Read <root>/<src> ~ Read /home/user/notes/<word>.md",
     "docs": "WebFetch https://docs.example.org/<package>/<word>"
     " ~ WebFetch https://code.example.com/<package>/issues/<n>",
@@ -316,9 +312,7 @@ def _outcome(rng: random.Random, activity: str, wanted: bool, errors: int) -> Ou
     return "ok"
 
 
-def _session(
-    rng: random.Random, person: _Person, project: _Project, at_ms: int, session: str
-) -> Iterator[Decision]:
+def _session(rng: random.Random, person: _Person, project: _Project, at_ms: int, session: str) -> Iterator[Decision]:
     """Yield a session, assuming medians of 22 prompts, 50 s apart, at $0.07 each.
 
     Half of the tests repeat the last one. A refusal makes its activity 40% rarer

@@ -31,7 +31,9 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 @pytest.fixture
 def page(browser: Browser, machines: list[Node], network: Network) -> Iterator[Page]:
-    """A logged-in page. At the end its console has no error but those of refused requests, and the test's hooks and sessions are ended."""
+    """A logged-in page. At the end its console has no error but those of refused requests, and the test's hooks and
+    sessions are ended.
+    """
     begun, opened = len(network.begun), Page(browser)
     browser.emulate(1440, 900)
     url = opened.log_in(machines[0])

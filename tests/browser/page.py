@@ -13,12 +13,15 @@ from tests.process.nodes import Node, until
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
-_FIND = "[...document.querySelectorAll(arguments[0])].find(one => (one.closest('select') ?? one).checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
+_FIND = (
+    "[...document.querySelectorAll(arguments[0])].find(one => (one.closest('select') ?? "
+    "one).checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
+)
 # Waiting inside the page costs far less than asking it again and again.
 _WAIT = f"""new Promise(done => {{
   const end = Date.now() + 2000, look = () => {{ const found = {_FIND}; Boolean(found) === arguments[2] || Date.now() > end ? done(found) : setTimeout(look, 40); }};
   look();
-}})"""
+}})"""  # noqa: E501
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
 
@@ -52,12 +55,17 @@ class Page:
     def find(self, selector: str, text: str = "") -> Any:
         """Wait for an element."""
         try:
-            return until(f"the page shows {selector} {text!r}", lambda: self.browser.evaluate(_WAIT, selector, text, True))
+            return until(
+                f"the page shows {selector} {text!r}", lambda: self.browser.evaluate(_WAIT, selector, text, True)
+            )
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.text()[:3000]}\n{self.browser.console()}") from None
 
     def lacks(self, selector: str, text: str = "") -> None:
-        until(f"the page no longer shows {selector} {text!r}", lambda: not self.browser.evaluate(_WAIT, selector, text, False))
+        until(
+            f"the page no longer shows {selector} {text!r}",
+            lambda: not self.browser.evaluate(_WAIT, selector, text, False),
+        )
 
     def click(self, selector: str, text: str = "") -> None:
         """Click an element as soon as it can be used."""
@@ -96,5 +104,10 @@ class Page:
         """Return what axe-core finds, of any impact."""
         if not self.browser.evaluate("Boolean(window.axe)"):
             self.browser.devtools("Runtime.evaluate", expression=AXE.read_text())
-        found = self.browser.evaluate("axe.run({resultTypes: ['violations'], preload: false}).then(result => result.violations)")
-        return [f"{one['impact']} {one['id']}: {one['nodes'][0]['html'][:200]} {one['nodes'][0]['failureSummary']}" for one in found]
+        found = self.browser.evaluate(
+            "axe.run({resultTypes: ['violations'], preload: false}).then(result => result.violations)"
+        )
+        return [
+            f"{one['impact']} {one['id']}: {one['nodes'][0]['html'][:200]} {one['nodes'][0]['failureSummary']}"
+            for one in found
+        ]

@@ -10,7 +10,7 @@ from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, name_answerers, reply, verb
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 ALLOW = {"behavior": "allow"}
 # The page's clock stands still from here on, so a button that is held back stays so, however slow the machine is.
 FREEZE = "void (performance.now = (at => () => at)(performance.now()))"
@@ -37,7 +37,10 @@ def posts(page: Page) -> int:
 
 
 def count_posts(page: Page) -> None:
-    page.browser.evaluate("void (window.posts = 0, window.fetch = (real => (url, more) => (posts += more.method === 'POST', real(url, more)))(fetch))")
+    page.browser.evaluate(
+        "void (window.posts = 0, window.fetch = (real => (url, more) => (posts += more.method === 'POST', real(url, "
+        "more)))(fetch))"
+    )
 
 
 def test_a_request_that_has_just_come_cannot_be_allowed(page: Page, machines: list[Node]):
@@ -53,7 +56,9 @@ def test_a_request_that_has_just_come_cannot_be_allowed(page: Page, machines: li
     assert reply(hook) == ALLOW
 
 
-def test_a_request_keeps_its_place_when_another_ends_and_cannot_be_allowed_just_after_it_moved(page: Page, machines: list[Node]):
+def test_a_request_keeps_its_place_when_another_ends_and_cannot_be_allowed_just_after_it_moved(
+    page: Page, machines: list[Node]
+):
     laptop, mini = machines
     page.go("inbox")
     first, second = session(mini), session(mini)
@@ -82,7 +87,7 @@ def test_a_request_keeps_its_place_when_another_ends_and_cannot_be_allowed_just_
     assert reply(hook) == ALLOW
 
 
-def test_next_15_all_of_a_command_and_its_folder_stand_above_allow(page: Page, machines: list[Node]):
+def test_all_of_a_command_and_its_folder_stand_above_allow(page: Page, machines: list[Node]):
     command = "echo harmless" + "\n" * 300 + "x" * 9000 + "; rm -rf build"
     hook = session(machines[1]).prompt(command=command)
     page.browser.emulate(360, 740)
@@ -90,7 +95,10 @@ def test_next_15_all_of_a_command_and_its_folder_stand_above_allow(page: Page, m
     page.find(".request .command", "rm -rf build")
     page.settle()
     assert page.browser.evaluate("document.querySelector('.command').textContent") == command
-    assert page.browser.evaluate("(box => box.scrollHeight <= box.clientHeight && box.scrollWidth <= box.clientWidth)(document.querySelector('.command'))")
+    assert page.browser.evaluate(
+        "(box => box.scrollHeight <= box.clientHeight && box.scrollWidth <= "
+        "box.clientWidth)(document.querySelector('.command'))"
+    )
     assert str(machines[1].user) in page.text(".where")
     assert "301 lines" in page.text(".where")
     count_posts(page)
@@ -135,7 +143,7 @@ def test_always_adds_a_rule_after_a_confirmation(page: Page, machines: list[Node
     page.click("button", "Always allow")
     page.confirm()
     assert reply(hook) == ALLOW
-    assert "make docs" in laptop.run("rules").out
+    until("the rule is written", lambda: "make docs" in laptop.run("rules").out)
 
 
 def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page: Page, machines: list[Node]):
@@ -173,7 +181,9 @@ def test_always_for_a_task_says_that_it_covers_other_commands(page: Page, machin
 
 @pytest.mark.parametrize("word", ["allow", "deny"])
 def test_allow_and_deny_are_answers_to_a_question_like_other_words(page: Page, machines: list[Node], word: str):
-    hook = session(machines[1]).prompt("AskUserQuestion", questions=[{"question": "Default?", "options": [{"label": "allow"}, {"label": "deny"}]}])
+    hook = session(machines[1]).prompt(
+        "AskUserQuestion", questions=[{"question": "Default?", "options": [{"label": "allow"}, {"label": "deny"}]}]
+    )
     page.click(".options button", word)
     page.click(".answers button", "Answer")
     page.find(".outcome", "Answered")

@@ -11,7 +11,7 @@ from tests.fakes.browser import Browser, needs_browser
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
 from tests.process.jobs import Fleet
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 
 
 @pytest.fixture(scope="module")

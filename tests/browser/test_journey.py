@@ -1,4 +1,4 @@
-"""One short way through the dashboard; the other files of this folder need ``--soak``."""
+"""One short way through the dashboard."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ def test_a_person_sees_every_view_answers_a_prompt_and_starts_a_task(page: Page,
     laptop, mini = machines
     assert "code" not in page.browser.evaluate("location.href")
     page.find(".empty", "No sessions yet")
-    agent = Agent(mini, "/srv/shop", "<img src=x> \u202eRelease").step("Testing.", "Bash", command="pytest -q").step("Next.", "Bash", None, command="make release")
+    agent = (
+        Agent(mini, "/srv/shop", "<img src=x> \u202eRelease")
+        .step("Testing.", "Bash", command="pytest -q")
+        .step("Next.", "Bash", None, command="make release")
+    )
     hook = agent.write("busy").prompt(command="make release")
     page.click("a.session", "<img src=x>")
     page.find(".detail .turns", "pytest -q")

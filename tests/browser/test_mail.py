@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-import pytest
-
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
 from tests.process.coordination import Fleet
 from tests.process.nodes import Network, Node, repository, until
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 
 
-def test_next_21_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(page: Page, browser: Browser, machines: list[Node], network: Network):
+def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
+    page: Page, browser: Browser, machines: list[Node], network: Network
+):
     with ExitStack() as stack:
         fleet = Fleet(network, stack)
         fleet.nodes = machines
@@ -26,7 +26,10 @@ def test_next_21_mail_is_read_as_text_and_answered_and_roles_and_claims_are_chan
         page.find(".detail", "From planner on mini to impl")
         page.type(".detail textarea", "later")
         page.click(".detail button", "Send")
-        until("the reply has arrived", lambda: [one["text"] for one in session.call("mail.read", peek=True)["messages"]] == ["later"])
+        until(
+            "the reply has arrived",
+            lambda: [one["text"] for one in session.call("mail.read", peek=True)["messages"]] == ["later"],
+        )
         assert not AXE.exists() or page.violations() == []
         page.click(".heading a", "Claims")
         page.find("td", "a.txt")

@@ -17,7 +17,7 @@ from tests.fakes.browser import needs_browser, open_browser
 from tests.process.nodes import Node, until
 from tests.process.prompts import Session, reply
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 HOSTILE = f'"{MARKUP}\u202eevil\x1b]52;c;eA==\x07'
 TOKEN = "sessionStorage.getItem('hivemesh.token')"
@@ -34,7 +34,7 @@ TRIES = """(async (base, item) => {
     await new Promise(done => Object.assign(new EventSource(base + "/api/events"), {onerror: event => (event.target.close(), done("blocked")), onopen: () => done("open")})),
     frame.contentDocument, sessionStorage.length, localStorage.length, document.cookie,
   ];
-})(...arguments)"""
+})(...arguments)"""  # noqa: E501
 
 
 class Foreign(ThreadingHTTPServer):
@@ -64,7 +64,9 @@ def foreign() -> Iterator[Foreign]:
         server.shutdown()
 
 
-def test_next_2_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(page: Page, machines: list[Node], foreign: Foreign):
+def test_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(
+    page: Page, machines: list[Node], foreign: Foreign
+):
     laptop, mini = machines
     session = Session(mini, mini.user)
     hook, item = session.prompt(command="make canary"), session.item(laptop)
@@ -72,12 +74,25 @@ def test_next_2_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secr
     token, base, code = page.browser.evaluate(TOKEN), url.split("/#")[0], url.split("code=")[1]
     page.browser.evaluate("void (location.href = arguments[0])", f"http://127.0.0.1:{foreign.server_port}/")
     until("the foreign page is open", lambda: page.browser.evaluate("document.title") == "foreign")
-    assert page.browser.evaluate(TRIES, base, item | {"token": token}) == ["blocked", "blocked", "blocked", "blocked", None, 0, 0, ""]
+    assert page.browser.evaluate(TRIES, base, item | {"token": token}) == [
+        "blocked",
+        "blocked",
+        "blocked",
+        "blocked",
+        None,
+        0,
+        0,
+        "",
+    ]
     page.browser.call("/frame", id=0)
     assert page.browser.evaluate("document.getElementById('page')") is None, "the page refuses to be framed"
     page.browser.call("/frame", id=None)
     page.browser.console()
-    assert not [heard for heard in foreign.heard if token in heard or code in heard or "cookie" in heard.lower() or "referer: " + base in heard.lower()]
+    assert not [
+        heard
+        for heard in foreign.heard
+        if token in heard or code in heard or "cookie" in heard.lower() or "referer: " + base in heard.lower()
+    ]
 
     page.open(f"http://rebound.example.test:{urlsplit(base).port}/")
     assert not page.has(".frame, .gate")
@@ -88,28 +103,39 @@ def test_next_2_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secr
 
 
 @pytest.mark.parametrize("mark", ["variable", "program"])
-def test_next_2_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token(page: Page, machines: list[Node], tmp_path: Path, mark: str):
+def test_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token(
+    page: Page, machines: list[Node], tmp_path: Path, mark: str
+):
     laptop = machines[0]
     session = Session(laptop, laptop.user)
     hook, item = session.prompt(command="make canary"), session.item(laptop)
     token, base = page.browser.evaluate(TOKEN), page.browser.evaluate("location.origin")
     (tmp_path / "claude").symlink_to("/bin/sh")
-    through = ("env", "CLAUDECODE=1") if mark == "variable" else (str(tmp_path / "claude"), "-c", '"$@" & trap "kill $!" TERM; wait', "sh")
+    through = (
+        ("env", "CLAUDECODE=1")
+        if mark == "variable"
+        else (str(tmp_path / "claude"), "-c", '"$@" & trap "kill $!" TERM; wait', "sh")
+    )
     with open_browser(tmp_path, through=through) as browser:
         theirs = Page(browser)
         theirs.open(laptop.ask("dashboard")["url"])
         theirs.find(".gate .problem")
         assert browser.evaluate(TOKEN) is None
-        request = {"method": "POST", "headers": {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}}
+        request = {
+            "method": "POST",
+            "headers": {"Authorization": f"Bearer {token}", "Content-Type": "application/json"},
+        }
         request["body"] = json.dumps({"answer": "allow", "digest": item["digest"]})
-        refused = browser.evaluate("fetch(...arguments).then(reply => reply.json())", f"{base}/api/inbox/{item['id']}", request)
+        refused = browser.evaluate(
+            "fetch(...arguments).then(reply => reply.json())", f"{base}/api/inbox/{item['id']}", request
+        )
         assert refused["error"]["reason"] == "agent_caller"
     assert hook.poll() is None
     page.click(".request button", "Allow")
     assert reply(hook) == {"behavior": "allow"}
 
 
-def test_next_21_hostile_titles_folders_branches_output_and_diffs_stay_text(page: Page, machines: list[Node]):
+def test_hostile_titles_folders_branches_output_and_diffs_stay_text(page: Page, machines: list[Node]):
     laptop, mini = machines
 
     def check(selector: str) -> None:
@@ -117,18 +143,38 @@ def test_next_21_hostile_titles_folders_branches_output_and_diffs_stay_text(page
         assert page.count("main img, main script, main a:not([href^='#/'])") == 0
         assert not set(page.browser.evaluate("document.body.textContent + document.title")) & set("\u202e\x1b\x07")
 
-    agent = Agent(mini, f"/srv/{HOSTILE}", HOSTILE, branch=HOSTILE).step(HOSTILE, "Bash", HOSTILE, command=HOSTILE).write("busy")
+    agent = (
+        Agent(mini, f"/srv/{HOSTILE}", HOSTILE, branch=HOSTILE)
+        .step(HOSTILE, "Bash", HOSTILE, command=HOSTILE)
+        .write("busy")
+    )
     check("a.session")
     page.click("a.session", "<img")
     for part in (".detail h2", ".facts", ".turns"):
         check(part)
-    agent.prompt(command=HOSTILE)
-    agent.prompt("Write", file_path=f"/srv/{MARKUP}", content=HOSTILE)
-    agent.prompt("AskUserQuestion", questions=[{"question": HOSTILE, "options": [{"label": HOSTILE}]}])
+    prompts = {
+        "Bash": {"command": HOSTILE},
+        "Write": {"file_path": f"/srv/{MARKUP}", "content": HOSTILE},
+        "AskUserQuestion": {"questions": [{"question": HOSTILE, "options": [{"label": HOSTILE}]}]},
+    }
+    for count, (tool, tool_input) in enumerate(prompts.items(), 1):
+        # One at a time: a hook that gets too little of the processor gives up.
+        agent.prompt(tool, **tool_input)
+        until(f"the prompt for {tool} is listed", lambda count=count: len(agent.items(laptop)) == count)
     page.go("inbox")
     for part in (".command", ".where", ".added", ".options button"):
         check(part)
-    task = run_task(laptop, mini, "sh", "-c", 'printf "%s\\n" "$1" | tee "$2"', "sh", HOSTILE, HOSTILE.replace("/", ""), cwd=shop(laptop))
+    task = run_task(
+        laptop,
+        mini,
+        "sh",
+        "-c",
+        'printf "%s\\n" "$1" | tee "$2"',
+        "sh",
+        HOSTILE,
+        HOSTILE.replace("/", ""),
+        cwd=shop(laptop),
+    )
     wait_task(laptop, task)
     page.go(f"tasks/{task}")
     check("a.task")
@@ -141,9 +187,19 @@ def test_next_21_hostile_titles_folders_branches_output_and_diffs_stay_text(page
     page.find(".detail .problem")
 
 
-def test_next_21_the_browser_refuses_markup_and_inline_code(page: Page):
-    assert page.browser.evaluate("(() => { try { document.body.innerHTML = '<b>'; } catch (error) { return error.name; } })()") == "TypeError"
-    assert page.browser.evaluate("(() => { try { trustedTypes.createPolicy('x', {}); } catch (error) { return error.name; } })()") == "TypeError"
+def test_the_browser_refuses_markup_and_inline_code(page: Page):
+    assert (
+        page.browser.evaluate(
+            "(() => { try { document.body.innerHTML = '<b>'; } catch (error) { return error.name; } })()"
+        )
+        == "TypeError"
+    )
+    assert (
+        page.browser.evaluate(
+            "(() => { try { trustedTypes.createPolicy('x', {}); } catch (error) { return error.name; } })()"
+        )
+        == "TypeError"
+    )
     assert page.browser.console()
 
 
@@ -154,7 +210,12 @@ def test_a_link_works_once_and_a_logout_ends_the_token(page: Page, machines: lis
     page.click('[aria-label="Log out"]')
     page.confirm()
     page.find(".gate", "hivemesh dashboard")
-    assert page.browser.evaluate("fetch('/api/me', {headers: {Authorization: 'Bearer ' + arguments[0]}}).then(reply => reply.status)", token) == 401
+    assert (
+        page.browser.evaluate(
+            "fetch('/api/me', {headers: {Authorization: 'Bearer ' + arguments[0]}}).then(reply => reply.status)", token
+        )
+        == 401
+    )
     page.open(url)
     page.find(".gate .problem")
     page.open(machines[0].ask("dashboard")["url"])

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import signal
 
-import pytest
-
 from tests.browser.fleet import Agent
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser
 from tests.process.nodes import Node, until
 from tests.process.prompts import Session, verb
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 
 
 def test_empty_views_say_what_to_do(page: Page):
-    for place, text in (("sessions", "hivemesh init"), ("inbox", "Nothing waits"), ("tasks", "No tasks yet"), ("hive", "hivemesh hive learn"), ("sessions/x/y", "not listed")):
+    for place, text in (
+        ("sessions", "hivemesh init"),
+        ("inbox", "Nothing waits"),
+        ("tasks", "No tasks yet"),
+        ("hive", "hivemesh hive learn"),
+        ("sessions/x/y", "not listed"),
+    ):
         page.go(place)
         page.find(".empty", text)
     page.browser.evaluate("void (location.hash = '#inbox')")

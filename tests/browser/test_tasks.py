@@ -11,7 +11,7 @@ from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
 
-pytestmark = [needs_browser, pytest.mark.soak]
+pytestmark = needs_browser
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +29,10 @@ def machines(network: Network, agents) -> list[Node]:
 
 def test_output_comes_live_with_colours_and_a_task_is_cancelled(page: Page, machines: list[Node]):
     laptop, mini = machines
-    script = rf"printf '10%%\r99%%\r\033[31mred\033[0m \377\n'; until [ -e {mini.user}/go ]; do sleep 0.1; done; echo later >&2; sleep 600"
+    script = (
+        r"printf '10%%\r99%%\r\033[31mred\033[0m \377\n"
+        rf"'; until [ -e {mini.user}/go ]; do sleep 0.1; done; echo later >&2; sleep 600"
+    )
     task = run_task(laptop, mini, "sh", "-c", script)
     page.go(f"tasks/{task}")
     page.find(".output .red", "red")
@@ -70,7 +73,13 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
     page.click("[name=machine] option", "mini")
     page.click("[name=project] option", "shop")
     page.click("button", "Start task")
-    until("the agent has ended", lambda: page.has(".detail .badge", "done") or (page.has(".detail .request:not(.over)") and page.click(".detail .request button", "Allow")))
+    until(
+        "the agent has ended",
+        lambda: (
+            page.has(".detail .badge", "done")
+            or (page.has(".detail .request:not(.over)") and page.click(".detail .request button", "Allow"))
+        ),
+    )
     page.click(".detail a", "Diff")
     page.click(".code.removed", "one")
     page.browser.keys(f"keep this{ESCAPE}")
@@ -116,10 +125,21 @@ def test_secret_files_and_a_setup_script_each_need_their_own_yes(page: Page, mac
 
 def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):
     diff = (
-        "diff --git a/a b/c.txt b/a b/c.txt\nindex 1..2 100644\n--- a/a b/c.txt\t\n+++ b/a b/c.txt\t\n@@ -7,2 +7 @@ def f\n--- a/x\n-diff --git a/y b/y\n+++ b/x\r\n\\ No newline at end of file\n"
+        "diff --git a/a b/c.txt b/a b/c.txt\nindex 1..2 100644\n--- a/a b/c.txt\t\n+++ b/a b/c.txt\t\n"
+        "@@ -7,2 +7 @@ def f\n--- a/x\n-diff --git a/y b/y\n+++ b/x\r\n\\ No newline at end of file\n"
         "diff --git a/old b/longer name\nrename from old\nrename to longer name\n"
         'diff --git "a/\\303" "b/\\303"\nBinary files differ\n'
     )
     files = page.browser.evaluate("import('/page/views/patch.js').then(module => module.parseDiff(arguments[0]))", diff)
-    assert [(file["path"], file["added"], file["removed"]) for file in files] == [("a b/c.txt", 1, 2), ("longer name", 0, 0), ('"\\303"', 0, 0)]
-    assert [(line.get("before"), line.get("after")) for line in files[0]["lines"]] == [(None, None), (7, None), (8, None), (None, 7), (None, None)]
+    assert [(file["path"], file["added"], file["removed"]) for file in files] == [
+        ("a b/c.txt", 1, 2),
+        ("longer name", 0, 0),
+        ('"\\303"', 0, 0),
+    ]
+    assert [(line.get("before"), line.get("after")) for line in files[0]["lines"]] == [
+        (None, None),
+        (7, None),
+        (8, None),
+        (None, 7),
+        (None, None),
+    ]

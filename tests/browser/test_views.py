@@ -10,8 +10,11 @@ from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Network, Node
 from tests.process.prompts import verb
 
-pytestmark = [needs_browser, pytest.mark.soak]
-OVERFLOWING = "[document.documentElement, ...document.querySelectorAll('.pane, .request, .side nav')].filter(one => one.scrollWidth > one.clientWidth).map(one => one.className)"
+pytestmark = needs_browser
+OVERFLOWING = (
+    "[document.documentElement, ...document.querySelectorAll('.pane, .request, .side nav')].filter(one => "
+    "one.scrollWidth > one.clientWidth).map(one => one.className)"
+)
 
 
 @pytest.fixture(scope="module")
@@ -31,10 +34,18 @@ def visit_all(page: Page, day):
     """Open each view in turn, and yield its address."""
     nodes, ids = day
     places = {
-        "sessions": "a.session", f"sessions/{ids['session']}": ".turn", "inbox": ".request", "tasks": "a.task", "tasks/new": "select",
-        f"tasks/{ids['tests']}": ".output .toned", f"tasks/{ids['fixed']}/diff": ".code.added", "machines": ".map .trip", "spend": ".share",
-        "hive": "a.lesson", f"hive/{verb(nodes[0], 'hive.lessons')[0]['lesson']}": ".detail .command",
-    }  # fmt: skip
+        "sessions": "a.session",
+        f"sessions/{ids['session']}": ".turn",
+        "inbox": ".request",
+        "tasks": "a.task",
+        "tasks/new": "select",
+        f"tasks/{ids['tests']}": ".output .toned",
+        f"tasks/{ids['fixed']}/diff": ".code.added",
+        "machines": ".map .trip",
+        "spend": ".share",
+        "hive": "a.lesson",
+        f"hive/{verb(nodes[0], 'hive.lessons')[0]['lesson']}": ".detail .command",
+    }
     for place, selector in places.items():
         page.go(place)
         page.find(selector)

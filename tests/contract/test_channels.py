@@ -111,7 +111,9 @@ async def test_the_first_message_and_the_proven_peer_arrive(linked: Factory) -> 
 
 
 async def test_messages_keep_their_order_and_their_boundaries_both_ways(linked: Factory) -> None:
-    messages = [b"", b"x", b"\0" * 7, b"y" * CHANNEL_MESSAGE_BYTES_MAX, b"z" * 1000] + [bytes([n]) * n for n in range(1, 200)]
+    messages = [b"", b"x", b"\0" * 7, b"y" * CHANNEL_MESSAGE_BYTES_MAX, b"z" * 1000] + [
+        bytes([n]) * n for n in range(1, 200)
+    ]
     async with linked() as world:
         mine, incoming = await meet(world)
 
@@ -154,7 +156,9 @@ async def test_a_close_with_a_reason_is_a_fault_at_the_other_end(linked: Factory
                 await read_on(mine)
 
 
-async def test_sending_into_a_closed_channel_fails_at_last_and_its_last_message_can_still_be_read(linked: Factory) -> None:
+async def test_sending_into_a_closed_channel_fails_at_last_and_its_last_message_can_still_be_read(
+    linked: Factory,
+) -> None:
     async with linked() as world:
         mine, incoming = await meet(world)
         await incoming.channel.send(b"refused")

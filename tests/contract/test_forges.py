@@ -5,13 +5,17 @@ import os
 import pytest
 
 from mesh.base.errors import Refused
+from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import open_forge, verdict_of
-from node.jobs.delivery.site import ForgeSettings
 from node.jobs.state.stack import Site
+from tests.effort import soak_only
 from tests.fakes.forges import NEEDS_GH, NEEDS_GITEA, open_gitea, open_github, publish, run_git
 
 
-@pytest.fixture(scope="module", params=["fake gh", pytest.param("real gh", marks=NEEDS_GH), pytest.param("gitea", marks=NEEDS_GITEA)])
+@pytest.fixture(
+    scope="module",
+    params=["fake gh", pytest.param("real gh", marks=NEEDS_GH), *soak_only(pytest.param("gitea", marks=NEEDS_GITEA))],
+)
 def served(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("forge") / "server"
     with (open_gitea if request.param == "gitea" else open_github)(folder) as server:
@@ -20,12 +24,18 @@ def served(request, tmp_path_factory):
 
 def forge_of(served, name):
     server, environment = served
-    return open_forge(Site(server.kind, server.url, f"owner/{name}", "origin", "main"), ForgeSettings(server.kind, server.url, str(server.folder / "token")), environment)
+    return open_forge(
+        Site(server.kind, server.url, f"owner/{name}", "origin", "main"),
+        ForgeSettings(server.kind, server.url, str(server.folder / "token")),
+        environment,
+    )
 
 
 @pytest.fixture
 def place(served, tmp_path):
-    """A repository with the branches ``main``, ``up/one`` and ``up/two``: its server, its name, its forge, and the commit of ``up/one``."""
+    """A repository with the branches ``main``, ``up/one`` and ``up/two``: its server, its name, its forge, and the
+    commit of ``up/one``.
+    """
     server, name = served[0], os.urandom(4).hex()
     run_git(tmp_path, "init", "-q")
     for file in ("a.txt", "one.txt", "two.txt"):
@@ -38,7 +48,7 @@ def place(served, tmp_path):
     return server, name, forge_of(served, name), run_git(tmp_path, "rev-parse", "HEAD~")
 
 
-async def test_terminals_b20_a_branch_gets_one_pull_request_whose_base_and_end_are_told(place):
+async def test_a_branch_gets_one_pull_request_whose_base_and_end_are_told(place):
     server, name, forge, commit = place
     await forge.check()
     assert await forge.find("up/one") is None
@@ -52,7 +62,7 @@ async def test_terminals_b20_a_branch_gets_one_pull_request_whose_base_and_end_a
     assert (bool(one.merged_at), two.merged_at, two.state, two.base.ref) == (True, None, "closed", "main")
 
 
-async def test_terminals_b20_checks_are_red_once_all_have_ended(place):
+async def test_checks_are_red_once_all_have_ended(place):
     server, name, forge, commit = place
     await forge.set_status(commit, "failure", "the node's own")
     assert server.statuses(name, commit) == {"hivemesh/verifier": ("failure", "the node's own")}
@@ -65,7 +75,7 @@ async def test_terminals_b20_checks_are_red_once_all_have_ended(place):
     assert [*verdicts, verdict_of(await forge.checks(commit))] == ["none", "pending", "pending", "red", "green"]
 
 
-async def test_next_22_comments_name_only_people_and_the_forge_tells_who_may_write(place):
+async def test_comments_name_only_people_and_the_forge_tells_who_may_write(place):
     server, name, forge, _ = place
     number = (await forge.open("up/one", "main", "One", "")).number
     server.say(name, number, "reader", "plain")
@@ -76,10 +86,19 @@ async def test_next_22_comments_name_only_people_and_the_forge_tells_who_may_wri
     await forge.post(number, "own")
     found = await forge.comments(number)
     assert {one.text: (one.author, one.path, one.line) for one in found} == {
-        "plain": ("reader", "", None), "of a bot": ("", "", None), "own": ("owner", "", None), "not so": ("writer", "", None), "this line": ("writer", "one.txt", 1),
-    }  # fmt: skip
+        "plain": ("reader", "", None),
+        "of a bot": ("", "", None),
+        "own": ("owner", "", None),
+        "not so": ("writer", "", None),
+        "this line": ("writer", "one.txt", 1),
+    }
     assert len({one.mark for one in found}) == len(found)
-    assert [await forge.may_write(login) for login in ("owner", "writer", "reader", "nobody")] == [True, True, False, False]
+    assert [await forge.may_write(login) for login in ("owner", "writer", "reader", "nobody")] == [
+        True,
+        True,
+        False,
+        False,
+    ]
 
 
 async def test_a_repository_that_is_not_there_is_refused_with_what_to_do(served):

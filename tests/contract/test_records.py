@@ -40,10 +40,7 @@ Factory = Callable[[], AbstractAsyncContextManager[tuple[End, End]]]
 async def fake_pair() -> AsyncIterator[tuple[End, End]]:
     mesh = FakeMesh()
     one, other = mesh.node("one", "me"), mesh.node("other", "me")
-    yield (
-        End(one.records, one.directory, one.sealer.seal),
-        End(other.records, other.directory, other.sealer.seal),
-    )
+    yield (End(one.records, one.directory, one.sealer.seal), End(other.records, other.directory, other.sealer.seal))
 
 
 @asynccontextmanager
@@ -83,8 +80,11 @@ async def test_what_is_published_is_listed_here_at_once_and_there_soon(pair: Fac
         await until(lambda: bodies(b) == bodies(a))
         (there,) = b.records.entries(KIND)
         assert (there.author, there.owner, there.version, there.record_id) == (
-            entry.author, entry.owner, entry.version, record_id,
-        )  # fmt: skip
+            entry.author,
+            entry.owner,
+            entry.version,
+            record_id,
+        )
 
 
 async def test_a_register_holds_only_its_newest_body(pair: Factory) -> None:
@@ -157,8 +157,10 @@ async def test_a_body_over_the_limit_is_refused_and_changes_nothing(pair: Factor
 async def test_a_change_wakes_those_who_wait_for_its_kind_once(pair: Factory) -> None:
     async with pair() as (a, b):
         here, there, elsewhere = (
-            a.records.changes({KIND}), b.records.changes({KIND, KIND + 1}), b.records.changes({KIND + 1}),
-        )  # fmt: skip
+            a.records.changes({KIND}),
+            b.records.changes({KIND, KIND + 1}),
+            b.records.changes({KIND + 1}),
+        )
         for number in range(5):
             await a.records.publish(KIND, b"k" * 16, a.body(b"%d" % number))
         with trio.fail_after(DEADLINE_S):

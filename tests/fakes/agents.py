@@ -1,11 +1,13 @@
 """The real Claude Code and Codex in a temporary home, headless or in a private tmux; only their models are a stand-in.
 
-Both come from npm in the versions that ``.ci/run`` installs. They are looked for in the folder that HIVEMESH_AGENTS names, else on
-PATH. Prompts script the model: see ``tests.fakes.models``.
+Both come from npm in the versions that ``.ci/run`` installs. They are looked for in the folder that HIVEMESH_AGENTS
+names, else on PATH. Prompts script the model: see ``tests.fakes.models``.
 """
 
 from __future__ import annotations
 
+import atexit
+import functools
 import json
 import os
 import re
@@ -22,7 +24,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.models import Models, models
-from tests.process.nodes import START_S, Node, Ran, until
+from tests.process.nodes import START_S, Node, Ran, pause, until
 
 PLACES = f"{os.environ.get('HIVEMESH_AGENTS', '/nonexistent')}/node_modules/.bin:{os.environ.get('PATH', '')}"
 DIALOG = {"claude": "Do you want to", "codex": "Would you like to"}
@@ -30,11 +32,16 @@ DIALOG = {"claude": "Do you want to", "codex": "Would you like to"}
 _CURSOR = {"claude": "\u276f", "codex": "\u203a"}
 _KEY = "key-of-the-test"
 _MARK = "TEST_AGENTS_OF"
+_CODEX_CURRENT = "app-server-daemon/current"
 _CODEX_CONFIG = """model_provider = "local"
 check_for_update_on_startup = false
 approval_policy = "on-request"
 sandbox_mode = "workspace-write"
 suppress_unstable_features_warning = true
+
+[sandbox_workspace_write]
+exclude_slash_tmp = true
+writable_roots = [{folder}]
 
 [analytics]
 enabled = false
@@ -56,7 +63,9 @@ wire_api = "responses"
 def needs(*programs: str) -> pytest.MarkDecorator:
     """Skip a test where an agent, or tmux, is not installed."""
     missing = [name for name in programs if shutil.which(name, path=PLACES) is None]
-    return pytest.mark.skipif(bool(missing), reason=f"not installed: {', '.join(missing)}; .ci/run installs the agents from npm")
+    return pytest.mark.skipif(
+        bool(missing), reason=f"not installed: {', '.join(missing)}; .ci/run installs the agents from npm"
+    )
 
 
 class Terminal:
@@ -74,10 +83,10 @@ class Terminal:
 
     def until(self, what: str, true: Callable[[], Any], time_s: float = START_S) -> Any:
         """Wait for a condition; a failure shows the screen."""
-        end_s = time.monotonic() + time_s
+        begun_s = time.monotonic()
         while not (found := true()):
-            assert time.monotonic() < end_s, f"not within {time_s:.0f} s: {what}\n{self.screen()}"
-            time.sleep(0.1)
+            assert time.monotonic() < begun_s + time_s, f"not within {time_s:.0f} s: {what}\n{self.screen()}"
+            pause(begun_s, least_s=0.1)
         return found
 
     def wait(self, text: str) -> None:
@@ -90,7 +99,10 @@ class Terminal:
 
     def wait_said(self, text: str) -> None:
         """Wait for the model's ``SAY text``."""
-        self.until(f"the model said {text!r}", lambda: re.search(f"^[\u25cf\u23fa\u2022] {re.escape(text)}", self.screen(), re.M))
+        self.until(
+            f"the model said {text!r}",
+            lambda: re.search(f"^[\u25cf\u23fa\u2022] {re.escape(text)}", self.screen(), re.M),
+        )
 
     def wait_dialog(self) -> None:
         """Wait for a permission dialog."""
@@ -120,6 +132,12 @@ class Terminal:
         text = "\n".join(lines)
         self.type(text)
         self._press("Enter", lambda: not self._holds(text))
+
+    def refused_prompt(self, text: str, refusal: str) -> None:
+        """Send a prompt and wait for a hook's refusal; Claude Code then puts the prompt back into its box."""
+        shown = self.screen().count(refusal)
+        self.type(text)
+        self._press("Enter", lambda: self.screen().count(refusal) > shown)
 
     def _holds(self, text: str) -> bool:
         return self.draft().startswith((text.split()[0][:40], "[Pasted"))
@@ -173,21 +191,39 @@ class Agents:
         self._scratch = scratch
         self._terminals = 0
         base = f"http://{service.address}"
-        quiet = ("DISABLE_TELEMETRY", "DISABLE_ERROR_REPORTING", "DISABLE_AUTOUPDATER", "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC")
+        quiet = (
+            "DISABLE_TELEMETRY",
+            "DISABLE_ERROR_REPORTING",
+            "DISABLE_AUTOUPDATER",
+            "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC",
+        )
         self.environ = {"PATH": PLACES, "HOME": str(user), "LANG": "C.UTF-8", "SHELL": "/bin/bash", _MARK: scratch}
-        self.environ |= {"TMPDIR": scratch, "CLAUDE_CODE_TMPDIR": scratch, "ANTHROPIC_BASE_URL": base, "ANTHROPIC_API_KEY": _KEY}
+        self.environ |= {
+            "TMPDIR": scratch,
+            "CLAUDE_CODE_TMPDIR": scratch,
+            "ANTHROPIC_BASE_URL": base,
+            "ANTHROPIC_API_KEY": _KEY,
+        }
         # The stand-in refuses to be a proxy, so that no agent reaches its maker.
         self.environ |= {"HTTPS_PROXY": base, "NO_PROXY": "127.0.0.1,127.0.0.2,localhost", **dict.fromkeys(quiet, "1")}
         # Claude Code would send a first prompt without the tools of a server that is still starting.
         self.environ |= {"MCP_CONNECTION_NONBLOCKING": "0", "MCP_CONNECT_TIMEOUT_MS": "60000", "MCP_TIMEOUT": "60000"}
         for name in (".claude", ".codex"):
             (user / name).mkdir(parents=True, exist_ok=True)
-        state = {"hasCompletedOnboarding": True, "customApiKeyResponses": {"approved": [_KEY]}, "projects": {str(user): {}}}
+        state = {
+            "hasCompletedOnboarding": True,
+            "customApiKeyResponses": {"approved": [_KEY]},
+            "projects": {str(user): {}},
+        }
         (user / ".claude.json").write_text(json.dumps(state))
         settings = {"prefersReducedMotion": True, "promptSuggestionEnabled": False}
         (user / ".claude/settings.json").write_text(json.dumps(settings))
-        (user / ".codex/config.toml").write_text(_CODEX_CONFIG.format(base=base))
-        Path(scratch, "tmux.conf").write_text("set -g remain-on-exit on\nset -g exit-empty off\nset -g status off\nset -s escape-time 0\n")
+        # Codex's sandbox puts an empty `.git` into each writable folder. In /tmp, tests that run at the same time would
+        # take it for a repository around their folders.
+        (user / ".codex/config.toml").write_text(_CODEX_CONFIG.format(base=base, folder=json.dumps(str(user.parent))))
+        Path(scratch, "tmux.conf").write_text(
+            "set -g remain-on-exit on\nset -g exit-empty off\nset -g status off\nset -s escape-time 0\n"
+        )
 
     def install_hooks(self, agent: str, config: dict[str, Any]) -> None:
         """Give an agent the content of a ``hooks.json`` as the user's own hooks, trusted."""
@@ -198,10 +234,16 @@ class Agents:
 
     def codex_call(self, method: str, params: dict[str, Any]) -> Any:
         """Make one request of a Codex app server of its own."""
-        hello = {"id": 0, "method": "initialize", "params": {"clientInfo": {"name": "test", "version": "1"}, "capabilities": {"experimentalApi": True}}}
+        hello = {
+            "id": 0,
+            "method": "initialize",
+            "params": {"clientInfo": {"name": "test", "version": "1"}, "capabilities": {"experimentalApi": True}},
+        }
         lines = (hello, {"method": "initialized"}, {"id": 1, "method": method, "params": params})
         pipe = subprocess.PIPE
-        with subprocess.Popen(["codex", "app-server"], env=self.environ, cwd=self.user, stdin=pipe, stdout=pipe, text=True) as server:
+        with subprocess.Popen(
+            ["codex", "app-server"], env=self.environ, cwd=self.user, stdin=pipe, stdout=pipe, text=True
+        ) as server:
             assert server.stdout is not None
             print(*map(json.dumps, lines), sep="\n", file=server.stdin, flush=True)
             reply = next(found for found in map(json.loads, server.stdout) if found.get("id") == 1)
@@ -212,7 +254,9 @@ class Agents:
         """Trust all hooks that Codex finds, as its ``/hooks`` does."""
         for hook in self.codex_call("hooks/list", {"cwds": [str(self.user)]})["data"][0]["hooks"]:
             hashes = zip(("trusted_hash", "trusted_content_hash"), hook["currentHash"].split("/"), strict=False)
-            self._set_codex(f"hooks.state.{json.dumps(hook['key'])}", "\n".join(f'{key} = "{value}"' for key, value in hashes))
+            self._set_codex(
+                f"hooks.state.{json.dumps(hook['key'])}", "\n".join(f'{key} = "{value}"' for key, value in hashes)
+            )
 
     def _set_codex(self, table: str, line: str) -> None:
         path = self.user / ".codex/config.toml"
@@ -232,7 +276,14 @@ class Agents:
     def run(self, *words: str, cwd: Path | None = None, stdin: str = "") -> Ran:
         """Run any command in the agents' environment."""
         done = subprocess.run(
-            words, env=self.environ, cwd=cwd or self.user, input=stdin, capture_output=True, text=True, timeout=START_S, check=False
+            words,
+            env=self.environ,
+            cwd=cwd or self.user,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=START_S,
+            check=False,
         )
         return Ran(done.returncode, done.stdout, done.stderr)
 
@@ -245,18 +296,27 @@ class Agents:
     def terminal(self, agent: str, cwd: Path, *options: str) -> Terminal:
         """Start an agent in a terminal, and wait until it takes a prompt."""
         self._trust_folder(agent, cwd)
+        if agent == "codex":
+            _link_codex_packages(self.user / ".codex/packages")
         self._terminals += 1
         name = f"{agent}-{self._terminals}-"
         variables = [f"{key}={value}" for key, value in self.environ.items()]
         window = ("-d", "-P", "-F", "#{pane_pid}", "-s", name, "-x", "200", "-y", "100", "-c", str(cwd))
-        terminal = Terminal(self, agent, f"{name}:", int(self.tmux("new-session", *window, "env", *variables, *_command(agent, options))))
+        terminal = Terminal(
+            self,
+            agent,
+            f"{name}:",
+            int(self.tmux("new-session", *window, "env", *variables, *_command(agent, options))),
+        )
         ready = "for shortcuts| mode on|shift\\+tab" if agent == "claude" else f"\u00b7 \\S*{re.escape(cwd.name)}"
         terminal.until("the agent takes a prompt", lambda: re.search(ready, terminal.screen()))
         return terminal
 
     def tmux(self, *words: str, stdin: str = "") -> str:
         """Run a command of the private tmux server."""
-        ran = self.run("tmux", "-u", "-S", f"{self._scratch}/tmux", "-f", f"{self._scratch}/tmux.conf", *words, stdin=stdin)
+        ran = self.run(
+            "tmux", "-u", "-S", f"{self._scratch}/tmux", "-f", f"{self._scratch}/tmux.conf", *words, stdin=stdin
+        )
         assert ran.code == 0, ran.err
         return ran.out
 
@@ -280,7 +340,39 @@ class Agents:
         until("the agents' processes are gone", lambda: not _kill(list(self.processes())))
         for link in self.user.glob(".codex/app-server-*/*.sock"):
             link.resolve().unlink(missing_ok=True)
-        shutil.rmtree(self.user / ".codex/packages", ignore_errors=True)
+        _keep_codex_packages(self.user / ".codex/packages")
+
+
+@functools.cache
+def _kept_codex_packages() -> Path:
+    folder = Path(tempfile.mkdtemp(prefix="hivemesh-codex-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return folder / "packages"
+
+
+def _keep_codex_packages(packages: Path) -> None:
+    """Remove a user's copy of Codex; the first complete one is kept for later users."""
+    if (packages / _CODEX_CURRENT).exists() and not _kept_codex_packages().exists():
+        with suppress(OSError):  # On another file system it could not be linked either.
+            packages.rename(_kept_codex_packages())
+    shutil.rmtree(packages, ignore_errors=True)
+
+
+def _link_codex_packages(packages: Path) -> None:
+    """Give a user hard links to the kept copy: else Codex copies its 400 MB for its background server, which is most of
+    its first start.
+    """
+    if _kept_codex_packages().exists() and not packages.exists():
+        shutil.copytree(_kept_codex_packages(), packages, symlinks=True, copy_function=_link_program)
+        current = packages / _CODEX_CURRENT
+        release = current.readlink().name
+        current.unlink()
+        current.symlink_to(current.parent / "releases" / release)
+
+
+def _link_program(source: str, target: str) -> None:
+    """Link a file of a release, which never changes, and copy a lock or a note."""
+    (os.link if "/releases/" in source else shutil.copy2)(source, target)
 
 
 def _command(agent: str, options: tuple[str, ...]) -> tuple[str, ...]:
@@ -310,11 +402,15 @@ def _kill(pids: list[int]) -> list[int]:
 
 @contextmanager
 def open_agents(where: Node | Path) -> Iterator[Agents]:
-    """Set both agents up in a user's folder, or in that of a machine; best before its node starts, which then finds them on PATH."""
+    """Set both agents up in a user's folder, or in that of a machine; best before its node starts, which then finds
+    them on PATH.
+    """
     with models() as service, tempfile.TemporaryDirectory(prefix="agents-", ignore_cleanup_errors=True) as scratch:
         agents = Agents(where if isinstance(where, Path) else where.user, service, scratch)
         if isinstance(where, Node):
-            where.environ = {key: value for key, value in where.environ.items() if key not in ("CLAUDE_CONFIG_DIR", "CODEX_HOME")}
+            where.environ = {
+                key: value for key, value in where.environ.items() if key not in ("CLAUDE_CONFIG_DIR", "CODEX_HOME")
+            }
             where.environ |= {key: agents.environ[key] for key in ("PATH", "HTTPS_PROXY", "NO_PROXY")}
         try:
             yield agents

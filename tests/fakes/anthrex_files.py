@@ -80,7 +80,20 @@ dep = "one"
 _TITLES = ("Run make gen first!", "Wrong idea", "Old idea", "Not decided")
 LESSONS = "\n".join(
     [
-        json.dumps({"type": "distilled", "items": [{"layer": "procedural", "title": title, "body": "The schema is generated.", "files": ["a.txt", "../x"]} for title in _TITLES]}),
+        json.dumps(
+            {
+                "type": "distilled",
+                "items": [
+                    {
+                        "layer": "procedural",
+                        "title": title,
+                        "body": "The schema is generated.",
+                        "files": ["a.txt", "../x"],
+                    }
+                    for title in _TITLES
+                ],
+            }
+        ),
         '{"type": "verdict", "id": "l-3932990795d181e7", "approved": true}',
         '{"type": "verdict", "id": "l-b22a77185b0e5e83", "approved": false}',
         '{"type": "verdict", "id": "l-b22a77185b0e5e83", "approved": true}',
@@ -95,9 +108,12 @@ def write_files(config: Path, data: Path, top: Path) -> Path:
     """Write the settings, and the files of one repository, whose folder is returned."""
     folder = data / "repos" / folder_name(str(top))
     for path, text in (
-        (config, CONFIG), (folder / "profile.toml", PROFILE), (folder / "models.toml", MODELS), (folder / "lessons.jsonl", LESSONS),
+        (config, CONFIG),
+        (folder / "profile.toml", PROFILE),
+        (folder / "models.toml", MODELS),
+        (folder / "lessons.jsonl", LESSONS),
         (folder / "profile.meta.json", json.dumps({"confirmed_at": 1, "report": None, "project": str(top)})),
-    ):  # fmt: skip
+    ):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
     return folder

@@ -1,8 +1,9 @@
-"""What Apple's kernel does otherwise than Linux, applied to one process. ``tests/process/as_on_macos.py`` puts it into a copy of the package.
+"""What Apple's kernel does otherwise than Linux, applied to one process. ``tests/process/as_on_macos.py`` puts it into
+a copy of the package.
 
 The rules are read from xnu-11417 (macOS 15), and were not compared with a real Mac:
 
-    kqueue and poll report a named FIFO only while it holds bytes, never its end    bsd/vfs/vfs_vnops.c, filt_vnode_common
+    kqueue and poll report a named FIFO only while it holds bytes, never its end    vfs_vnops.c, filt_vnode_common
     TIOCNOTTY is unknown on a terminal's own device                                 bsd/kern/tty.c, tty_tty.c
     LOCAL_PEERPID fails once the other end has closed                               bsd/kern/uipc_usrreq.c
     a process is named after its program, with links resolved                       docs/MACOS.md
@@ -21,7 +22,17 @@ import struct
 import termios
 import time
 
-_ONLY_LINUX = ("pidfd_open", "O_PATH", "O_TMPFILE", "sched_getaffinity", "memfd_create", "pipe2", "posix_fallocate", "fdatasync", "eventfd")
+_ONLY_LINUX = (
+    "pidfd_open",
+    "O_PATH",
+    "O_TMPFILE",
+    "sched_getaffinity",
+    "memfd_create",
+    "pipe2",
+    "posix_fallocate",
+    "fdatasync",
+    "eventfd",
+)
 _F_FULLFSYNC, _KERN_PROCARGS2, _LOCAL_PEERCRED = 51, 49, 1
 _IOCTLS = {0xC0206911: 0x8913}  # SIOCGIFFLAGS
 _ioctl, _fcntl, _poll, _getaddrinfo = fcntl.ioctl, fcntl.fcntl, select.poll, _socket.getaddrinfo
@@ -57,13 +68,19 @@ def _kinfo_proc(pid):
 
 
 def sysctl(name, bytes_max):
-    """Answer the questions of ``node.system.darwin`` from ``/proc``."""
+    """Answer the questions of ``node.base.system.darwin`` from ``/proc``."""
     if isinstance(name, bytes):
         return _read("/proc/sys/kernel/random/boot_id").strip() + b"\0"
     if name[1] == _KERN_PROCARGS2:
         words = _read(f"/proc/{name[2]}/cmdline")
-        return words and struct.pack("<i", words.count(b"\0")) + b"/program\0\0" + words + _read(f"/proc/{name[2]}/environ")
-    return _kinfo_proc(name[3]) if name[2] else b"".join(_kinfo_proc(int(one)) for one in os.listdir("/proc") if one.isdigit())
+        return words and struct.pack("<i", words.count(b"\0")) + b"/program\0\0" + words + _read(
+            f"/proc/{name[2]}/environ"
+        )
+    return (
+        _kinfo_proc(name[3])
+        if name[2]
+        else b"".join(_kinfo_proc(int(one)) for one in os.listdir("/proc") if one.isdigit())
+    )
 
 
 def local_option(connection, option, size=0):
@@ -115,7 +132,9 @@ def apply():
     select.poll, fcntl.ioctl, fcntl.F_FULLFSYNC = _Poll, _apple_ioctl, _F_FULLFSYNC
     fcntl.fcntl = lambda fd, command, *rest: os.fsync(fd) if command == _F_FULLFSYNC else _fcntl(fd, command, *rest)
     executed = os.getpid()
-    _socket.getaddrinfo = lambda *words, **named: _getaddrinfo(*words, **named) if os.getpid() == executed else os._exit(139)
+    _socket.getaddrinfo = lambda *words, **named: (
+        _getaddrinfo(*words, **named) if os.getpid() == executed else os._exit(139)
+    )
 
 
 def as_kqueue(wait_readable):

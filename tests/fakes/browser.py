@@ -17,7 +17,9 @@ from pathlib import Path
 import pytest
 
 ENTER, ESCAPE, TAB, CONTROL = "\ue007", "\ue00c", "\ue004", "\ue009"
-needs_browser = pytest.mark.skipif(not (shutil.which("chromium") and shutil.which("chromedriver")), reason="needs chromium and chromedriver")
+needs_browser = pytest.mark.skipif(
+    not (shutil.which("chromium") and shutil.which("chromedriver")), reason="needs chromium and chromedriver"
+)
 
 
 class Browser:
@@ -41,8 +43,20 @@ class Browser:
 
     def emulate(self, width: int, height: int, scheme: str = "dark", scale: float = 1) -> None:
         """Set the size of the window, and the colour scheme that the system prefers."""
-        self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=width < 500)
-        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}, {"name": "prefers-reduced-motion", "value": "reduce"}])
+        self.devtools(
+            "Emulation.setDeviceMetricsOverride",
+            width=width,
+            height=height,
+            deviceScaleFactor=scale,
+            mobile=width < 500,
+        )
+        self.devtools(
+            "Emulation.setEmulatedMedia",
+            features=[
+                {"name": "prefers-color-scheme", "value": scheme},
+                {"name": "prefers-reduced-motion", "value": "reduce"},
+            ],
+        )
 
     def screenshot(self) -> bytes:
         return base64.b64decode(self.call("/screenshot", "GET"))
@@ -85,14 +99,30 @@ def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
     if os.geteuid() == 0:
         flags = (*flags, "--no-sandbox")  # Chromium's sandbox refuses to start as root.
     arguments = [
-        "--headless", "--no-proxy-server", "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={home}/chromium",
-        "--disable-gpu", "--disable-features=BackForwardCache,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
-        "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", *flags,
-    ]  # fmt: skip
-    with subprocess.Popen([*through, "chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}) as driver:
+        "--headless",
+        "--no-proxy-server",
+        "--disable-dev-shm-usage",
+        "--disable-background-networking",
+        f"--user-data-dir={home}/chromium",
+        "--disable-gpu",
+        "--disable-features=BackForwardCache,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
+        "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+        *flags,
+    ]
+    with subprocess.Popen(
+        [*through, "chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}
+    ) as driver:
         try:
-            browser = Browser(next(int(found[1]) for line in driver.stdout if (found := re.search(r"successfully on port (\d+)", line))))
-            wanted = {"timeouts": {"script": 110_000}, "goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "SEVERE"}}
+            browser = Browser(
+                next(
+                    int(found[1]) for line in driver.stdout if (found := re.search(r"successfully on port (\d+)", line))
+                )
+            )
+            wanted = {
+                "timeouts": {"script": 110_000},
+                "goog:chromeOptions": {"args": arguments},
+                "goog:loggingPrefs": {"browser": "SEVERE"},
+            }
             browser.session += "/" + browser.call("", capabilities={"alwaysMatch": wanted})["sessionId"]
             try:
                 yield browser

@@ -1,9 +1,13 @@
-"""Channels between machines in one process: messages in order, credit, cut links. Verified by tests/contract/test_channels.py."""
+"""Channels between machines in one process: messages in order, credit, cut links. Verified by
+tests/contract/test_channels.py.
+"""
 
 from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any
 
 import trio
 
@@ -13,6 +17,10 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Incoming
 
 CREDIT_BYTES = 256 * 1024
 INCOMING_MAX = 64
+TASK_PURPOSES = range(64, 68)
+"""Offer, output, cancellation and answer, whose first message has the purpose as its tag."""
+ALL_MINE: Any = SimpleNamespace(member=lambda _: SimpleNamespace(mine=True))
+"""A directory for serving channels, in which every machine is the owner's."""
 
 
 class _Way:

@@ -17,12 +17,18 @@ YES = '{"reason": "its own words", "verdict": "allow"}'
 
 def completion(content: object = YES, model: str = "small", finish: str = "stop", **more: object) -> bytes:
     """Build a reply's body."""
-    return json.dumps({"model": model, "choices": [{"finish_reason": finish, "message": {"content": content, **more}}]}).encode()
+    return json.dumps(
+        {"model": model, "choices": [{"finish_reason": finish, "message": {"content": content, **more}}]}
+    ).encode()
 
 
 def response(body: bytes, status: int = 200) -> bytes:
     """Build a chunked HTTP response."""
-    return b"HTTP/1.1 %d X\r\nLocation: /moved\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" % (status, len(body), body)
+    return b"HTTP/1.1 %d X\r\nLocation: /moved\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" % (
+        status,
+        len(body),
+        body,
+    )
 
 
 class ChatServer(ThreadingHTTPServer):

@@ -7,9 +7,9 @@ import subprocess
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-from node.checkouts.private_repository import CheckoutGit
-from node.checkouts.status import read_state
-from node.gate.work_tree import WorkTree
+from node.hooks.gate.work_tree import WorkTree
+from node.terminals.checkouts.private_repository import CheckoutGit
+from node.terminals.checkouts.status import read_state
 
 CLEAN = ("main", None, None, 0, 0, 0)
 
@@ -23,7 +23,9 @@ class User:
     @property
     def environ(self) -> dict[str, str]:
         """Their environment."""
-        names = {f"GIT_{who}_{what}": "ana@example.invalid" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
+        names = {
+            f"GIT_{who}_{what}": "ana@example.invalid" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")
+        }
         return {"PATH": os.environ["PATH"], "HOME": str(self.home), **names}
 
     @property
@@ -34,7 +36,9 @@ class User:
     def git(self, folder: Path, *words: str, check: bool = True) -> str:
         """Run git as the user."""
         command = ["git", "-c", "protocol.file.allow=always", *words]
-        return subprocess.run(command, cwd=folder, env=self.environ, capture_output=True, text=True, errors="replace", check=check).stdout.strip()
+        return subprocess.run(
+            command, cwd=folder, env=self.environ, capture_output=True, text=True, errors="replace", check=check
+        ).stdout.strip()
 
     def repository(self, name: str = "shop", *options: str, files: dict[str, str] | None = None) -> Path:
         """Make a repository with one commit."""
@@ -60,7 +64,10 @@ class User:
         for name in ("post-checkout", "post-index-change", "reference-transaction"):
             (hooks / name).unlink(missing_ok=True)
             (hooks / name).symlink_to(program)
-        return f'[core]\nfsmonitor = {program}\nhooksPath = {hooks}\npager = {program}\n[filter "x"]\nclean = {program} filter\nsmudge = {program} filter\n'
+        return (
+            f'[core]\nfsmonitor = {program}\nhooksPath = {hooks}\npager = {program}\n[filter "x"]\n'
+            f"clean = {program} filter\nsmudge = {program} filter\n"
+        )
 
     def make_hostile(self, git_dir: Path) -> None:
         """Add those settings to a repository."""

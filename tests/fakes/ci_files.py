@@ -46,7 +46,16 @@ ship:
   stage: deploy
 """
 PACKAGE = '{"packageManager": "pnpm@9.0.0", "scripts": {"test": "vitest run"}}'
-LETTER = 'check = "make test"\nsingle_test = "pytest {test}"\ntest_passed = "passed"\nsample_test = "t.py"\nsource = ["src/**"]\n'
+LETTER = (
+    'check = "make test"\nsingle_test = "pytest {test}"\ntest_passed = "passed"\nsample_test = "t.py"\n'
+    'source = ["src/**"]\n'
+)
 IDLE = '[idle]\nafter = "20m"\nusd = 2.5\nslots = 3\npower = "any"\nquota_left = 10\n'
-CLAUDE_MODELS = '{"type":"system"}\n{"response":{"response":{"models":[{"value":"opus","supportedEffortLevels":["low","max"]},{"value":"a b"},{"value":"haiku"}]}}}\n'
-CODEX_MODELS = '{"data":[{"model":"big","isDefault":true,"supportedReasoningEfforts":[{"reasoningEffort":"high"}]},{"model":"old","hidden":true}]}'
+CLAUDE_MODELS = (
+    '{"type":"system"}\n{"response":{"response":{"models":[{"value":"opus","supportedEffortLevels":["low","max"]},'
+    '{"value":"a b"},{"value":"haiku"}]}}}\n'
+)
+CODEX_MODELS = (
+    '{"data":[{"model":"big","isDefault":true,"supportedReasoningEfforts":[{"reasoningEffort":"high"}]},'
+    '{"model":"old","hidden":true}]}'
+)

@@ -29,7 +29,9 @@ class Ran(NamedTuple):
 
 
 def interrupt(process: subprocess.Popen) -> None:
-    """Send Ctrl-C to a command once it waits. Python notices a signal that comes just before a blocking call only after that call."""
+    """Send Ctrl-C to a command once it waits. Python notices a signal that comes just before a blocking call only after
+    that call.
+    """
     end_s = time.monotonic() + 10
     with suppress(OSError):
         while Path(f"/proc/{process.pid}/stat").read_text().rpartition(") ")[2][0] in "RD" and time.monotonic() < end_s:
@@ -39,7 +41,11 @@ def interrupt(process: subprocess.Popen) -> None:
 
 def call_here(home: str | os.PathLike[str], *words: str, stdin: str = "", environ: dict[str, str] | None = None) -> Ran:
     """Call ``hivemesh`` inside this process, without terminals."""
-    streams = io.TextIOWrapper(io.BytesIO(stdin.encode())), io.TextIOWrapper(io.BytesIO()), io.TextIOWrapper(io.BytesIO())
+    streams = (
+        io.TextIOWrapper(io.BytesIO(stdin.encode())),
+        io.TextIOWrapper(io.BytesIO()),
+        io.TextIOWrapper(io.BytesIO()),
+    )
     kept = sys.argv, sys.stdin, sys.stdout, sys.stderr, dict(os.environ)
     os.environ.pop("HIVEMESH_INVITE", None)
     os.environ.update({"HIVEMESH_HOME": os.fspath(home), **(environ or {})})
@@ -65,8 +71,19 @@ def environ_of(home: str | os.PathLike[str]) -> dict[str, str]:
     return {**os.environ, "HIVEMESH_HOME": os.fspath(home), "PYTHONPATH": PYTHONPATH}
 
 
-def call_process(home: str | os.PathLike[str], *words: str, stdin: int | str = subprocess.DEVNULL, timeout_s: float = 60) -> Ran:
+def call_process(
+    home: str | os.PathLike[str], *words: str, stdin: int | str = subprocess.DEVNULL, timeout_s: float = 60
+) -> Ran:
     """Call ``hivemesh`` as a process of its own."""
     given = {"input": stdin} if isinstance(stdin, str) else {"stdin": stdin}
-    done = subprocess.run([*PROGRAM, *words], env=environ_of(home), capture_output=True, text=True, errors="replace", timeout=timeout_s, check=False, **given)  # type: ignore[call-overload]
+    done = subprocess.run(
+        [*PROGRAM, *words],
+        env=environ_of(home),
+        capture_output=True,
+        text=True,
+        errors="replace",
+        timeout=timeout_s,
+        check=False,
+        **given,
+    )  # type: ignore[call-overload]
     return Ran(done.returncode, done.stdout, done.stderr)

@@ -11,10 +11,19 @@ HOSTILE = "\x1b]52;c;cm0gLXJm\x07\x1b[2J \u202e\uffff ]]></text></pre><img src=x
 def shop_session(name: str, folder: str, at_ms: int) -> Claude:
     made = Claude(name, cwd=folder, at_ms=at_ms)
     made.title("Round prices")
-    made.prompt("Round prices half up, as the tax office wants it: 2.5 cents are 3, not 2. Größe and 価格 stay as they are.")
+    made.prompt(
+        "Round prices half up, as the tax office wants it: 2.5 cents are 3, not 2. Größe and 価格 stay as they are."
+    )
     made.result(made.call("Read", {"file_path": "shop/price.py"}), "only read")
-    made.result(made.call("Bash", {"command": "pytest -q"}), "FAILED tests/test_price.py::test_half - assert 2 == 3\n1 failed, 13 passed in 0.4s", failed=True)
-    old, new = "def cents(price):\n    return round(price * 100)\n", "def cents(price):\n    exact = Decimal(str(price)) * 100\n    return int(exact.quantize(1, ROUND_HALF_UP))\n"
+    made.result(
+        made.call("Bash", {"command": "pytest -q"}),
+        "FAILED tests/test_price.py::test_half - assert 2 == 3\n1 failed, 13 passed in 0.4s",
+        failed=True,
+    )
+    old, new = (
+        "def cents(price):\n    return round(price * 100)\n",
+        "def cents(price):\n    exact = Decimal(str(price)) * 100\n    return int(exact.quantize(1, ROUND_HALF_UP))\n",
+    )
     made.result(made.call("Edit", {"file_path": "shop/price.py", "old_string": old, "new_string": new}))
     made.result(made.call("Bash", {"command": f"API_KEY={KEY} pytest -q"}), f"using {KEY}\n14 passed in 0.4s")
     made.result(made.call("Bash", {"command": "cat notes.txt"}), HOSTILE)

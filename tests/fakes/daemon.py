@@ -16,16 +16,18 @@ from typing import Any
 import trio
 
 from mesh.base.errors import MeshError
-from node.control.call import Call
-from node.control.server import VerbHandler, open_control_socket, run_control
-from node.home.lock import choose_control_address, lock_home, make_home
-from node.home.paths import Home
+from node.base.home.lock import choose_control_address, lock_home, make_home
+from node.base.home.paths import Home
+from node.base.operations.call import Call
+from node.base.operations.server import OperationHandler, open_control_socket, run_control
 
 
 class FakeDaemon:
     """Answers verbs by script and remembers what it was asked."""
 
-    def __init__(self, home: Home, script: Mapping[str, Any], *, refuses: Mapping[str, MeshError] | None = None) -> None:
+    def __init__(
+        self, home: Home, script: Mapping[str, Any], *, refuses: Mapping[str, MeshError] | None = None
+    ) -> None:
         self.home = home
         self.asked: list[tuple[str, dict[str, object]]] = []
         self.cancelled: list[str] = []
@@ -38,16 +40,16 @@ class FakeDaemon:
         self._token: trio.lowlevel.TrioToken | None = None
         self._scope = trio.CancelScope()
 
-    def _scripted(self, answer: Any) -> VerbHandler:
+    def _scripted(self, answer: Any) -> OperationHandler:
         async def handler(call: Call) -> object:
-            self.asked.append((call.verb, dict(call.args)))
+            self.asked.append((call.operation, dict(call.args)))
             if isinstance(answer, MeshError):
                 raise answer
             if callable(answer):
                 try:
                     return await answer(call)
                 except trio.Cancelled:
-                    self.cancelled.append(call.verb)
+                    self.cancelled.append(call.operation)
                     raise
             return answer
 
@@ -58,8 +60,8 @@ class FakeDaemon:
         return {}
 
     def _admit(self, call: Call) -> None:
-        if call.verb in self._refuses:
-            raise self._refuses[call.verb]
+        if call.operation in self._refuses:
+            raise self._refuses[call.operation]
 
     def _run(self) -> None:
         make_home(self.home)
@@ -79,7 +81,9 @@ class FakeDaemon:
         assert self._ready.wait(10), "the fake daemon did not start"
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
         assert self._token is not None
         with contextlib.suppress(trio.RunFinishedError):
             self._token.run_sync_soon(self._scope.cancel)

@@ -27,7 +27,9 @@ def no(subject: str, times: int = 1, **fields) -> list[Evidence]:
 def decided(*answers: list[Evidence]) -> list[OwnDecision]:
     """Store answers one after the other."""
     pieces = (piece for group in answers for piece in group)
-    return _through_store([replace(piece, source_id=number.to_bytes(16), at_ms=number) for number, piece in enumerate(pieces, 1)])
+    return _through_store(
+        [replace(piece, source_id=number.to_bytes(16), at_ms=number) for number, piece in enumerate(pieces, 1)]
+    )
 
 
 def stored(observations: Iterable[Observation]) -> list[OwnDecision]:
@@ -35,6 +37,13 @@ def stored(observations: Iterable[Observation]) -> list[OwnDecision]:
 
 
 def _through_store(evidence: list[Evidence]) -> list[OwnDecision]:
-    with tempfile.TemporaryDirectory() as folder, closing(Database(Path(folder, "hive.db"), store.SCHEMA, durable=False)) as database:
-        database.write_now(lambda connection: store.add_evidence(connection, evidence, max((piece.at_ms for piece in evidence), default=0)))
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        closing(Database(Path(folder, "hive.db"), store.SCHEMA, durable=False)) as database,
+    ):
+        database.write_now(
+            lambda connection: store.add_evidence(
+                connection, evidence, max((piece.at_ms for piece in evidence), default=0)
+            )
+        )
         return database.read(lambda connection: store.decisions(connection, None, None, 0))

@@ -7,7 +7,11 @@ import stat
 import subprocess
 from pathlib import Path
 
-_WHO = {f"GIT_{who}_{what}": value for who in ("AUTHOR", "COMMITTER") for what, value in (("NAME", "t"), ("EMAIL", "t@example.invalid"))}
+_WHO = {
+    f"GIT_{who}_{what}": value
+    for who in ("AUTHOR", "COMMITTER")
+    for what, value in (("NAME", "t"), ("EMAIL", "t@example.invalid"))
+}
 _MAKE = r"""
 git init -q -b main .; mkdir src docs
 printf '.env\nbuild/\n*.o\nlocal/\n' > .gitignore
@@ -20,12 +24,14 @@ echo two >> src/both.c; rm src/deleted.c; git rm -q src/removed.c; chmod 755 src
 echo later > src/intended.c; git add -N src/intended.c
 mkdir -p docs/drafts/empty build local; printf 'a\r\nb\0' > docs/drafts/plan.md; chmod 700 docs/drafts; ln -s ../src docs/sources
 echo KEY=1 > .env; chmod 600 .env; echo mine > local/notes
-"""
+"""  # noqa: E501
 
 
 def shell(folder: Path, script: str) -> str:
     """Run shell commands in a folder, and return what they print."""
-    done = subprocess.run(["sh", "-ec", script], cwd=folder, env={**os.environ, **_WHO}, capture_output=True, check=False)
+    done = subprocess.run(
+        ["sh", "-ec", script], cwd=folder, env={**os.environ, **_WHO}, capture_output=True, check=False
+    )
     assert not done.returncode, done.stderr
     return os.fsdecode(done.stdout)
 
@@ -44,6 +50,11 @@ def picture(top: Path) -> dict[str, object]:
         folders[:] = [name for name in folders if name not in (".git", "build")]
         for path in (Path(folder, name) for name in (*folders, *names) if name != ".git"):
             mode = path.lstat().st_mode
-            found[str(path.relative_to(top))] = (oct(mode), os.readlink(path) if stat.S_ISLNK(mode) else path.read_bytes() if stat.S_ISREG(mode) else None)
-    found["git"] = shell(top, "git ls-files -s; git status -sb; git for-each-ref refs/heads; git stash list --format='%H %gs' | sort").split("\n")
+            found[str(path.relative_to(top))] = (
+                oct(mode),
+                os.readlink(path) if stat.S_ISLNK(mode) else path.read_bytes() if stat.S_ISREG(mode) else None,
+            )
+    found["git"] = shell(
+        top, "git ls-files -s; git status -sb; git for-each-ref refs/heads; git stash list --format='%H %gs' | sort"
+    ).split("\n")
     return found

@@ -1,8 +1,8 @@
 """A program that asks as Claude Code does: it reports the call, draws its dialog, and only then reports the prompt.
 
-Run it by the name ``claude`` with a folder and the hook's command line. A file ``ask`` in the folder starts the call, and until then
-it reads no keys if there is a file ``deaf``. The first key that it reads at the dialog goes to the file ``answer``.
-Between its report (file ``reported``) and the dialog it waits for a file ``draw``.
+Run it by the name ``claude`` with a folder and the hook's command line. A file ``ask`` in the folder starts the call,
+and until then it reads no keys if there is a file ``deaf``. The first key that it reads at the dialog goes to the file
+``answer``. Between its report (file ``reported``) and the dialog it waits for a file ``draw``.
 """
 
 import json
@@ -16,9 +16,20 @@ from pathlib import Path
 
 def main(folder: Path, words: list[str]) -> None:
     def hook(event: str) -> subprocess.Popen[bytes]:
-        fields = {"session_id": f"session-{os.getpid()}", "cwd": str(folder), "tool_name": "Bash", "tool_input": {"command": "make"}, "tool_use_id": "1"}
+        fields = {
+            "session_id": f"session-{os.getpid()}",
+            "cwd": str(folder),
+            "tool_name": "Bash",
+            "tool_input": {"command": "make"},
+            "tool_use_id": "1",
+        }
         command = [event if word == "EVENT" else word for word in words]
-        started = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, env={**os.environ, "CLAUDE_CODE_ENTRYPOINT": "cli"})
+        started = subprocess.Popen(
+            command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            env={**os.environ, "CLAUDE_CODE_ENTRYPOINT": "cli"},
+        )
         with started.stdin as pipe:
             pipe.write(json.dumps(fields).encode())
         return started

@@ -26,70 +26,192 @@ from tests.process.nodes import NEAR_S
 
 NOW_S = 1_790_000_000.0
 OPTIONS = Options(parse_prefix("", {}), "shell", True, False, 300)
-LABELS = {"open": "open", "show": "read the conversation", "say": "say", "compact": "compact", "diff": "diff", "move": "move", "rename": "rename", "restart": "restart", "kill": "end", "rm": "remove"}
+LABELS = {
+    "open": "open",
+    "show": "read the conversation",
+    "say": "say",
+    "compact": "compact",
+    "diff": "diff",
+    "move": "move",
+    "rename": "rename",
+    "restart": "restart",
+    "kill": "end",
+    "rm": "remove",
+}
 
 
 def ago(seconds: float) -> str | None:
     return rfc3339(int((NOW_S - seconds) * 1000))
 
 
-def row(name: str, status: str = "working", machine: str = "laptop", *, terminal: bool = True, since_s: float = 300, **more: Any) -> dict[str, Any]:
+def row(
+    name: str,
+    status: str = "working",
+    machine: str = "laptop",
+    *,
+    terminal: bool = True,
+    since_s: float = 300,
+    **more: Any,
+) -> dict[str, Any]:
     """Make a row of ``fleet``; ``refused`` gives reasons by action."""
     refused = more.pop("refused", {})
     labels = {do: label for do, label in LABELS.items() if terminal or do in ("open", "show", "say", "move")}
     labels |= {"allow": "allow", "deny": "deny"} if status == "needs_you" else {}
     return {
-        "node": f"{machine}-id", "name": machine, "session": f"session-{name}", "agent": "claude", "project": "shop", "title": None if terminal else name,
-        "cwd": "/home/ana/shop", "branch": "main", "model": "claude-opus-4-5", "status": status, "since": ago(since_s), "waiting_for": None,
-        "doing": None, "last_words": None, "last_active": ago(since_s), "subagents": [], "subagents_omitted": 0,
-        "tokens": {"input": 12_000, "output": 3_400, "cache_read": 1_200_000, "cache_write": None}, "cost_usd": 1.5, "context_pct": 42, "limit": None,
-        "health": [], "task": None, "age_s": 0, "stale": False, "terminal": f"terminal-{name}" if terminal else None,
-        "terminal_name": name if terminal else None, "attached": 0 if terminal else None, "parent": None, "git": None,
-        "actions": [{"do": do, "label": label, "needs": None, "refused": refused.get(do)} for do, label in labels.items()],
-    } | more  # fmt: skip
+        "node": f"{machine}-id",
+        "name": machine,
+        "session": f"session-{name}",
+        "agent": "claude",
+        "project": "shop",
+        "title": None if terminal else name,
+        "cwd": "/home/ana/shop",
+        "branch": "main",
+        "model": "claude-opus-4-5",
+        "status": status,
+        "since": ago(since_s),
+        "waiting_for": None,
+        "doing": None,
+        "last_words": None,
+        "last_active": ago(since_s),
+        "subagents": [],
+        "subagents_omitted": 0,
+        "tokens": {"input": 12_000, "output": 3_400, "cache_read": 1_200_000, "cache_write": None},
+        "cost_usd": 1.5,
+        "context_pct": 42,
+        "limit": None,
+        "health": [],
+        "task": None,
+        "age_s": 0,
+        "stale": False,
+        "terminal": f"terminal-{name}" if terminal else None,
+        "terminal_name": name if terminal else None,
+        "attached": 0 if terminal else None,
+        "parent": None,
+        "git": None,
+        "actions": [
+            {"do": do, "label": label, "needs": None, "refused": refused.get(do)} for do, label in labels.items()
+        ],
+    } | more
 
 
 def subagent(name: str, parent: str | None = None, status: str = "working", since_s: float = 90) -> dict[str, Any]:
-    return {"id": name, "parent": parent, "kind": "Explore", "title": name, "status": status, "since": ago(since_s), "doing": "Grep: limit"}
+    return {
+        "id": name,
+        "parent": parent,
+        "kind": "Explore",
+        "title": name,
+        "status": status,
+        "since": ago(since_s),
+        "doing": "Grep: limit",
+    }
 
 
 def item(of: Mapping[str, Any], command: str, **more: Any) -> dict[str, Any]:
     """Make the inbox item of a session."""
     return {
-        "id": f"item-{command[:20]}", "node": of["node"], "name": of["name"], "kind": "permission", "session": of["session"], "task": None,
-        "what": "claude in shop asks to run", "command": command, "digest": f"digest-{command[:20]}", "advice": None, "since": ago(120),
-        "complete": True, "can_answer": True, "form": "command", "cwd": of["cwd"], "why": None, "how": None,
-    } | more  # fmt: skip
+        "id": f"item-{command[:20]}",
+        "node": of["node"],
+        "name": of["name"],
+        "kind": "permission",
+        "session": of["session"],
+        "task": None,
+        "what": "claude in shop asks to run",
+        "command": command,
+        "digest": f"digest-{command[:20]}",
+        "advice": None,
+        "since": ago(120),
+        "complete": True,
+        "can_answer": True,
+        "form": "command",
+        "cwd": of["cwd"],
+        "why": None,
+        "how": None,
+    } | more
 
 
 def task(command: str, state: str = "running", **more: Any) -> dict[str, Any]:
     return {
-        "task": f"task-{command}", "attempt": 1, "node": "mini-id", "name": "mini", "state": state, "argv": command.split(), "prompt": None, "exit_code": None,
-        "created_at": ago(70), "started_at": ago(65), "ended_at": None if state == "running" else ago(20), "output_bytes": 0, "result": None, "transitions": [],
-    } | more  # fmt: skip
+        "task": f"task-{command}",
+        "attempt": 1,
+        "node": "mini-id",
+        "name": "mini",
+        "state": state,
+        "argv": command.split(),
+        "prompt": None,
+        "exit_code": None,
+        "created_at": ago(70),
+        "started_at": ago(65),
+        "ended_at": None if state == "running" else ago(20),
+        "output_bytes": 0,
+        "result": None,
+        "transitions": [],
+    } | more
 
 
 def git(branch: str, **counts: int) -> dict[str, Any]:
-    return {"branch": branch, "ahead": None, "behind": None, "changed": 0, "untracked": 0, "conflicts": 0, "at": ago(1)} | counts
+    return {
+        "branch": branch,
+        "ahead": None,
+        "behind": None,
+        "changed": 0,
+        "untracked": 0,
+        "conflicts": 0,
+        "at": ago(1),
+    } | counts
 
 
-def state_of(*rows: dict[str, Any], inbox: tuple[dict[str, Any], ...] = (), tasks: tuple[dict[str, Any], ...] = ()) -> FleetState:
-    peers = [{"node": f"{name}-id", "name": name, "mine": True, "state": "live", "rtt_ms": rtt_ms} for name, rtt_ms in (("mini", 12.3), ("gpu", None))]
+def state_of(
+    *rows: dict[str, Any], inbox: tuple[dict[str, Any], ...] = (), tasks: tuple[dict[str, Any], ...] = ()
+) -> FleetState:
+    peers = [
+        {"node": f"{name}-id", "name": name, "mine": True, "state": "live", "rtt_ms": rtt_ms}
+        for name, rtt_ms in (("mini", 12.3), ("gpu", None))
+    ]
     return FleetState({"id": "laptop-id", "name": "laptop"}, list(rows), list(inbox), list(tasks), peers)
 
 
 def sample() -> FleetState:
     """Make the fleet of an afternoon."""
-    asking = row("migrate", "needs_you", "mini", since_s=125, title="Move orders to the new schema", git=git("orders-v2", ahead=2, behind=1, changed=3, untracked=1))
+    asking = row(
+        "migrate",
+        "needs_you",
+        "mini",
+        since_s=125,
+        title="Move orders to the new schema",
+        git=git("orders-v2", ahead=2, behind=1, changed=3, untracked=1),
+    )
     tree = [subagent("find callers"), subagent("read tests", "find callers"), subagent("check docs", status="ended")]
-    unknown = {"session": None, "agent": "shell", "model": None, "cost_usd": None, "context_pct": None, "tokens": {"input": None}}
+    unknown = {
+        "session": None,
+        "agent": "shell",
+        "model": None,
+        "cost_usd": None,
+        "context_pct": None,
+        "tokens": {"input": None},
+    }
     return state_of(
         asking,
-        row("api", subagents=tree, doing="Edit: auth/limit.py", git=git("rate-limit", changed=2), title="Rate limit the login"),
+        row(
+            "api",
+            subagents=tree,
+            doing="Edit: auth/limit.py",
+            git=git("rate-limit", changed=2),
+            title="Rate limit the login",
+        ),
         row("logs", "unknown", since_s=7300, **unknown),
-        row("Explain the checkout flow", "your_turn", "mini", terminal=False, agent="codex", model="gpt-5-codex", last_words="It has three steps."),
+        row(
+            "Explain the checkout flow",
+            "your_turn",
+            "mini",
+            terminal=False,
+            agent="codex",
+            model="gpt-5-codex",
+            last_words="It has three steps.",
+        ),
         row("train", "working", "gpu", project="vision", stale=True, age_s=400, since_s=90_000),
-        row("docs", "ended", project="website", refused={"say": "its agent has ended", "kill": "its program has ended"}),
+        row(
+            "docs", "ended", project="website", refused={"say": "its agent has ended", "kill": "its program has ended"}
+        ),
         inbox=(item(asking, "psql shop -f migrations/0042_orders.sql"),),
         tasks=(task("pytest -q"), task("make lint", "failed", exit_code=2)),
     )
@@ -121,7 +243,12 @@ class RecordingClient(NodeClient):
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
         self.endless = {"terminal.view", "logs", "move"}
-        self.answers: dict[str, Any] = {"job.list": {"jobs": []}, "tasks": lambda _: state.tasks, "peers": lambda _: state.peers, "hold.status": lambda _: {"holds": state.holds}}
+        self.answers: dict[str, Any] = {
+            "job.list": {"jobs": []},
+            "tasks": lambda _: state.tasks,
+            "peers": lambda _: state.peers,
+            "hold.status": lambda _: {"holds": state.holds},
+        }
 
     @asynccontextmanager
     async def open(self, verb: str, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Any]:
@@ -164,7 +291,11 @@ async def shows(app: FleetApp, *texts: str) -> None:
 async def press(app: FleetApp, *keys: str) -> None:
     """Send keys as a terminal does, all at once, and wait until every widget has handled them."""
     for key in keys:
-        app.post_message(events.Key(_character_to_key(key), key) if len(key) == 1 else events.Key(key, {"space": " ", "enter": "\r"}.get(key)))
+        app.post_message(
+            events.Key(_character_to_key(key), key)
+            if len(key) == 1
+            else events.Key(key, {"space": " ", "enter": "\r"}.get(key))
+        )
     for _ in range(3):
         await Pilot(app)._wait_for_screen(NEAR_S)
 

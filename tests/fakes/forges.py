@@ -1,8 +1,9 @@
-"""Two forges with the same handles for tests: a real private Gitea on loopback, and a stand-in for GitHub behind a ``gh`` on PATH.
+"""Two forges with the same handles for tests: a real private Gitea on loopback, and a stand-in for GitHub behind a
+``gh`` on PATH.
 
-The stand-in answers in the forms of GitHub's REST interface, on a Unix socket. The real ``gh`` can be pointed at that socket too.
-Its repositories are reached by the ``ssh`` beside that ``gh``, which runs git's command here.
-Both have the accounts ``owner`` (the user), ``writer``, ``reader`` and ``review-bot``, which may write.
+The stand-in answers in the forms of GitHub's REST interface, on a Unix socket. The real ``gh`` can be pointed at that
+socket too. Its repositories are reached by the ``ssh`` beside that ``gh``, which runs git's command here. Both have the
+accounts ``owner`` (the user), ``writer``, ``reader`` and ``review-bot``, which may write.
 """
 
 from __future__ import annotations
@@ -36,11 +37,13 @@ from tests.process.ssh_host import SSHD
 
 PLACES = f"{Path.home()}/.cache/hivemesh-forge/bin:{os.environ.get('HIVEMESH_FORGE', '')}:{os.environ['PATH']}"
 GITEA, GH = shutil.which("gitea", path=PLACES), shutil.which("gh", path=PLACES)
-NEEDS_GITEA = [pytest.mark.soak, pytest.mark.skipif(GITEA is None, reason="gitea is not installed; see docs/TESTING.md")]
-NEEDS_GH = [pytest.mark.soak, pytest.mark.skipif(GH is None, reason="gh is not installed; see docs/TESTING.md")]
+NEEDS_GITEA = pytest.mark.skipif(GITEA is None, reason="gitea is not installed; see docs/TESTING.md")
+NEEDS_GH = pytest.mark.skipif(GH is None, reason="gh is not installed; see docs/TESTING.md")
 RIGHTS = {"owner": "admin", "writer": "write", "reader": "read", "review-bot": "write"}
 _PASSWORD = "only-for-this-test-1"
-_GIT = {"PATH": os.environ["PATH"], "GIT_CONFIG_GLOBAL": "/dev/null"} | {f"GIT_{who}_{what}": "w@example.invalid" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
+_GIT = {"PATH": os.environ["PATH"], "GIT_CONFIG_GLOBAL": "/dev/null"} | {
+    f"GIT_{who}_{what}": "w@example.invalid" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")
+}
 _FAKE_GH = """#!{python} -SE
 import socket, sys
 words = sys.argv[1:]
@@ -56,11 +59,13 @@ while target:
 sys.stdout.buffer.write(head + b"\\r\\n\\r\\n" + reply)
 status = int(head.split()[1])
 sys.exit(f"gh: Refused (HTTP {{status}})" if status >= 400 else 0)
-"""
+"""  # noqa: E501
 
 
 def run_git(folder: Path, *words: str) -> str:
-    return subprocess.run(["git", *words], cwd=folder, env=_GIT, check=True, capture_output=True, text=True).stdout.strip()
+    return subprocess.run(
+        ["git", *words], cwd=folder, env=_GIT, check=True, capture_output=True, text=True
+    ).stdout.strip()
 
 
 class Reply(NamedTuple):
@@ -84,14 +89,23 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         for name in ("bin", "real", "config"):
             (folder / name).mkdir(parents=True)
         (folder / "bin" / "gh").write_text(_FAKE_GH.format(python=os.path.realpath(sys.executable), socket=address))
-        (folder / "bin" / "ssh").write_text(f'#!/bin/sh\nfor command; do :; done\ncd {folder} && exec sh -c "${{command%%/owner/*}}${{command#*/owner/}}"\n')
+        (folder / "bin" / "ssh").write_text(
+            f"#!/bin/sh\nfor command; do :; done\ncd {folder} && exec sh -c "
+            f'"${{command%%/owner/*}}${{command#*/owner/}}"\n'
+        )
         for name in ("gh", "ssh"):
             (folder / "bin" / name).chmod(0o755)
         (folder / "config" / "config.yml").write_text(f'version: "1"\nhttp_unix_socket: {address}\n')
 
     def real_gh(self) -> dict[str, str]:
         """Return an environment in which the real ``gh`` talks only to the stand-in's socket."""
-        return {"PATH": os.path.dirname(str(GH)), "HOME": str(self.folder / "real"), "GH_CONFIG_DIR": str(self.folder / "config"), "GH_TOKEN": "none", "GH_TELEMETRY": "0"}
+        return {
+            "PATH": os.path.dirname(str(GH)),
+            "HOME": str(self.folder / "real"),
+            "GH_CONFIG_DIR": str(self.folder / "config"),
+            "GH_TOKEN": "none",
+            "GH_TELEMETRY": "0",
+        }
 
     def create(self, name: str) -> tuple[str, dict[str, str]]:
         """Make a repository; returns its address, and the git settings with which the test pushes to it."""
@@ -110,7 +124,11 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
 
     def say(self, name: str, number: int, login: str, text: str, *, review: str = "", path: str = "") -> int:
         """Add a comment, a review (``changes`` or ``approve``), or a comment on a file's first line."""
-        user = {"login": f"{login}[bot]", "id": 9, "type": "Bot"} if login.endswith("bot") else {"login": login, "id": 7, "type": "User"}
+        user = (
+            {"login": f"{login}[bot]", "id": 9, "type": "Bot"}
+            if login.endswith("bot")
+            else {"login": login, "id": 7, "type": "User"}
+        )
         more = (
             {"path": path, "line": 1, "original_line": 1, "position": 2}
             if path
@@ -118,8 +136,12 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
             if review
             else {"performed_via_github_app": None}
         )
-        where = f"pulls/{number}/comments" if path else f"pulls/{number}/reviews" if review else f"issues/{number}/comments"
-        self.lists.setdefault(f"{name}/{where}", []).append({"id": (id_ := next(self.ids)), "user": user, "body": text, "author_association": "MEMBER", **more})
+        where = (
+            f"pulls/{number}/comments" if path else f"pulls/{number}/reviews" if review else f"issues/{number}/comments"
+        )
+        self.lists.setdefault(f"{name}/{where}", []).append(
+            {"id": (id_ := next(self.ids)), "user": user, "body": text, "author_association": "MEMBER", **more}
+        )
         return id_
 
     def edit(self, name: str, id_: int, login: str, text: str) -> None:
@@ -130,17 +152,29 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
 
     def set_check(self, name: str, commit: str, context: str, state: str, words: str = "") -> None:
         run = {"id": next(self.ids), "name": context, "head_sha": commit, "output": {"title": None, "summary": None}}
-        run |= {"status": "in_progress", "conclusion": None} if state == "pending" else {"status": "completed", "conclusion": state}
+        run |= (
+            {"status": "in_progress", "conclusion": None}
+            if state == "pending"
+            else {"status": "completed", "conclusion": state}
+        )
         self.logs[run["id"]], key = words, f"{name}/commits/{commit}/check-runs"
         self.lists[key] = [*(one for one in self.lists.get(key, []) if one["name"] != context), run]
 
     def statuses(self, name: str, commit: str) -> dict[str, tuple[str, str]]:
-        return {one["context"]: (one["state"], one["description"]) for one in self.lists.get(f"{name}/commits/{commit}/status", [])}
+        return {
+            one["context"]: (one["state"], one["description"])
+            for one in self.lists.get(f"{name}/commits/{commit}/status", [])
+        }
 
     def squash(self, name: str, number: int) -> None:
         pull, bare = self.pulls(name)[number - 1], self.bare(name)
         tree = run_git(bare, "merge-tree", "--write-tree", pull["base"]["ref"], pull["head"]["ref"])
-        run_git(bare, "update-ref", f"refs/heads/{pull['base']['ref']}", run_git(bare, "commit-tree", tree, "-p", pull["base"]["ref"], "-m", pull["title"]))
+        run_git(
+            bare,
+            "update-ref",
+            f"refs/heads/{pull['base']['ref']}",
+            run_git(bare, "commit-tree", tree, "-p", pull["base"]["ref"], "-m", pull["title"]),
+        )
         pull.update(state="closed", merged_at=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
 
     def set_state(self, name: str, number: int, state: str) -> None:
@@ -166,7 +200,11 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         if method != "GET":
             return self._change(name, f"{method} {path}", body)
         replies = {
-            "": lambda _: {"id": 1, "full_name": f"owner/{name}", "permissions": {"admin": False, "push": True, "pull": True}},
+            "": lambda _: {
+                "id": 1,
+                "full_name": f"owner/{name}",
+                "permissions": {"admin": False, "push": True, "pull": True},
+            },
             "pulls": lambda _: [one for one in self.pulls(name) if one["head"]["label"] == query["head"]],
             r"pulls/(\d+)": lambda found: self.pulls(name)[int(found[1]) - 1],
             r"(pulls|issues)/\d+/(comments|reviews)": lambda _: listed,
@@ -174,13 +212,28 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
             r"commits/\w+/check-runs": lambda _: {"total_count": len(listed), "check_runs": listed},
             r"collaborators/(.+)/permission": lambda found: {"permission": RIGHTS.get(found[1], "none")},
         }
-        return next(((200, reply(found)) for pattern, reply in replies.items() if (found := re.fullmatch(pattern, path))), (404, {"message": "Not Found"}))
+        return next(
+            ((200, reply(found)) for pattern, reply in replies.items() if (found := re.fullmatch(pattern, path))),
+            (404, {"message": "Not Found"}),
+        )
 
     def _change(self, name: str, request: str, body: dict[str, str]) -> tuple[int, object]:
         pulls = self.pulls(name)
         if request == "POST pulls":
-            ends = {end: {"ref": body[end], "label": f"owner:{body[end]}", "sha": "", "repo": {"id": 1}} for end in ("head", "base")}
-            pulls.append({"number": len(pulls) + 1, "state": "open", "title": body["title"], "body": body["body"], "merged_at": None, **ends})
+            ends = {
+                end: {"ref": body[end], "label": f"owner:{body[end]}", "sha": "", "repo": {"id": 1}}
+                for end in ("head", "base")
+            }
+            pulls.append(
+                {
+                    "number": len(pulls) + 1,
+                    "state": "open",
+                    "title": body["title"],
+                    "body": body["body"],
+                    "merged_at": None,
+                    **ends,
+                }
+            )
             return 201, self.pulls(name)[-1]
         if (found := re.fullmatch(r"PATCH pulls/(\d+)", request)) and list(body) == ["base"]:
             pulls[int(found[1]) - 1]["base"]["ref"] = body["base"]
@@ -272,7 +325,9 @@ class Gitea:
         if not review and not path:
             return int(self.api("POST", f"repos/owner/{name}/issues/{number}/comments", {"body": text}, login)["id"])
         on_line = {"event": "COMMENT", "comments": [{"path": path, "body": text, "new_position": 1}]}
-        body = on_line if path else {"event": {"changes": "REQUEST_CHANGES", "approve": "APPROVED"}[review], "body": text}
+        body = (
+            on_line if path else {"event": {"changes": "REQUEST_CHANGES", "approve": "APPROVED"}[review], "body": text}
+        )
         return int(self.api("POST", f"repos/owner/{name}/pulls/{number}/reviews", body, login)["id"])
 
     def edit(self, name: str, id_: int, login: str, text: str) -> None:
@@ -282,13 +337,22 @@ class Gitea:
         return [one["body"] for one in self.api("GET", f"repos/owner/{name}/issues/{number}/comments")]
 
     def set_check(self, name: str, commit: str, context: str, state: str, words: str = "") -> None:
-        self.api("POST", f"repos/owner/{name}/statuses/{commit}", {"context": context, "state": state, "description": words})
+        self.api(
+            "POST", f"repos/owner/{name}/statuses/{commit}", {"context": context, "state": state, "description": words}
+        )
 
     def statuses(self, name: str, commit: str) -> dict[str, tuple[str, str]]:
-        return {one["context"]: (one["status"], one["description"]) for one in self.api("GET", f"repos/owner/{name}/commits/{commit}/status")["statuses"] or []}
+        return {
+            one["context"]: (one["status"], one["description"])
+            for one in self.api("GET", f"repos/owner/{name}/commits/{commit}/status")["statuses"] or []
+        }
 
     def squash(self, name: str, number: int) -> None:
-        until("Gitea has found it mergeable", lambda: self.tries("POST", f"repos/owner/{name}/pulls/{number}/merge", {"Do": "squash"}), 120)
+        until(
+            "Gitea has found it mergeable",
+            lambda: self.tries("POST", f"repos/owner/{name}/pulls/{number}/merge", {"Do": "squash"}),
+            120,
+        )
 
     def set_state(self, name: str, number: int, state: str) -> None:
         self.api("PATCH", f"repos/owner/{name}/pulls/{number}", {"state": state})
@@ -300,25 +364,58 @@ def _basic(login: str) -> str:
 
 @contextmanager
 def open_gitea(folder: Path, *, with_keys: bool = False) -> Iterator[Gitea]:
-    """Run Gitea on loopback, with nothing that reaches out; ``with_keys`` it keeps an ``authorized_keys`` for an sshd."""
+    """Run Gitea on loopback, with nothing that reaches out; ``with_keys`` it keeps an ``authorized_keys``
+    for an sshd.
+    """
     with socket.create_server(("127.0.0.1", 0)) as free:
         gitea = Gitea(folder, free.getsockname()[1])
     folder.mkdir(parents=True)
     (folder / "app.ini").write_text(
-        f"WORK_PATH = {folder}\nI_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {gitea.port}\nROOT_URL = {gitea.url}/\n"
-        f"DISABLE_SSH = {not with_keys}\nSSH_ROOT_PATH = {folder}/ssh\nOFFLINE_MODE = true\n[database]\nDB_TYPE = sqlite3\nSQLITE_JOURNAL_MODE = WAL\nSQLITE_TIMEOUT = 60000\n[repository]\nROOT = {folder}/repositories\n"
-        "[security]\nINSTALL_LOCK = true\nPASSWORD_HASH_ALGO = pbkdf2_v1\n[cron.update_checker]\nENABLED = false\n[oauth2]\nENABLED = false\n[log]\nLEVEL = Warn\n"
+        f"WORK_PATH = {folder}\nI_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\n"
+        f"HTTP_PORT = {gitea.port}\nROOT_URL = {gitea.url}/\n"
+        f"DISABLE_SSH = {not with_keys}\nSSH_ROOT_PATH = {folder}/ssh\nOFFLINE_MODE = true\n[database]\n"
+        "DB_TYPE = sqlite3\nSQLITE_JOURNAL_MODE = WAL\nSQLITE_TIMEOUT = 60000\n[repository]\n"
+        f"ROOT = {folder}/repositories\n"
+        "[security]\nINSTALL_LOCK = true\nPASSWORD_HASH_ALGO = pbkdf2_v1\n[cron.update_checker]\nENABLED = false\n"
+        "[oauth2]\nENABLED = false\n[log]\nLEVEL = Warn\n"
     )
-    words, environ = ([str(GITEA), "--config", str(folder / "app.ini")], {"PATH": os.environ["PATH"], "HOME": str(folder), "GITEA_WORK_DIR": str(folder)})
+    words, environ = (
+        [str(GITEA), "--config", str(folder / "app.ini")],
+        {"PATH": os.environ["PATH"], "HOME": str(folder), "GITEA_WORK_DIR": str(folder)},
+    )
     subprocess.run([*words, "migrate"], env=environ, check=True, capture_output=True)
-    account = ["--username", "admin1", "--password", _PASSWORD, "--email", "admin@example.invalid", "--admin", "--must-change-password=false"]
+    account = [
+        "--username",
+        "admin1",
+        "--password",
+        _PASSWORD,
+        "--email",
+        "admin@example.invalid",
+        "--admin",
+        "--must-change-password=false",
+    ]
     subprocess.run([*words, "admin", "user", "create", *account], env=environ, check=True, capture_output=True)
-    with (folder / "out.log").open("w") as log, subprocess.Popen([*words, "web"], env=environ, cwd=folder, stdout=log, stderr=log) as server:
+    with (
+        (folder / "out.log").open("w") as log,
+        subprocess.Popen([*words, "web"], env=environ, cwd=folder, stdout=log, stderr=log) as server,
+    ):
         try:
             until("Gitea answers", lambda: _is_up(gitea), 180)
             for login in RIGHTS:
-                gitea.api("POST", "admin/users", {"username": login, "email": f"{login}@example.invalid", "password": _PASSWORD, "must_change_password": False}, "admin1")
-            gitea.token = gitea.api("POST", "users/owner/tokens", {"name": "node", "scopes": ["write:repository", "write:issue"]})["sha1"]
+                gitea.api(
+                    "POST",
+                    "admin/users",
+                    {
+                        "username": login,
+                        "email": f"{login}@example.invalid",
+                        "password": _PASSWORD,
+                        "must_change_password": False,
+                    },
+                    "admin1",
+                )
+            gitea.token = gitea.api(
+                "POST", "users/owner/tokens", {"name": "node", "scopes": ["write:repository", "write:issue"]}
+            )["sha1"]
             (folder / "token").touch(0o600)
             (folder / "token").write_text(gitea.token + "\n")
             yield gitea
@@ -338,11 +435,15 @@ def open_sshd(gitea: Gitea) -> Iterator[tuple[int, str]]:
         port = free.getsockname()[1]
     (folder / "known").write_text(f"[127.0.0.1]:{port} {(folder / 'host.pub').read_text()}")
     (folder / "config").write_text(
-        f"ListenAddress 127.0.0.1:{port}\nHostKey {folder}/host\nAuthorizedKeysFile {folder}/authorized_keys\nStrictModes no\nUsePAM no\nPasswordAuthentication no\nPidFile none\n"
+        f"ListenAddress 127.0.0.1:{port}\nHostKey {folder}/host\nAuthorizedKeysFile {folder}/authorized_keys\n"
+        "StrictModes no\nUsePAM no\nPasswordAuthentication no\nPidFile none\n"
     )
     if os.getuid() == 0:
         Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)
-    with (folder / "log").open("w") as log, subprocess.Popen([str(SSHD), "-D", "-e", "-f", folder / "config"], stderr=log) as server:
+    with (
+        (folder / "log").open("w") as log,
+        subprocess.Popen([str(SSHD), "-D", "-e", "-f", folder / "config"], stderr=log) as server,
+    ):
         try:
             until("sshd listens", lambda: "listening" in (folder / "log").read_text(), 60)
             yield (port, f"ssh -F none -i {folder}/user -o IdentitiesOnly=yes -o UserKnownHostsFile={folder}/known")
@@ -357,7 +458,9 @@ def _is_up(gitea: Gitea) -> bool:
 
 
 def publish(forge: GitHubStandIn | Gitea, top: Path, name: str) -> list[str]:
-    """Make a repository on a forge, and push a local one to it as its ``main``; returns the options with which a person's git reaches it."""
+    """Make a repository on a forge, and push a local one to it as its ``main``; returns the options with which a
+    person's git reaches it.
+    """
     address, settings = forge.create(name)
     options = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
     run_git(top, "branch", "-M", "main")

@@ -6,9 +6,9 @@ import os
 import subprocess
 from pathlib import Path
 
-from node.gate.call import input_for
-from node.gate.check import check_call
-from node.gate.compiled import read_compiled, write_compiled
+from node.hooks.gate.call import input_for
+from node.hooks.gate.check import check_call
+from node.hooks.gate.compiled import read_compiled, write_compiled
 
 
 class Gate:
@@ -28,7 +28,9 @@ class Gate:
     def git(self, *words: str) -> str:
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.home), "GIT_CONFIG_NOSYSTEM": "1"}
         argv = ["git", "-c", "user.name=Ana", "-c", "user.email=ana@example.org", *words]
-        return subprocess.run(argv, cwd=self.shop, env=environment, check=True, capture_output=True, text=True).stdout.strip()
+        return subprocess.run(
+            argv, cwd=self.shop, env=environment, check=True, capture_output=True, text=True
+        ).stdout.strip()
 
     def write(self, content: str | bytes, name: str = ".hivemesh/rules") -> Path:
         path = self.shop / name
@@ -40,10 +42,21 @@ class Gate:
         self.git("add", "-A")
         self.git("commit", "-q", "--allow-empty", "-m", "change")
 
-    def check(self, subject, tool: str = "Bash", *, cwd=None, session: str = "s1", agent: str = "claude", **options) -> dict:
+    def check(
+        self, subject, tool: str = "Bash", *, cwd=None, session: str = "s1", agent: str = "claude", **options
+    ) -> dict:
         given = input_for(tool, subject) if isinstance(subject, str) else subject
         folder = str(cwd or self.shop)
-        return check_call(self.dir, read_compiled(self.dir), agent=agent, session=session, cwd=folder, tool=tool, tool_input=given, **options)
+        return check_call(
+            self.dir,
+            read_compiled(self.dir),
+            agent=agent,
+            session=session,
+            cwd=folder,
+            tool=tool,
+            tool_input=given,
+            **options,
+        )
 
     def verdict(self, subject, tool: str = "Bash", **options) -> str:
         return self.check(subject, tool, **options)["verdict"]

@@ -12,7 +12,9 @@ def later(now: Now, ms: int) -> Now:
     return replace(now, wall_ms=now.wall_ms + ms)
 
 
-def attempt(token: str, project: str = "p", scope: str = "project.query", question: str = "q", remote: str = "10.0.0.1") -> AccessAttempt:
+def attempt(
+    token: str, project: str = "p", scope: str = "project.query", question: str = "q", remote: str = "10.0.0.1"
+) -> AccessAttempt:
     return AccessAttempt(open_untrusted(f"Bearer {token}"), project, scope, question, remote)
 
 

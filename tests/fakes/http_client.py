@@ -52,13 +52,17 @@ class Client(NamedTuple):
         given |= {} if body is None else {"Content-Type": "application/json"}
         given |= {name.replace("_", "-"): value for name, value in headers.items()}
         with closing(http.client.HTTPConnection(self.api, timeout=TIME_S)) as connection:
-            connection.request(method, path, body if body is None or isinstance(body, bytes) else json.dumps(body), given)
+            connection.request(
+                method, path, body if body is None or isinstance(body, bytes) else json.dumps(body), given
+            )
             with connection.getresponse() as response:
                 yield response
 
     def request(self, method: str, path: str, body: object = None, **headers: str) -> Reply:
         with self.open(method, path, body, **headers) as response:
-            return Reply(response.status, {name.lower(): value for name, value in response.getheaders()}, response.read())
+            return Reply(
+                response.status, {name.lower(): value for name, value in response.getheaders()}, response.read()
+            )
 
     def get(self, path: str) -> Any:
         reply = self.request("GET", path)

@@ -15,9 +15,23 @@ from query.search.question import question_untrusted
 
 def git(folder: Path, *words: str, stdin: bytes = b"") -> str:
     """Run git without the user's configuration."""
-    command = ["git", "-c", "user.name=t", "-c", "user.email=t@example.test", "-c", "gc.auto=0", "-c", "maintenance.auto=false"]
+    command = [
+        "git",
+        "-c",
+        "user.name=t",
+        "-c",
+        "user.email=t@example.test",
+        "-c",
+        "gc.auto=0",
+        "-c",
+        "maintenance.auto=false",
+    ]
     environ = {"PATH": os.environ["PATH"], "GIT_CONFIG_NOSYSTEM": "1"}
-    return subprocess.run([*command, *words], cwd=folder, env=environ, input=stdin, check=True, capture_output=True).stdout.decode().strip()
+    return (
+        subprocess.run([*command, *words], cwd=folder, env=environ, input=stdin, check=True, capture_output=True)
+        .stdout.decode()
+        .strip()
+    )
 
 
 def commit(folder: Path, files: Mapping[str, str | bytes | None]) -> str:
@@ -43,6 +57,9 @@ def search(path: str | Path, question: str) -> list[Any]:
 
 def rows(path: str | Path) -> list[Any]:
     """Return all spans in the order of their ids, without the ids."""
-    statement = "SELECT path, sha, kind, heading, trail, b0, b1, l0, l1, sha256, prior, text FROM span JOIN blob ON blob.id = blob ORDER BY span.id"
+    statement = (
+        "SELECT path, sha, kind, heading, trail, b0, b1, l0, l1, sha256, prior, text FROM span JOIN blob ON blob.id = "
+        "blob ORDER BY span.id"
+    )
     with closing(Index(Path(path))) as index:
         return index.read(lambda connection: list(connection.execute(statement)))

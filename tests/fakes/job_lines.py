@@ -9,11 +9,11 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from node.jobs.line.base import take_base
-from node.jobs.line.line import Line
+from node.base.git.command import Git
+from node.jobs.branch.base import take_base
+from node.jobs.branch.branch import JobBranch
 from node.jobs.state.actions import Inspect, Merge, MoveLine
 from node.jobs.state.events import Done, Inspected, Merged
-from node.tasks.git.command import Git
 from tests.fakes.trees import ENVIRON, git
 
 JOB = "j" * 26
@@ -45,25 +45,40 @@ def make_context(folder: Path):
 class JobLine:
     """A line and its end."""
 
-    def __init__(self, line: Line) -> None:
+    def __init__(self, line: JobBranch) -> None:
         self.line, self.top, self.end = line, Path(line.base.top), line.base.commit
 
     @classmethod
     async def start(cls, top: Path, folder: Path, job: str = JOB, setup_yes: bool = False) -> JobLine:
         context = make_context(folder)
-        return cls(Line(context, job, (await take_base(context, job, top, yes=True, setup_yes=setup_yes)).base))
+        return cls(JobBranch(context, job, (await take_base(context, job, top, yes=True, setup_yes=setup_yes)).base))
 
     def result(self, files: Files, on: str = "") -> str:
         """Write a commit that no ref reaches, as the result of a task."""
-        script = b"commit refs/result\ncommitter Agent <agent@example.invalid> %d +0000\ndata 4\nwork\nfrom %s\n" % (time.time(), (on or self.end).encode())
+        script = b"commit refs/result\ncommitter Agent <agent@example.invalid> %d +0000\ndata 4\nwork\nfrom %s\n" % (
+            time.time(),
+            (on or self.end).encode(),
+        )
         for path, content in files.items():
             if content is None:
                 script += b"D %s\n" % os.fsencode(path)
             else:
                 data = content if isinstance(content, bytes) else str(content).encode()
-                script += b"M %s inline %s\ndata %d\n%s\n" % (b"120000" if isinstance(content, Path) else b"100644", os.fsencode(path), len(data), data)
+                script += b"M %s inline %s\ndata %d\n%s\n" % (
+                    b"120000" if isinstance(content, Path) else b"100644",
+                    os.fsencode(path),
+                    len(data),
+                    data,
+                )
         script = script.replace(b"refs/result\n", b"refs/result\nmark :1\n", 1) + b"\nget-mark :1\nreset refs/result\n"
-        done = subprocess.run(["git", "-c", "core.hooksPath=/dev/null", "fast-import", "--quiet"], cwd=self.top, env=ENVIRON, input=script, capture_output=True, check=True)
+        done = subprocess.run(
+            ["git", "-c", "core.hooksPath=/dev/null", "fast-import", "--quiet"],
+            cwd=self.top,
+            env=ENVIRON,
+            input=script,
+            capture_output=True,
+            check=True,
+        )
         return done.stdout.decode().strip()
 
     async def inspect(self, files: Files, **rights) -> Inspected:
@@ -72,7 +87,9 @@ class JobLine:
         return found
 
     async def merge(self, files: Files, *, old: str = "", message: str = "A step", **more) -> Merged:
-        found = await self.line.perform(Merge(id="m", onto=self.end, old=old or self.end, new=self.result(files, old), message=message, **more))
+        found = await self.line.perform(
+            Merge(id="m", onto=self.end, old=old or self.end, new=self.result(files, old), message=message, **more)
+        )
         assert isinstance(found, Merged), found
         return found
 

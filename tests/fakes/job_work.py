@@ -1,4 +1,6 @@
-"""The work of jobs on machines in one process, without an engine: real tasks, sandboxes and git, with scripted agents."""
+"""The work of jobs on machines in one process, without an engine: real tasks, sandboxes and git, with
+scripted agents.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +16,15 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused
+from node.base.config.model_endpoint import Endpoint
+from node.base.config.run_settings import RunSettings
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.ports import JobSite, WorkSettings
 from node.jobs.work.work import Work
-from node.learning.model.endpoint import Endpoint
-from node.tasks.api import Tasks
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import probe_sandbox
-from node.tasks.policy.settings import RunSettings
+from node.tasks.service import Tasks
 from tests.fakes.machines import FAST, Fleet, Machine
 from tests.fakes.trees import git, make_repository
 from tests.process.jobs import NAMES, JobModels, job_models, kill_tasks, with_agents
@@ -102,7 +104,13 @@ async def eventually(true: Callable[[], Any]) -> Any:
 
 @asynccontextmanager
 async def open_site(
-    folder: Path, machines: int = 1, *, files: dict[str, str] | None = None, agents: Sequence[str] = ("claude", "codex"), real: bool = False, sandbox: bool = True
+    folder: Path,
+    machines: int = 1,
+    *,
+    files: dict[str, str] | None = None,
+    agents: Sequence[str] = ("claude", "codex"),
+    real: bool = False,
+    sandbox: bool = True,
 ) -> AsyncIterator[Site]:
     """Start machines with the default settings, but for ``runs = "mine"`` on all but the first."""
     fleet = Fleet(folder)
@@ -113,14 +121,29 @@ async def open_site(
         pytest.skip(_found[0].reason)
     with job_models() as models:
         for machine in made:
-            machine.settings = RunSettings(runs="ask" if machine is made[0] else "mine", network_allow=(models.address,))
-            machine.environment = with_agents(machine.environment | {"HOME": str(folder / "user")}, folder / f"{machine.name}-bin", models, agents, real=real)
+            machine.settings = RunSettings(
+                runs="ask" if machine is made[0] else "mine", network_allow=(models.address,)
+            )
+            machine.environment = with_agents(
+                machine.environment | {"HOME": str(folder / "user")},
+                folder / f"{machine.name}-bin",
+                models,
+                agents,
+                real=real,
+            )
             machine.sandbox = _found[0] if sandbox else machine.sandbox
         try:
             async with AsyncExitStack() as stack:
                 tasks = [await stack.enter_async_context(machine.up()) for machine in made]
                 async with trio.open_nursery() as nursery:
-                    yield Site(fleet, made, tasks, models, make_repository(folder / "shop", files or {"a.txt": "one\n"}), nursery)
+                    yield Site(
+                        fleet,
+                        made,
+                        tasks,
+                        models,
+                        make_repository(folder / "shop", files or {"a.txt": "one\n"}),
+                        nursery,
+                    )
                     nursery.cancel_scope.cancel()
         finally:
             for machine in made:

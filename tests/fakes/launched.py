@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.system.open_at import open_folder
+from node.base.system.open_at import open_folder
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import Sandbox, SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import ExecutorHandle, ExitStatus, launch, prepare_folder, read_exit
@@ -43,7 +43,9 @@ class Launched:
 
 
 async def real_sandbox(folder: Path) -> Sandbox:
-    """The sandbox of this machine; where none can be made the test is skipped, but never where ``.ci/run`` sees to it."""
+    """The sandbox of this machine; where none can be made the test is skipped, but never where ``.ci/run``
+    sees to it.
+    """
     found = await probe_sandbox(os.environ, folder, os.uname().machine)
     if not found.works and not os.environ.get("CI"):
         pytest.skip(found.reason)

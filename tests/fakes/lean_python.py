@@ -1,12 +1,20 @@
-"""Python as conda-forge and uv build it, against an old C library and old kernel headers. As a program, it is ``hivemesh`` on such a Python."""
+"""Python as conda-forge and uv build it, against an old C library and old kernel headers. As a program, it is
+``hivemesh`` on such a Python.
+"""
 
 import os
 import sys
 
 LACKING = {
-    "os": r"memfd_create|MFD_\w+|pidfd_open|P_PIDFD|PIDFD_\w+|copy_file_range|getrandom|GRND_\w+|RWF_\w+|statx|STATX_\w+|POSIX_SPAWN_CLOSEFROM",
+    "os": (
+        r"memfd_create|MFD_\w+|pidfd_open|P_PIDFD|PIDFD_\w+|copy_file_range|getrandom|GRND_\w+|RWF_\w+|statx|"
+        r"STATX_\w+|POSIX_SPAWN_CLOSEFROM"
+    ),
     "signal": r"pidfd_send_signal",
-    "socket": r"TCP_NOTSENT_LOWAT|TCP_FASTOPEN\w*|SO_REUSEPORT|SO_INCOMING_\w+|SO_BINDTOIFINDEX|IPPROTO_MPTCP|IP_BIND_ADDRESS_NO_PORT|AF_VSOCK",
+    "socket": (
+        r"TCP_NOTSENT_LOWAT|TCP_FASTOPEN\w*|SO_REUSEPORT|SO_INCOMING_\w+|SO_BINDTOIFINDEX|IPPROTO_MPTCP|"
+        r"IP_BIND_ADDRESS_NO_PORT|AF_VSOCK"
+    ),
     "select": r"EPOLLEXCLUSIVE",
     "fcntl": r"F_(ADD|GET)_SEALS|F_SEAL_\w+|F_OFD_\w+|FICLONE\w*",
 }

@@ -24,15 +24,28 @@ def node(name: str, machine: int) -> NodeId:
     return NodeId(f"{name}/{machine}".encode().ljust(16))
 
 
-def by(name: str, yes: int = 0, no: int = 0, pattern: str = "pytest *", *, machine: int = 0, days: float = 0, **more: Any) -> Contribution:
-    unit = Unit("project:app", "permission", "Bash", pattern, "approve" if yes > no else "deny", yes, no, NOW_MS - int(days * DAY_MS))
+def by(
+    name: str, yes: int = 0, no: int = 0, pattern: str = "pytest *", *, machine: int = 0, days: float = 0, **more: Any
+) -> Contribution:
+    unit = Unit(
+        "project:app",
+        "permission",
+        "Bash",
+        pattern,
+        "approve" if yes > no else "deny",
+        yes,
+        no,
+        NOW_MS - int(days * DAY_MS),
+    )
     return Contribution(node(name, machine), owner(name), b"r" * 32, 1, replace(unit, **more))
 
 
 def view_of(*parts: Contribution, machine: int = 0, now_ms: int = NOW_MS, **levels: str) -> View:
     me = Member(node("me", machine), b"", "laptop", owner("me"), "me", True, frozenset(), "live", None, True, (), None)
     view = View(lambda: me, lambda: now_ms, lambda person: person.decode().strip())
-    view.trust = {owner(name): Trust("normal", True) if level == "muted" else Trust(level) for name, level in levels.items()}
+    view.trust = {
+        owner(name): Trust("normal", True) if level == "muted" else Trust(level) for name, level in levels.items()
+    }
     view.replace(parts)
     return view
 

@@ -1,6 +1,7 @@
 """The process of a light session: run by an agent's name, it starts commands as its children when a test tells it to.
 
-Each line of its input is an order with a ``number``, and each line of its output the result of one. Orders run at the same time.
+Each line of its input is an order with a ``number``, and each line of its output the result of one. Orders run at the
+same time.
 """
 
 import json
@@ -18,7 +19,9 @@ printing = threading.Lock()
 
 def run(argv, stdin, environ, cwd, until=None):
     """Run a command; with ``until``, its input stays open until it has printed a line with that text."""
-    with subprocess.Popen(argv, env=os.environ | environ, cwd=cwd, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as child:
+    with subprocess.Popen(
+        argv, env=os.environ | environ, cwd=cwd, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True
+    ) as child:
         if until is None:
             out, err = child.communicate(stdin)
             return [child.returncode, out, err]

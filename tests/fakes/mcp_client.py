@@ -8,12 +8,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from node.home.paths import Home
-from node.mcp.command import server_argv
+from node.base.home.paths import Home
+from node.hooks.mcp.command import server_argv
 
 
 def call_line(number: object, tool: object, arguments: object = None, **params: object) -> bytes:
-    message = {"jsonrpc": "2.0", "id": number, "method": "tools/call", "params": {"name": tool, "arguments": arguments, **params}}
+    message = {
+        "jsonrpc": "2.0",
+        "id": number,
+        "method": "tools/call",
+        "params": {"name": tool, "arguments": arguments, **params},
+    }
     return json.dumps(message).encode()
 
 

@@ -96,10 +96,21 @@ class Mesh:
         begin_s = self.now_s if not_before_s is None else not_before_s
         end_s = (None if admin else begin_s + 90 * 86_400) if not_after_s == -1 else not_after_s
         body = CertificateBody(
-            key.public, owner.public, lineage, name, "ana" if owner is self.ana else "ben", int(roles),
-            node_id(issuer.public), self.drawn(8), begin_s, end_s, invite,
-        )  # fmt: skip
-        return issue(issuer, self.mesh, body, sign_owner(owner, self.mesh, lineage, key.public) if countersigned else None)
+            key.public,
+            owner.public,
+            lineage,
+            name,
+            "ana" if owner is self.ana else "ben",
+            int(roles),
+            node_id(issuer.public),
+            self.drawn(8),
+            begin_s,
+            end_s,
+            invite,
+        )
+        return issue(
+            issuer, self.mesh, body, sign_owner(owner, self.mesh, lineage, key.public) if countersigned else None
+        )
 
     def machine(self, name: str = "mini", *, owner: SigningKey | None = None, roles: Role = WORKING, **more) -> Machine:
         """Add a machine: its certificate stands in the control lane."""
@@ -138,6 +149,10 @@ class Mesh:
             chain = (machine.certificate, members.certificates[NodeId(issuer)].wire)
         at_s = self.now_s if now_s is None else now_s
         return Credentials(
-            machine.key, self.mesh, chain, machine.boot, counter,
+            machine.key,
+            self.mesh,
+            chain,
+            machine.boot,
+            counter,
             lambda shown: members.check_untrusted(shown, now_s=at_s, me=machine.node),
-        )  # fmt: skip
+        )

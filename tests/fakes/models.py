@@ -1,7 +1,7 @@
 """A stand-in for the model services that coding agents speak to, so that the real agents run without any.
 
-It speaks as much of two protocols as Claude Code and Codex need for a conversation with tools. What the model "decides" stands
-in the prompt, one step a line. A step is played for every tool result that came back since the prompt.
+It speaks as much of two protocols as Claude Code and Codex need for a conversation with tools. What the model "decides"
+stands in the prompt, one step a line. A step is played for every tool result that came back since the prompt.
 
     DO command                   the shell runs it
     ESCALATE command             the same; Codex asks to leave its sandbox for it
@@ -15,7 +15,8 @@ in the prompt, one step a line. A step is played for every tool result that came
     HOLD name                    the next reply waits for ``Models.release(name)``
     SAY text                     the last words (else ``done``)
 
-In a step, ``<<PATTERN>>`` stands for the group of that regular expression at its last match in the request, such as an id that the model has read.
+In a step, ``<<PATTERN>>`` stands for the group of that regular expression at its last match in the request, such as an
+id that the model has read.
 """
 
 from __future__ import annotations
@@ -42,8 +43,8 @@ class Models(ThreadingHTTPServer):
         seen: Every request: path, headers and body.
         error: HTTP status with which every request for a reply fails; 0 for none.
         failed: Number of requests that failed so.
-        quota: Used percentage and time of the reset in seconds, by window (``5h``, ``7d``), which the headers of replies state.
-            From 100 on, requests are refused.
+        quota: Used percentage and time of the reset in seconds, by window (``5h``, ``7d``), which the headers of
+            replies state. From 100 on, requests are refused.
         holding: Names of the ``HOLD`` steps that a request has reached.
         scripts: Steps for prompts that have none, by the prompt's text.
     """
@@ -133,7 +134,9 @@ def decide(turns: list[tuple[str, int]], hold: Callable[[str], None]) -> tuple[s
 
 
 def _filled(step: tuple[str, str], body: Any) -> tuple[str, str]:
-    return step[0], re.sub(r"<<(.*?\(.*?)>>", lambda found: ["", *re.findall(found[1], json.dumps(body))][-1], step[1]) if step[0] in ("MCP", "WRITE") else step[1]
+    return step[0], re.sub(
+        r"<<(.*?\(.*?)>>", lambda found: ["", *re.findall(found[1], json.dumps(body))][-1], step[1]
+    ) if step[0] in ("MCP", "WRITE") else step[1]
 
 
 def _text(content: Any) -> str:
@@ -177,7 +180,10 @@ class _Talk(BaseHTTPRequestHandler):
             self._answer({"type": "error", "error": {"type": "api_error", "message": "the service is down"}}, status)
         elif resets := [reset_s for used, reset_s in self.server.quota.values() if used >= 100]:
             kind = "rate_limit_error" if path.endswith("/messages") else "usage_limit_reached"
-            self._answer({"type": "error", "error": {"type": kind, "message": "the quota is used up", "resets_at": max(resets)}}, 429)
+            self._answer(
+                {"type": "error", "error": {"type": kind, "message": "the quota is used up", "resets_at": max(resets)}},
+                429,
+            )
         elif path.endswith("/messages"):
             self._stream(_messages(body, self.server.hold))
         elif path.endswith("/responses"):
@@ -212,7 +218,12 @@ def _quota_headers(quota: Mapping[str, tuple[int, int]]) -> dict[str, object]:
     found: dict[str, object] = {}
     for window, (used, reset_s) in sorted(quota.items(), key=lambda item: item[1]):
         claim, rank, minutes = ("five_hour", "primary", 300) if window == "5h" else ("seven_day", "secondary", 10_080)
-        claude: dict[str, object] = {f"{window}-utilization": used / 100, f"{window}-reset": reset_s, "reset": reset_s, "representative-claim": claim}
+        claude: dict[str, object] = {
+            f"{window}-utilization": used / 100,
+            f"{window}-reset": reset_s,
+            "reset": reset_s,
+            "representative-claim": claim,
+        }
         claude["status"] = "rejected" if used >= 100 else "allowed"
         codex = {"used-percent": used, "window-minutes": minutes, "reset-at": reset_s}
         found |= {f"anthropic-ratelimit-unified-{name}": value for name, value in claude.items()}
@@ -232,14 +243,28 @@ def _messages(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
     turns = []
     for message in body["messages"]:
         content = message["content"]
-        results = sum(part.get("type") == "tool_result" for part in content if isinstance(part, dict)) if isinstance(content, list) else 0
+        results = (
+            sum(part.get("type") == "tool_result" for part in content if isinstance(part, dict))
+            if isinstance(content, list)
+            else 0
+        )
         turns.append((_text(content), results))
     word, text = _filled(decide(turns, hold), body) if body.get("tools") else ("SAY", "done")
     usage = {"input_tokens": 1000, "cache_creation_input_tokens": 0, "cache_read_input_tokens": 0, "output_tokens": 1}
-    message = {"id": f"msg_{uuid.uuid4().hex}", "type": "message", "role": "assistant", "model": body["model"], "content": [], "stop_reason": None, "stop_sequence": None, "usage": usage}
+    message = {
+        "id": f"msg_{uuid.uuid4().hex}",
+        "type": "message",
+        "role": "assistant",
+        "model": body["model"],
+        "content": [],
+        "stop_reason": None,
+        "stop_sequence": None,
+        "usage": usage,
+    }
     if word != "SAY":
         name, given = _claude_call(word, text)
-        if word == "MCP" and _PLUGIN_TOOL not in (offered := json.dumps(body)) and "mcp__hivemesh__" in offered:  # A delegated task has the server without the plugin.
+        # A delegated task has the server without the plugin.
+        if word == "MCP" and _PLUGIN_TOOL not in (offered := json.dumps(body)) and "mcp__hivemesh__" in offered:
             name = name.replace(_PLUGIN_TOOL, "mcp__hivemesh__")
         block: dict[str, Any] = {"type": "tool_use", "id": f"toolu_{uuid.uuid4().hex}", "name": name, "input": {}}
         delta = {"type": "input_json_delta", "partial_json": json.dumps(given)}
@@ -251,7 +276,11 @@ def _messages(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
         {"type": "content_block_start", "index": 0, "content_block": block},
         {"type": "content_block_delta", "index": 0, "delta": delta},
         {"type": "content_block_stop", "index": 0},
-        {"type": "message_delta", "delta": {"stop_reason": "end_turn" if word == "SAY" else "tool_use", "stop_sequence": None}, "usage": {"output_tokens": 100}},
+        {
+            "type": "message_delta",
+            "delta": {"stop_reason": "end_turn" if word == "SAY" else "tool_use", "stop_sequence": None},
+            "usage": {"output_tokens": 100},
+        },
         {"type": "message_stop"},
     ]
 
@@ -271,13 +300,29 @@ def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
     else:
         content = [{"type": "output_text", "text": text, "annotations": []}]
         item = {"type": "message", "id": f"msg_{name}", "role": "assistant", "status": "completed", "content": content}
-    usage = {"input_tokens": 1000, "input_tokens_details": {"cached_tokens": 0}, "output_tokens": 100, "output_tokens_details": {"reasoning_tokens": 0}, "total_tokens": 1100}
-    response = {"id": f"resp_{name}", "object": "response", "created_at": 0, "status": "in_progress", "model": body.get("model"), "output": []}
+    usage = {
+        "input_tokens": 1000,
+        "input_tokens_details": {"cached_tokens": 0},
+        "output_tokens": 100,
+        "output_tokens_details": {"reasoning_tokens": 0},
+        "total_tokens": 1100,
+    }
+    response = {
+        "id": f"resp_{name}",
+        "object": "response",
+        "created_at": 0,
+        "status": "in_progress",
+        "model": body.get("model"),
+        "output": [],
+    }
     return [
         {"type": "response.created", "response": response},
         {"type": "response.output_item.added", "output_index": 0, "item": item},
         {"type": "response.output_item.done", "output_index": 0, "item": item},
-        {"type": "response.completed", "response": response | {"status": "completed", "output": [item], "usage": usage}},
+        {
+            "type": "response.completed",
+            "response": response | {"status": "completed", "output": [item], "usage": usage},
+        },
     ]
 
 
@@ -289,7 +334,12 @@ def _claude_call(word: str, text: str) -> tuple[str, Any]:
     if word == "MCP":
         return f"{_PLUGIN_TOOL}{first}", json.loads(rest)
     old, _, new = rest.partition(" => ")
-    task = {"description": "a part", "prompt": text.replace(" ;; ", "\n"), "subagent_type": "general-purpose", "run_in_background": True}
+    task = {
+        "description": "a part",
+        "prompt": text.replace(" ;; ", "\n"),
+        "subagent_type": "general-purpose",
+        "run_in_background": True,
+    }
     return {
         "READ": ("Read", {"file_path": text}),
         "WRITE": ("Write", {"file_path": first, "content": f"{rest}\n"}),
@@ -310,7 +360,10 @@ def _codex_call(word: str, text: str) -> tuple[str, Any]:
     question = {key: value for key, value in _question(text)["questions"][0].items() if key != "multiSelect"}
     return {
         "DO": ("exec_command", {"cmd": text}),
-        "ESCALATE": ("exec_command", {"cmd": text, "sandbox_permissions": "require_escalated", "justification": "a step"}),
+        "ESCALATE": (
+            "exec_command",
+            {"cmd": text, "sandbox_permissions": "require_escalated", "justification": "a step"},
+        ),
         "READ": ("exec_command", {"cmd": f"cat {text}"}),
         "WRITE": ("apply_patch", f"*** Begin Patch\n*** Add File: {first}\n+{rest}\n*** End Patch"),
         "EDIT": ("apply_patch", f"*** Begin Patch\n*** Update File: {first}\n@@\n-{old}\n+{new}\n*** End Patch"),
@@ -323,7 +376,9 @@ def _codex_tools(body: Any) -> dict[str, Any]:
     """Collect the tools on offer by name, each with its ``namespace``; some models get them among the input."""
     offered = [tool for part in (body, *body["input"]) for tool in part.get("tools") or []]
     found = {tool.get("name"): tool for tool in offered}
-    return found | {tool["name"]: tool | {"namespace": group["name"]} for group in offered for tool in group.get("tools", [])}
+    return found | {
+        tool["name"]: tool | {"namespace": group["name"]} for group in offered for tool in group.get("tools", [])
+    }
 
 
 def _codex_item(name: str, tools: dict[str, Any], tool: str, given: Any) -> dict[str, Any]:
@@ -331,7 +386,10 @@ def _codex_item(name: str, tools: dict[str, Any], tool: str, given: Any) -> dict
     if tools.get(short := tool.removeprefix("mcp__hivemesh__"), {}).get("namespace") == "mcp__hivemesh":
         tool = short
     elif tool == "request_user_input" and tool not in tools:
-        questions = [{"title": one["question"], "options": [option["label"] for option in one["options"]]} for one in given["questions"]]
+        questions = [
+            {"title": one["question"], "options": [option["label"] for option in one["options"]]}
+            for one in given["questions"]
+        ]
         tool, given = "request_user_input_async", {"questions": questions}
     elif tool not in tools and "exec" in tools:
         tool, given = "exec", f"const r = await tools.{tool}({json.dumps(given)}); text(r.output ?? r);"

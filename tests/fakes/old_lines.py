@@ -9,7 +9,9 @@ ASKING = {
     "claudectl relay connect mini 127.0.0.1:9": "connect mini 127.0.0.1:9",
     "claudectl relay peers": "peers",
     "relay peers": "peers",
-    'claudectl relay delegate mac-mini "run the full test suite" --cwd ~/run': "delegate mac-mini 'run the full test suite'",
+    (
+        'claudectl relay delegate mac-mini "run the full test suite" --cwd ~/run'
+    ): "delegate mac-mini 'run the full test suite'",
     "relay delegate mini x --git-ref main --detach": "delegate mini x --ref main --detach",
     "claudectl relay status": "tasks",
     "claudectl relay interrupt --peer mini a stop": "cancel a",
@@ -109,10 +111,14 @@ WITH_TERMINALS = {
     "claudectl --resume ID --cwd ./backend": "new --agent claude --resume ID --cwd ./backend",
     "claudectl": "tui --keys claudectl",
 }
-"""Lines that ``tests/process/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
+"""Lines that ``tests/process/cli/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
 WITH_JOBS = {
-    'claudectl supervisor submit --name "auth-middleware" --cwd ~/work/services --prompt "Add JWT" --role backend --budget-usd 3.00': (
-        "job add --detach --name auth-middleware --cwd '~/work/services' --prompt 'Add JWT' --role backend --budget-usd 3.00"
+    (
+        'claudectl supervisor submit --name "auth-middleware" --cwd ~/work/services --prompt "Add JWT" --role backend '
+        "--budget-usd 3.00"
+    ): (
+        "job add --detach --name auth-middleware --cwd '~/work/services' --prompt 'Add JWT' --role backend "
+        "--budget-usd 3.00"
     ),
     "claudectl supervisor run tasks.toml --dry-run": "job run --detach tasks.toml --dry-run",
     "claudectl supervisor status --state RUNNING": "job list --state running",
@@ -131,9 +137,10 @@ WITH_JOBS = {
     "anthrex run edit ID --submit": "job show ID",
     "anthrex run watch ID --off": "job watch ID --off",
     "claudectl supervisor pr ID": "job comment ID",
-    'anthrex run start --goal "add a limit" --design full --delivery local --orchestrator codex:x --continue ID --trust-project': (
-        "job start --detach --design full --deliver local --lead codex:x --after ID 'add a limit'"
-    ),
+    (
+        'anthrex run start --goal "add a limit" --design full --delivery local --orchestrator codex:x --continue ID '
+        "--trust-project"
+    ): ("job start --detach --design full --deliver local --lead codex:x --after ID 'add a limit'"),
     "anthrex run start --plan plan.toml": "job start --detach --plan plan.toml",
     "anthrex run start --goal G --design off": "job start --detach --design auto G",
     "anthrex run status": "job list",
@@ -142,7 +149,9 @@ WITH_JOBS = {
     "anthrex run edit-doc ID --file spec.md": "job edit ID spec.md",
     "anthrex run edit ID --file plan.toml": "job change ID plan.toml",
     "anthrex run message ID t1 use the cache": "job say ID/t1 'use the cache'",
-    "anthrex run message ID --kind change a,b mind it": "job say ID/a,b 'The plan or the code around your step has changed. mind it'",
+    "anthrex run message ID --kind change a,b mind it": (
+        "job say ID/a,b 'The plan or the code around your step has changed. mind it'"
+    ),
     "anthrex run changes ID --gate spec --note less --no-review": "job changes --gate spec ID less",
     "anthrex run back ID --gate plan --note why": "job back --gate plan ID why",
     "anthrex run resume ID --rebaseline": "job resume ID",
@@ -152,26 +161,49 @@ WITH_JOBS = {
     """anthrex profile edit check '"make test"'""": "profile edit check 'make test'",
     "anthrex run start --goal G": "job start --detach --design large G",
     "anthrex run promote ID --orchestrator claude": "job promote ID --lead claude",
-    "anthrex run show ID --doc spec --version 1 --diff --findings": "job show ID --document spec --version 1 --diff --findings",
-    "anthrex run message ID --kind stop_and_wait t1 why": "job pause ID/t1 --reason 'Your step was paused, and goes on now. The reason was: why'",
+    (
+        "anthrex run show ID --doc spec --version 1 --diff --findings"
+    ): "job show ID --document spec --version 1 --diff --findings",
+    "anthrex run message ID --kind stop_and_wait t1 why": (
+        "job pause ID/t1 --reason 'Your step was paused, and goes on now. The reason was: why'"
+    ),
     "anthrex run iterate ID more": "job more ID more",
     "anthrex run reject ID --confirm ID": "job reject ID",
     **{
         f"anthrex run {words}": f"job {words}"
         for words in (
-            *("approve ID --gate plan --hold H", "changes ID less", "rethink ID", "back ID", "retry ID t1", "override ID t1 --reason fine"),
+            *(
+                "approve ID --gate plan --hold H",
+                "changes ID less",
+                "rethink ID",
+                "back ID",
+                "retry ID t1",
+                "override ID t1 --reason fine",
+            ),
             *("cancel ID", "resume ID", "refresh ID t1", "accept ID --base abcd", "discard ID --reason wrong", "stats"),
         )
     },
-    **{f"anthrex profile {words}": f"profile {words}" for words in ("status", "detect", "show", "use", "confirm", "reject", "edit check make --anyway")},
+    **{
+        f"anthrex profile {words}": f"profile {words}"
+        for words in ("status", "detect", "show", "use", "confirm", "reject", "edit check make --anyway")
+    },
     **{f"anthrex hold {word}": f"hold {word}" for word in ("on", "off", "status")},
 }
-"""Lines of jobs with their counterparts; ``tests/process/test_job_commands.py`` runs the main ones."""
+"""Lines of jobs with their counterparts; ``tests/process/jobs/test_job_commands.py`` runs the main ones."""
 WITH_SESSIONS = {
-    "claudectl bus role bind planner ~/work/proj-plan": ("role bind planner --cwd ~/work/proj-plan", "planner@proj-plan is bound"),
-    "claudectl bus role bind impl    ~/work/proj-impl": ("role bind impl --cwd ~/work/proj-impl", "impl@proj-impl is bound"),
+    "claudectl bus role bind planner ~/work/proj-plan": (
+        "role bind planner --cwd ~/work/proj-plan",
+        "planner@proj-plan is bound",
+    ),
+    "claudectl bus role bind impl    ~/work/proj-impl": (
+        "role bind impl --cwd ~/work/proj-impl",
+        "impl@proj-impl is bound",
+    ),
     "claudectl bus role list": ("role list", "~/work/proj-plan"),
-    'claudectl bus send impl "review the auth diff" --from planner --priority high': ("send impl 'review the auth diff' --from planner --priority high", "impl"),
+    'claudectl bus send impl "review the auth diff" --from planner --priority high': (
+        "send impl 'review the auth diff' --from planner --priority high",
+        "impl",
+    ),
     "claudectl bus inbox": ("mail", "review the auth diff"),
     "claudectl bus inbox --role impl --peek": ("mail --role impl --peek", ""),
     "claudectl bus whoami": ("role", "impl@proj-impl"),
@@ -182,24 +214,36 @@ WITH_SESSIONS = {
     "claudectl bus stdio": ("mcp", "jsonrpc"),
     "claudectl bus prune --days 7": ("", "nothing to prune"),
     "claudectl coord prune": ("", "nothing to prune"),
-    "claudectl coord claim --session sess_1 --path src/app.rs --mode exclusive": ("claim src/app.rs --session sess_1 --mode exclusive", "token"),
+    "claudectl coord claim --session sess_1 --path src/app.rs --mode exclusive": (
+        "claim src/app.rs --session sess_1 --mode exclusive",
+        "token",
+    ),
     "claudectl coord leases": ("claim list", "src/app.rs"),
     "claudectl coord release lease_123": ("claim free lease_123", "src/app.rs"),
-    "coord claim --session sess_1 --path list --mode advisory --reason why": ("claim ./list --session sess_1 --mode soft --why why", "claimed list"),
+    "coord claim --session sess_1 --path list --mode advisory --reason why": (
+        "claim ./list --session sess_1 --mode soft --why why",
+        "claimed list",
+    ),
     "claudectl coord handoff --from sess_1 --to sess_2 --task task_1 --summary 'Fix path normalization'": (
-        "send --kind handoff sess_2 'Fix path normalization' --from sess_1 --goal task_1", "",
+        "send --kind handoff sess_2 'Fix path normalization' --from sess_1 --goal task_1",
+        "",
     ),
     "claudectl coord handoffs": ("mail --kind handoff --all", "Fix path normalization"),
     "claudectl coord accept HANDOFF": ("mail take HANDOFF", ""),
-    "claudectl coord raise --type pause --target sess_1 --reason 'lease conflict'": ("send sess_1 'lease conflict' --kind pause", ""),
+    "claudectl coord raise --type pause --target sess_1 --reason 'lease conflict'": (
+        "send sess_1 'lease conflict' --kind pause",
+        "",
+    ),
     "coord interrupts": ("mail --kind interrupt --all", "lease conflict"),
     "claudectl coord ack intr_123": ("mail ack intr_123", "done"),
-    "coord raise --type nudge --target sess_2 --reason go --priority low --delivery waiting_only --dedupe k --expires 600": (
-        "send sess_2 go --kind nudge --priority low --when idle --dedupe k --ttl 600s", "",
-    ),
+    (
+        "coord raise --type nudge --target sess_2 --reason go --priority low --delivery waiting_only --dedupe k "
+        "--expires 600"
+    ): ("send sess_2 go --kind nudge --priority low --when idle --dedupe k --ttl 600s", ""),
     "claudectl coord interrupts": ("mail --kind interrupt --all", "nudge"),
     "claudectl coord block --task task_1 --session sess_2 --waiting-for schema --depends-on task_0": (
-        "send --kind blocker sess_2 'task_1 waits for: schema (depends on task_0)'", "",
+        "send --kind blocker sess_2 'task_1 waits for: schema (depends on task_0)'",
+        "",
     ),
     "claudectl coord blockers": ("mail --kind blocker --all", "task_1 waits for: schema"),
     "claudectl coord unblock BLOCKER": ("mail ack BLOCKER", "done"),
@@ -211,11 +255,15 @@ WITH_SESSIONS = {
     "claudectl coord context --session sess_1": ("session context sess_1", ""),
     "claudectl coord metrics": ("stats coordination", "claims"),
     "claudectl coord adapters codex": ("doctor --agents", "delivers mail"),
-}  # fmt: skip
-"""Lines of ``coord`` and ``bus`` that run in this order with two sessions: their counterpart, and a part of what each prints."""
+}
+"""Lines of ``coord`` and ``bus`` that run in this order with two sessions: their counterpart, and a part of what each
+prints.
+"""
 TRANSLATED = {
     "claudectl init --plugin-only --skip-skills": "init --hooks",
-    "claudectl init --non-interactive --skip-plugin --budget 50 --bus-role impl": "init --no-hooks --weekly-usd 50 --role impl",
+    (
+        "claudectl init --non-interactive --skip-plugin --budget 50 --bus-role impl"
+    ): "init --no-hooks --weekly-usd 50 --role impl",
     "claudectl --init -s user": "init",
     "claudectl completions zsh": "completion zsh",
     "claudectl query index": "query index",
@@ -224,7 +272,9 @@ TRANSLATED = {
     "claudectl hive on": "config set hive.lessons on",
     "claudectl hive off": "config set hive.lessons off",
     "claudectl hive explore --scope project:shop": "hive lessons --scope project:shop",
-    "claudectl hive effectiveness --category workflow --state live --peer ann --min-decided 2 --limit 5": "hive lessons --class workflow_pattern --state accepted --from ann --limit 5",
+    (
+        "claudectl hive effectiveness --category workflow --state live --peer ann --min-decided 2 --limit 5"
+    ): "hive lessons --class workflow_pattern --state accepted --from ann --limit 5",
     "claudectl hive knowledge --scope universal": "hive lessons --scope global",
     "claudectl hive dead-weight --min-injected 3": "hive lessons --all --state stale",
     "claudectl hive clusters --problem Bash:cargo": "hive lessons --state contested '--search=Bash cargo'",
@@ -267,7 +317,9 @@ TRANSLATED = {
     "claudectl --brain-garden --apply": "hive export --claude --as md",
     "claudectl --brain-review list": "gate review",
     "claudectl --brain-stats false-approve": "stats accuracy",
-    "claudectl -w -i 500 --theme dark --format '{pid} ${cost}'": "fleet --watch '--format={session:.8} ${cost_usd:.2f}'",
+    (
+        "claudectl -w -i 500 --theme dark --format '{pid} ${cost}'"
+    ): "fleet --watch '--format={session:.8} ${cost_usd:.2f}'",
 }
 """Lines of claudectl that only become a command which has its own tests."""
 ANSWERED = {
@@ -283,7 +335,7 @@ ANSWERED = {
 }
 """Lines that need no node and change nothing, with a part of what each prints."""
 IN_THE_WALK = ("claudectl --brain-mark-canonical ID", "claudectl --clean")
-"""Lines that ``tests/process/test_claudectl_readme.py`` runs besides those of the README."""
+"""Lines that ``tests/process/cli/test_claudectl_readme.py`` runs besides those of the README."""
 WITH_THE_DRILL = ("claudectl coord eval",)
 WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\

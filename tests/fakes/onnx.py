@@ -5,4 +5,6 @@ from importlib.util import find_spec
 
 import pytest
 
-needs_onnx = pytest.mark.skipif(sys.version_info >= (3, 15) and not find_spec("onnxruntime"), reason="onnxruntime has no build for this Python")
+needs_onnx = pytest.mark.skipif(
+    sys.version_info >= (3, 15) and not find_spec("onnxruntime"), reason="onnxruntime has no build for this Python"
+)

@@ -30,7 +30,7 @@ from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import JoinCredentials, decide_move, finish_move, founding
 from mesh.replica.keystore import Identity, read_identity
 from mesh.replica.replica import Replica
-from node.daemon.credentials import HandshakeFactory
+from node.machines.handshake import HandshakeFactory
 
 DEADLINE_S = 30
 WORKING = Role.MEMBER | Role.WORKER | Role.RELAY
@@ -78,10 +78,14 @@ class Machine:
 
     async def invited(self, name: str, *, for_person: str | None = None, roles: Role = WORKING) -> JoinCredentials:
         """Let one more machine in, over the real ``/join``; gives what it has to settle with."""
-        _, invite = await self.pairing.mint(for_person=for_person, roles=roles, uses=1, ttl_s=600, addresses=[self.address])
+        _, invite = await self.pairing.mint(
+            for_person=for_person, roles=roles, uses=1, ttl_s=600, addresses=[self.address]
+        )
         async with open_join(self.address) as pipe:
             goods, _, _ = await join_over(pipe, invite, name, read_clock, secrets.token_bytes)
-        return JoinCredentials(goods.keys, goods.genesis, goods.records, goods.gates, goods.fleet_key, ((self.id, self.address),))
+        return JoinCredentials(
+            goods.keys, goods.genesis, goods.records, goods.gates, goods.fleet_key, ((self.id, self.address),)
+        )
 
 
 def founder(name: str = "one", owner: str = "ana") -> JoinCredentials:
@@ -139,7 +143,9 @@ async def open_machine(
         boot = make_boot(max(clock().wall_ms, version_ms(replica.newest) + 1), secrets.token_bytes)
         keyring = GroupKeys(database, replica, clock, secrets.token_bytes)
         gatehouse = HandshakeFactory(identity, keyring, replica, boot)
-        place = LocalPresence(lambda: said, "test 1", boot, lambda: (address,) if addresses is None else addresses, True, lambda: (0, 1))
+        place = LocalPresence(
+            lambda: said, "test 1", boot, lambda: (address,) if addresses is None else addresses, True, lambda: (0, 1)
+        )
         made: list[Machine] = []
 
         def initiator(expected: NodeId | None, older: int) -> HandshakeInitiator:
@@ -152,7 +158,19 @@ async def open_machine(
                 raise Unreachable("cut off")
             return gatehouse.responder()
 
-        overlay = Overlay(replica, database, place, initiator, clock, secrets.token_bytes, links, responder, lambda: relays, keyring, refusal)
+        overlay = Overlay(
+            replica,
+            database,
+            place,
+            initiator,
+            clock,
+            secrets.token_bytes,
+            links,
+            responder,
+            lambda: relays,
+            keyring,
+            refusal,
+        )
         pairing = InviteIssuer(database, identity, replica, clock, secrets.token_bytes, keyring)
         doors = ListenerHandlers(responder, pairing.is_open, pairing.serve, lambda: (), gatehouse.leaving_notice)
         sealer = FleetSealer(identity.node_id, keyring.fleet, partial(_is_mine, replica), entropy=secrets.token_bytes)
@@ -160,7 +178,20 @@ async def open_machine(
         async with trio.open_nursery() as nursery:
             await nursery.start(partial(run_listener, listeners, doors, arrivals_in))
             nursery.start_soon(overlay.run, arrivals)
-            made.append(Machine(folder, database, identity, replica, overlay, pairing, keyring, sealer, address, nursery.cancel_scope))
+            made.append(
+                Machine(
+                    folder,
+                    database,
+                    identity,
+                    replica,
+                    overlay,
+                    pairing,
+                    keyring,
+                    sealer,
+                    address,
+                    nursery.cancel_scope,
+                )
+            )
             yield made[0]
             nursery.cancel_scope.cancel()
     finally:

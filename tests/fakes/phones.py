@@ -32,28 +32,45 @@ class Authority:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name.from_rfc4514_string("CN=Test authority")
         usage = x509.KeyUsage(True, False, False, False, False, True, True, False, False)
-        self.file.write_bytes(self._sign(self._name, self._key, (-400, 400), x509.BasicConstraints(True, None), usage).public_bytes(PEM))
+        self.file.write_bytes(
+            self._sign(self._name, self._key, (-400, 400), x509.BasicConstraints(True, None), usage).public_bytes(PEM)
+        )
 
     def issue(self, *hosts: str, days: tuple[float, float] = (-1, 89)) -> int:
         """Write a new key and its certificate, valid between two days from now; returns the serial number."""
         key = ec.generate_private_key(ec.SECP256R1())
-        names = x509.SubjectAlternativeName([x509.IPAddress(ip_address(host)) if host[-1].isdigit() else x509.DNSName(host) for host in hosts])
+        names = x509.SubjectAlternativeName(
+            [x509.IPAddress(ip_address(host)) if host[-1].isdigit() else x509.DNSName(host) for host in hosts]
+        )
         certificate = self._sign(x509.Name.from_rfc4514_string("CN=node"), key, days, names)
         self.certificate_file.write_bytes(certificate.public_bytes(PEM))
-        self.key_file.write_bytes(key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+        self.key_file.write_bytes(
+            key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+        )
         return certificate.serial_number
 
-    def _sign(self, name: x509.Name, key: ec.EllipticCurvePrivateKey, days: tuple[float, float], *extensions: x509.ExtensionType) -> x509.Certificate:
+    def _sign(
+        self,
+        name: x509.Name,
+        key: ec.EllipticCurvePrivateKey,
+        days: tuple[float, float],
+        *extensions: x509.ExtensionType,
+    ) -> x509.Certificate:
         start, end = (datetime.now(UTC) + timedelta(days=day) for day in days)
         builder = x509.CertificateBuilder(self._name, name, key.public_key(), x509.random_serial_number(), start, end)
-        ids = x509.SubjectKeyIdentifier.from_public_key(key.public_key()), x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        ids = (
+            x509.SubjectKeyIdentifier.from_public_key(key.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
+        )
         for extension in (*extensions, *ids):
             builder = builder.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
         return builder.sign(self._key, hashes.SHA256())
 
 
 def run_in(namespace: str, function: Callable[[], Any]) -> Any:
-    """Call a function in a thread whose sockets and processes belong to a network namespace; an empty name is the present one."""
+    """Call a function in a thread whose sockets and processes belong to a network namespace; an empty name is the
+    present one.
+    """
 
     def run() -> Any:
         if namespace:

@@ -31,7 +31,7 @@ CLAUDECTL_JSON = """\
     { "name": "docs", "cwd": "./docs", "prompt": "Document the new auth flow", "depends_on": ["auth"] }
   ]
 }
-"""
+"""  # noqa: E501
 ANTHREX_PLAN = r"""
 goal = "Add an export"
 max_writers = 4

@@ -1,7 +1,7 @@
 """Ports that stay free while a test's server is down.
 
-A port that the system chose can go to any other process as soon as it is closed. These lie below the system's range, and
-each test process has a block of its own, which it claims by keeping the block's first port.
+A port that the system chose can go to any other process as soon as it is closed. These lie below the system's range,
+and each test process has a block of its own, which it claims by keeping the block's first port.
 """
 
 from __future__ import annotations

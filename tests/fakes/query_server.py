@@ -50,9 +50,15 @@ class Server:
                     received += piece
         return received
 
-    def ask(self, token: str | None, body: object, path: str = PATH, method: str = "POST", **headers: str) -> tuple[int, dict[str, str], bytes]:
+    def ask(
+        self, token: str | None, body: object, path: str = PATH, method: str = "POST", **headers: str
+    ) -> tuple[int, dict[str, str], bytes]:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
-        values = {"content-type": "application/json", **({"authorization": f"Bearer {token}"} if token else {}), **headers}
+        values = {
+            "content-type": "application/json",
+            **({"authorization": f"Bearer {token}"} if token else {}),
+            **headers,
+        }
         try:
             connection.request(method, path, body if isinstance(body, bytes) else json.dumps(body), values)
             response = connection.getresponse()
@@ -72,24 +78,55 @@ class Server:
         return (self.home / "stderr").read_text()
 
     def is_alive(self) -> bool:
-        return self.process.poll() is None and self.exchange(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").startswith(b"HTTP/1.1 404")
+        return self.process.poll() is None and self.exchange(
+            b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        ).startswith(b"HTTP/1.1 404")
 
 
-def request(token: str = "", path: str = PATH, body: bytes = b'{"question":"boil"}', *, method: str = "POST", extra: str = "", host: str = "localhost") -> bytes:
+def request(
+    token: str = "",
+    path: str = PATH,
+    body: bytes = b'{"question":"boil"}',
+    *,
+    method: str = "POST",
+    extra: str = "",
+    host: str = "localhost",
+) -> bytes:
     bearer = f"Authorization: Bearer {token}\r\n" if token else ""
-    head = f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{bearer}Content-Type: application/json\r\n{extra}Content-Length: {len(body)}\r\n\r\n"
+    head = (
+        f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{bearer}Content-Type: application/json\r\n"
+        f"{extra}Content-Length: {len(body)}\r\n\r\n"
+    )
     return head.encode() + body
 
 
 @contextlib.contextmanager
 def running(home: Path, *options: str, prelude: str = ""):
-    """Run the command; ``prelude`` is Python that its process runs first, and would lose by restarting for a PYTHONPATH."""
+    """Run the command; ``prelude`` is Python that its process runs first, and would lose by restarting for a
+    PYTHONPATH.
+    """
     program = f"{prelude}\nimport runpy\nrunpy.run_module('node', run_name='__main__')"
     with (home / "stderr").open("w") as errors:
         process = subprocess.Popen(
-            [sys.executable, "-W", "error", "-c", program, "query", "serve", "--json", "--listen", "127.0.0.1:0", *options],
-            stdout=subprocess.PIPE, stderr=errors, text=True, cwd=ROOT, env={**os.environ, "PYTHONPATH": "", "HOME": str(home), "HIVEMESH_HOME": str(home)},
-        )  # fmt: skip
+            [
+                sys.executable,
+                "-W",
+                "error",
+                "-c",
+                program,
+                "query",
+                "serve",
+                "--json",
+                "--listen",
+                "127.0.0.1:0",
+                *options,
+            ],
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            text=True,
+            cwd=ROOT,
+            env={**os.environ, "PYTHONPATH": "", "HOME": str(home), "HIVEMESH_HOME": str(home)},
+        )
     try:
         line = process.stdout.readline()
         assert "serve_at" in line, line + (home / "stderr").read_text()
@@ -107,7 +144,19 @@ def index_files(repository: Path, files: dict[str, str], index_dir: Path, projec
     for name, text in files.items():
         (repository / name).parent.mkdir(parents=True, exist_ok=True)
         (repository / name).write_text(text, encoding="utf-8")
-    git = ["git", "-c", "user.name=t", "-c", "user.email=t@example.test", "-c", "commit.gpgsign=false", "-c", "gc.auto=0", "-C", str(repository)]
+    git = [
+        "git",
+        "-c",
+        "user.name=t",
+        "-c",
+        "user.email=t@example.test",
+        "-c",
+        "commit.gpgsign=false",
+        "-c",
+        "gc.auto=0",
+        "-C",
+        str(repository),
+    ]
     for arguments in (["init", "-q"], ["add", "-A"], ["commit", "-q", "-m", "files"]):
         subprocess.run([*git, *arguments], check=True)
     index_repository(repository, project, index_dir)

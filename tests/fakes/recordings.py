@@ -1,4 +1,5 @@
-"""Replies of GitHub that the projects PyGithub and Octokit have recorded, and a server that plays them on a Unix socket.
+"""Replies of GitHub that the projects PyGithub and Octokit have recorded, and a server that plays them on a Unix
+socket.
 
 The packages are fetched for each run and checked by their hashes. Nothing of them is kept in this repository.
 """
@@ -21,9 +22,17 @@ from tests.fakes.forges import GitHubStandIn, Reply
 from tests.oracles.marks import run
 
 _PYGITHUB = "PyGithub==2.11.0 --hash=sha256:84b8c0d7adcf3097d314f6bd1859621c24f1950199574840705fdb957ad9ca10"
-_OCTOKIT, _OCTOKIT_SHA256 = ("@octokit/fixtures@23.1.2", "5a9b0221d7c18f593dc57b5f292e946e8cadfac2b0d4578b38d7e9bd63836c64")
+_OCTOKIT, _OCTOKIT_SHA256 = (
+    "@octokit/fixtures@23.1.2",
+    "5a9b0221d7c18f593dc57b5f292e946e8cadfac2b0d4578b38d7e9bd63836c64",
+)
 _OF_THE_CONNECTION = ("content-length", "content-encoding", "transfer-encoding", "connection")
-_VARIABLE_PARTS = {r"^/(repos/[^/]+/[^/]+|repositories/\d+)": "REPO", r"/[0-9a-f]{40}\b": "/COMMIT", r"/\d+\b": "/N", r"(?<=/collaborators/)[^/]+": "LOGIN"}
+_VARIABLE_PARTS = {
+    r"^/(repos/[^/]+/[^/]+|repositories/\d+)": "REPO",
+    r"/[0-9a-f]{40}\b": "/COMMIT",
+    r"/\d+\b": "/N",
+    r"(?<=/collaborators/)[^/]+": "LOGIN",
+}
 
 
 class Recording(NamedTuple):
@@ -55,10 +64,27 @@ def route_of(method: str, target: str) -> str:
 def fetch_recordings(folder: Path) -> list[Recording]:
     """Download both packages, and read all their recordings."""
     (folder / "wanted.txt").write_text(_PYGITHUB)
-    run(folder, sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", "PyGithub", "--require-hashes", "-r", "wanted.txt")
+    run(
+        folder,
+        sys.executable,
+        "-m",
+        "pip",
+        "download",
+        "--quiet",
+        "--no-deps",
+        "--no-binary",
+        "PyGithub",
+        "--require-hashes",
+        "-r",
+        "wanted.txt",
+    )
     packed = folder / run(folder, "npm", "pack", "--ignore-scripts", "--loglevel=error", _OCTOKIT).strip()
     assert hashlib.sha256(packed.read_bytes()).hexdigest() == _OCTOKIT_SHA256
-    found = [one for source, text in _files(next(folder.glob("*.tar.gz")), r"/ReplayData/(.*)\.txt") for one in _of_pygithub(source, text)]
+    found = [
+        one
+        for source, text in _files(next(folder.glob("*.tar.gz")), r"/ReplayData/(.*)\.txt")
+        for one in _of_pygithub(source, text)
+    ]
     for source, text in _files(packed, r"/api\.github\.com/(.*)/normalized-fixture\.json"):
         for one in json.loads(text):
             reply = _reply(one["status"], json.dumps(one["response"]), one["headers"])
@@ -79,7 +105,9 @@ def _of_pygithub(source: str, text: str) -> Iterator[Recording]:
         if line == "https":
             method, _, _, target, _, sent, status, headers, body = lines[at + 1 : at + 10]
             if status.isdigit():
-                yield Recording(source, method, target, sent, _reply(int(status), body, dict(ast.literal_eval(headers))))
+                yield Recording(
+                    source, method, target, sent, _reply(int(status), body, dict(ast.literal_eval(headers)))
+                )
 
 
 def _reply(status: int, body: str, headers: dict[str, object]) -> Reply:
@@ -87,12 +115,16 @@ def _reply(status: int, body: str, headers: dict[str, object]) -> Reply:
     kept = {name.title(): str(value) for name, value in headers.items() if name.lower() not in _OF_THE_CONNECTION}
     if "Location" in kept:
         place = urlsplit(kept["Location"])
-        kept["Location"] = place._replace(scheme="http", netloc="api.github.localhost" if place.netloc == "api.github.com" else "logs.localhost").geturl()
+        kept["Location"] = place._replace(
+            scheme="http", netloc="api.github.localhost" if place.netloc == "api.github.com" else "logs.localhost"
+        ).geturl()
     return Reply(status, body.encode(), kept)
 
 
 class Player(GitHubStandIn):
-    """Answers each request with the next reply of its route; the last one repeats. ``sent`` has the headers and the body of each request."""
+    """Answers each request with the next reply of its route; the last one repeats. ``sent`` has the headers and the
+    body of each request.
+    """
 
     def play(self, *recordings: Recording, route: str = "") -> None:
         """Begin anew with some recordings; with ``route`` they answer that instead of their own."""

@@ -1,4 +1,6 @@
-"""A whole mesh in memory: registers with the join rule, members, and a sealer. Verified by tests/contract/test_records.py."""
+"""A whole mesh in memory: registers with the join rule, members, and a sealer. Verified by
+tests/contract/test_records.py.
+"""
 
 from __future__ import annotations
 
@@ -58,9 +60,19 @@ class FakeNode:
 
     def member(self, seen_by: FakeNode) -> Member:
         return Member(
-            self.node, self.node * 2, self.name, self.owner, self.owner_name, self.owner == seen_by.owner, self.roles,
-            "live" if self.linked else "gone", self.mesh.wall_ms, self.linked, (), None,
-        )  # fmt: skip
+            self.node,
+            self.node * 2,
+            self.name,
+            self.owner,
+            self.owner_name,
+            self.owner == seen_by.owner,
+            self.roles,
+            "live" if self.linked else "gone",
+            self.mesh.wall_ms,
+            self.linked,
+            (),
+            None,
+        )
 
     @contextmanager
     def cut_off(self) -> Iterator[None]:
@@ -101,7 +113,9 @@ class FakeRecords:
     def _write(self, kind: int, key: bytes, body: bytes) -> bytes:
         newest = max((e.version for e in self.registers.values() if e.author == self.node.node), default=0)
         version = next_version(self.node.mesh.wall_ms, newest)
-        head = b"".join((self.node.node, kind.to_bytes(2, "big"), len(key).to_bytes(1, "big"), key, version.to_bytes(8, "big")))
+        head = b"".join(
+            (self.node.node, kind.to_bytes(2, "big"), len(key).to_bytes(1, "big"), key, version.to_bytes(8, "big"))
+        )
         record_id = hashlib.blake2b(head + body, digest_size=32).digest()
         entry = Entry(self.node.node, self.node.owner, kind, key, version, record_id, body, self.node.mesh.wall_ms)
         self.join([entry])

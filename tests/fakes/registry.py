@@ -30,7 +30,10 @@ def _wheel(version: str) -> bytes:
 def _tarball(version: str) -> bytes:
     data, manifest = io.BytesIO(), {"name": "dep", "version": version, "bin": {"dep": "dep.js"}}
     with tarfile.open(fileobj=data, mode="w:gz") as archive:
-        for name, text in (("package.json", json.dumps(manifest)), ("dep.js", f"#!/usr/bin/env node\nconsole.log('dep {version}')\n")):
+        for name, text in (
+            ("package.json", json.dumps(manifest)),
+            ("dep.js", f"#!/usr/bin/env node\nconsole.log('dep {version}')\n"),
+        ):
             entry = tarfile.TarInfo(f"package/{name}")
             entry.size, entry.mode = len(text), 0o755
             archive.addfile(entry, io.BytesIO(text.encode()))
@@ -52,8 +55,17 @@ class Registry(ThreadingHTTPServer):
         """Return the manifest and lock file of a project that needs one version."""
         path, needs = f"/dep/-/dep-{version}.tgz", {"dependencies": {"dep": version}}
         integrity = "sha512-" + base64.b64encode(hashlib.sha512(self.files[path]).digest()).decode()
-        locked = {"version": version, "resolved": f"http://{self.host}{path}", "integrity": integrity, "bin": {"dep": "dep.js"}}
-        lock = {"name": "shop", "lockfileVersion": 3, "packages": {"": {"name": "shop", **needs}, "node_modules/dep": locked}}
+        locked = {
+            "version": version,
+            "resolved": f"http://{self.host}{path}",
+            "integrity": integrity,
+            "bin": {"dep": "dep.js"},
+        }
+        lock = {
+            "name": "shop",
+            "lockfileVersion": 3,
+            "packages": {"": {"name": "shop", **needs}, "node_modules/dep": locked},
+        }
         return {"package.json": json.dumps({"name": "shop", **needs, **more}), "package-lock.json": json.dumps(lock)}
 
 

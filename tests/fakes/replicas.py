@@ -77,7 +77,9 @@ class Cast:
         self.nodes.append(Node(self.mesh, machine or self.mesh.founder, self.folder))
         return self.nodes[-1]
 
-    def presence(self, machine: Machine, links: list[NodeId], *, version: int | None = None, name: str = "shown") -> Record:
+    def presence(
+        self, machine: Machine, links: list[NodeId], *, version: int | None = None, name: str = "shown"
+    ) -> Record:
         marks = tuple(link_mark(machine.node, other) for other in links)
         body = encode(Presence(machine.boot, 30, name, "0.1.0", ("192.0.2.1:9847",), marks, 0, 2))
         return self.mesh.sign(machine, kinds.PRESENCE, b"", body, version)

@@ -1,7 +1,8 @@
 """A stand-in for ``sandbox-exec`` on Linux, and a node that uses it: ``sandbox_exec.py PROGRAM WORD...``.
 
-The stand-in gives the profile's rules for paths to bubblewrap, each path at its own place, so that a task has only what the profile
-names. It checks that the profile opens the port of the task's proxy, but it closes no port. It shows nothing about macOS itself.
+The stand-in gives the profile's rules for paths to bubblewrap, each path at its own place, so that a task has only what
+the profile names. It checks that the profile opens the port of the task's proxy, but it closes no port. It shows
+nothing about macOS itself.
 """
 
 from __future__ import annotations
@@ -12,7 +13,17 @@ import sys
 from pathlib import Path
 
 _RULE = re.compile(r'^\((allow|deny) ([a-z* -]+) \(subpath \(param "(\w+)"\)\)\)$', re.MULTILINE)
-_SYSTEM = ("/usr", "/bin", "/lib", "/lib64", "/etc/alternatives", "/etc/passwd", "/etc/group", "/etc/hosts", "/etc/ld.so.cache")
+_SYSTEM = (
+    "/usr",
+    "/bin",
+    "/lib",
+    "/lib64",
+    "/etc/alternatives",
+    "/etc/passwd",
+    "/etc/group",
+    "/etc/hosts",
+    "/etc/ld.so.cache",
+)
 
 
 def install(folder: Path) -> str:
@@ -33,16 +44,40 @@ def _confine(words: list[str]) -> None:
         if (verdict, operations) == ("deny", "file-read*"):
             mounts += ["--tmpfs", path] * os.path.isdir(path)
         else:
-            mounts += ["--bind-try" if verdict == "allow" and "file-write*" in operations else "--ro-bind-try", path, path]
+            mounts += [
+                "--bind-try" if verdict == "allow" and "file-write*" in operations else "--ro-bind-try",
+                path,
+                path,
+            ]
         # A profile lets a task follow every link, as that from an earlier task's tree to its own.
-        links = (link for link in Path(path).parent.parent.glob("*/tree") if link.is_symlink()) if path.endswith("/tree") else ()
+        links = (
+            (link for link in Path(path).parent.parent.glob("*/tree") if link.is_symlink())
+            if path.endswith("/tree")
+            else ()
+        )
         mounts += [word for link in links for word in ("--symlink", os.readlink(link), str(link))]
-    os.execv("/usr/bin/bwrap", ["bwrap", "--die-with-parent", "--unshare-user", "--unshare-pid", "--proc", "/proc", "--dev", "/dev", *mounts, "--remount-ro", "/", *words[end:]])
+    os.execv(
+        "/usr/bin/bwrap",
+        [
+            "bwrap",
+            "--die-with-parent",
+            "--unshare-user",
+            "--unshare-pid",
+            "--proc",
+            "/proc",
+            "--dev",
+            "/dev",
+            *mounts,
+            "--remount-ro",
+            "/",
+            *words[end:],
+        ],
+    )
 
 
 def _node(program: str) -> int:
+    from node.base.system import unix_listener
     from node.cli.entry import main
-    from node.system import unix_listener
     from node.tasks.launcher import probe, seatbelt
     from node.tasks.launcher.bwrap import Sandbox
 

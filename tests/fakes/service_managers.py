@@ -1,7 +1,7 @@
 """Stand-ins for ``systemctl``, ``loginctl`` and ``launchctl``: they record their calls and never touch the real ones.
 
-Put their folder first on PATH. ``systemctl`` really starts and stops the program of a unit, with the poor environment that a
-service has.
+Put their folder first on PATH. ``systemctl`` really starts and stops the program of a unit, with the poor environment
+that a service has.
 """
 
 from __future__ import annotations
@@ -50,7 +50,11 @@ class ServiceManagers:
         record = self.folder / "calls"
         found = record.read_text().splitlines() if record.exists() else []
         record.write_text("")
-        return [line for line in found if not any(word in line.split() for word in ("show", "show-environment", "show-user", "print"))]
+        return [
+            line
+            for line in found
+            if not any(word in line.split() for word in ("show", "show-environment", "show-user", "print"))
+        ]
 
     def pid(self) -> int:
         """The service's main process, or 0."""
@@ -62,7 +66,7 @@ class ServiceManagers:
 
 
 def _running(folder: Path) -> int:
-    from node.system.processes import stat_fields
+    from node.base.system.processes import stat_fields
 
     try:
         pid = int((folder / "pid").read_text())
@@ -83,7 +87,7 @@ def _stop(folder: Path) -> None:
 
 
 def _start(folder: Path, unit: str) -> None:
-    from node.system.systemd import parse_unit
+    from node.base.system.systemd import parse_unit
 
     if _running(folder):
         return
@@ -91,7 +95,9 @@ def _start(folder: Path, unit: str) -> None:
     command, environ = parse_unit((config / "systemd/user" / unit).read_bytes())
     poor = {"HOME": os.environ["HOME"], "PATH": "/usr/bin:/bin"}
     null = subprocess.DEVNULL
-    process = subprocess.Popen(command, env=poor | environ, cwd="/", stdin=null, stdout=null, stderr=null, start_new_session=True)
+    process = subprocess.Popen(
+        command, env=poor | environ, cwd="/", stdin=null, stdout=null, stderr=null, start_new_session=True
+    )
     (folder / "pid").write_text(str(process.pid))
 
 
@@ -119,7 +125,10 @@ def _answer(folder: Path, name: str, words: list[str]) -> int:
             (folder / "enabled").unlink(missing_ok=True)
             _stop(folder)
         case "systemctl", "--user", "show", *_:
-            print(f"MainPID={_running(folder)}\nUnitFileState={'enabled' if (folder / 'enabled').exists() else 'disabled'}")
+            print(
+                f"MainPID={_running(folder)}\nUnitFileState="
+                f"{'enabled' if (folder / 'enabled').exists() else 'disabled'}"
+            )
     return 0
 
 

@@ -14,18 +14,26 @@ from collections.abc import Callable, Mapping
 import trio
 
 from mesh.base.errors import Refused
+from node.base.config.file import Value
+from node.base.config.settings import Settings
+from node.base.home.lock import choose_control_address
+from node.base.home.paths import Home
+from node.base.operations.call import AfterReply, Call
+from node.base.operations.caller import CallerGuard
+from node.base.operations.operation import Operation
+from node.base.operations.server import open_control_socket, run_control
 from node.cli.entry import main
 from node.cli.node import daemonize
-from node.config.file import Value
-from node.config.settings import Settings
-from node.control.call import AfterReply, Call
-from node.control.caller import CallerGuard
-from node.control.server import open_control_socket, run_control
-from node.home.lock import choose_control_address
-from node.home.paths import Home
 
 
-async def run_node(home: Home, settings: Settings, overrides: Mapping[str, Value], *, guard: CallerGuard, on_ready: Callable[[dict[str, object]], None]) -> None:
+async def run_node(
+    home: Home,
+    settings: Settings,
+    overrides: Mapping[str, Value],
+    *,
+    guard: CallerGuard,
+    on_ready: Callable[[dict[str, object]], None],
+) -> None:
     """Be a small node until told to end."""
     home.identity_dir.mkdir(mode=0o700, exist_ok=True)
     fault = os.environ.get("SMALLNODE")
@@ -39,7 +47,14 @@ async def run_node(home: Home, settings: Settings, overrides: Mapping[str, Value
     ending = trio.Event()
 
     async def status(call: Call) -> object:
-        return {"pid": os.getpid(), "umask": os.umask(0o077), "cwd": os.getcwd(), "name": settings.name, "sid": os.getsid(0), "files": os.listdir("/proc/self/fd")}
+        return {
+            "pid": os.getpid(),
+            "umask": os.umask(0o077),
+            "cwd": os.getcwd(),
+            "name": settings.name,
+            "sid": os.getsid(0),
+            "files": os.listdir("/proc/self/fd"),
+        }
 
     async def down(call: Call) -> object:
         return AfterReply({}, ending.set)
@@ -48,12 +63,29 @@ async def run_node(home: Home, settings: Settings, overrides: Mapping[str, Value
         return {}
 
     def admit(call: Call) -> None:
-        guard.admit(call.verb, call.args, call.caller.pid, tuple)
+        guard.admit(
+            Operation(call.operation, "", agents="unchecked" if call.operation == "status" else "refused"),
+            call.args,
+            call.caller.pid,
+            tuple,
+        )
 
-    async with open_control_socket(choose_control_address(home, os.environ)) as listener, trio.open_nursery() as nursery:
+    async with (
+        open_control_socket(choose_control_address(home, os.environ)) as listener,
+        trio.open_nursery() as nursery,
+    ):
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
             nursery.start_soon(run_control, listener, {"status": status, "down": down, "invite": invite}, admit)
-            on_ready({"name": settings.name, "fingerprint": "aaaa-bbbb", "listen": [":9847"], "advertise": [], "api": None, "warnings": ["its own"]})
+            on_ready(
+                {
+                    "name": settings.name,
+                    "fingerprint": "aaaa-bbbb",
+                    "listen": [":9847"],
+                    "advertise": [],
+                    "api": None,
+                    "warnings": ["its own"],
+                }
+            )
 
             async def wait() -> None:
                 async for _ in signals:

@@ -14,7 +14,9 @@ MODEL = "claude-sonnet-4-5"
 class Work:
     """One session of either agent, in a turn."""
 
-    def __init__(self, agent: str, name: str = "s", cwd: str = "/srv/demo", at_ms: int = START_MS, model: str = MODEL) -> None:
+    def __init__(
+        self, agent: str, name: str = "s", cwd: str = "/srv/demo", at_ms: int = START_MS, model: str = MODEL
+    ) -> None:
         self.agent = agent
         self.made: Claude | Codex
         if agent == "claude":
@@ -28,9 +30,14 @@ class Work:
     def run(self, command: str, output: str = "ok", *, failed: bool = False) -> None:
         made = self.made
         if isinstance(made, Claude):
-            made.result(made.call("Bash", {"command": command}), f"Exit code 1\n{output}" if failed else output, failed=failed)
+            made.result(
+                made.call("Bash", {"command": command}), f"Exit code 1\n{output}" if failed else output, failed=failed
+            )
         else:
-            head = f"Chunk ID: {made.count:06x}\nWall time: 0.{made.count} seconds\nProcess exited with code {int(failed)}\n"
+            head = (
+                f"Chunk ID: {made.count:06x}\nWall time: 0.{made.count} seconds\n"
+                f"Process exited with code {int(failed)}\n"
+            )
             made.output(made.call(command), f"{head}Original token count: 9\nOutput:\n{output}")
 
     def read(self, path: str, text: str = "the text") -> None:
@@ -44,7 +51,10 @@ class Work:
         if isinstance(made, Claude):
             made.result(made.call("Write", {"file_path": path, "content": "new"}))
         else:
-            made.event("item_completed", item={"type": "FileChange", "id": made.name("call"), "status": "completed", "changes": {path: {}}})
+            made.event(
+                "item_completed",
+                item={"type": "FileChange", "id": made.name("call"), "status": "completed", "changes": {path: {}}},
+            )
 
     def use(self, fresh: int = 0, output: int = 0, cached: int = 0) -> None:
         if isinstance(self.made, Claude):
@@ -103,4 +113,6 @@ def cache(work: Work, true: bool) -> None:
         work.use(3_550 if true else 3_500, 10, 1_450 if true else 1_500)
 
 
-SCRIPTS: dict[str, Callable[[Work, bool], None]] = {script.__name__: script for script in (context, loop, errors, spike, no_edits, rereads, cache)}
+SCRIPTS: dict[str, Callable[[Work, bool], None]] = {
+    script.__name__: script for script in (context, loop, errors, spike, no_edits, rereads, cache)
+}

@@ -89,7 +89,12 @@ class Claude:
     def attachment(self, size: int = 100) -> None:
         self.add("attachment", attachment={"type": "date", "text": "y" * size})
         row = json.loads(self.lines[-1])
-        order = ["parentUuid", "isSidechain", "attachment", *[k for k in row if k not in ("parentUuid", "isSidechain", "attachment")]]
+        order = [
+            "parentUuid",
+            "isSidechain",
+            "attachment",
+            *[k for k in row if k not in ("parentUuid", "isSidechain", "attachment")],
+        ]
         self.lines[-1] = compact({key: row[key] for key in order})
 
     def title(self, text: str) -> None:
@@ -129,7 +134,13 @@ class Claude:
         return call_id
 
     def _assistant(
-        self, name: str, content: list[Any], usage: dict[str, Any] | None, stop: str | None, model: str | None, more: dict[str, Any]
+        self,
+        name: str,
+        content: list[Any],
+        usage: dict[str, Any] | None,
+        stop: str | None,
+        model: str | None,
+        more: dict[str, Any],
     ) -> None:
         message = {
             "id": name,
@@ -154,7 +165,14 @@ class Claude:
         self.result(
             call_id,
             "The user doesn't want to proceed with this tool use.",
-            **({"toolUseResult": "User rejected tool use", "toolDenialKind": "user-rejected", "toolDenialBeforeRun": True} | more),
+            **(
+                {
+                    "toolUseResult": "User rejected tool use",
+                    "toolDenialKind": "user-rejected",
+                    "toolDenialBeforeRun": True,
+                }
+                | more
+            ),
         )
         self.interrupted("[Request interrupted by user for tool use]")
 
@@ -179,7 +197,11 @@ class Claude:
     def path(self, claude_dir: Path) -> Path:
         slug = re.sub(r"[^A-Za-z0-9]", "-", self.cwd)
         folder = claude_dir / "projects" / slug
-        return folder / self.session / "subagents" / f"agent-{self.helper}.jsonl" if self.helper else folder / f"{self.session}.jsonl"
+        return (
+            folder / self.session / "subagents" / f"agent-{self.helper}.jsonl"
+            if self.helper
+            else folder / f"{self.session}.jsonl"
+        )
 
     def write(self, claude_dir: Path) -> Path:
         return write(self.path(claude_dir), self.text, self.at_ms)
@@ -204,7 +226,11 @@ class Codex:
         self.count = 0
         self.sum = [0, 0, 0]
         meta = {"id": self.session, "session_id": self.session, "cwd": cwd, "source": source, "thread_source": "user"}
-        meta |= {"originator": "codex-tui" if source in ("cli", "vscode") else "codex_exec", "cli_version": "0.171.0", "git": {"branch": "main"}}
+        meta |= {
+            "originator": "codex-tui" if source in ("cli", "vscode") else "codex_exec",
+            "cli_version": "0.171.0",
+            "git": {"branch": "main"},
+        }
         self.add("session_meta", meta | more)
 
     def name(self, kind: str) -> str:
@@ -213,7 +239,9 @@ class Codex:
 
     def add(self, kind: str, payload: dict[str, Any]) -> None:
         self.at_ms += STEP_MS
-        self.lines.append(compact({"timestamp": stamp(self.at_ms), "ordinal": len(self.lines), "type": kind, "payload": payload}))
+        self.lines.append(
+            compact({"timestamp": stamp(self.at_ms), "ordinal": len(self.lines), "type": kind, "payload": payload})
+        )
 
     def event(self, kind: str, **more: Any) -> None:
         self.add("event_msg", {"type": kind} | more)
@@ -226,7 +254,12 @@ class Codex:
         self.event("item_completed", item=item)
 
     def usage(self, sent: int, output: int, cached: int = 0, *, response_id: str | None = None) -> None:
-        counts = {"input_tokens": sent, "cached_input_tokens": cached, "cache_write_input_tokens": 0, "output_tokens": output}
+        counts = {
+            "input_tokens": sent,
+            "cached_input_tokens": cached,
+            "cache_write_input_tokens": 0,
+            "output_tokens": output,
+        }
         counts["total_tokens"] = sent + output
         self.add("token_usage_record", {"response_id": response_id or self.name("resp"), "usage": counts})
 
@@ -234,14 +267,24 @@ class Codex:
         """The running sum, with this reply's counts added to it."""
         self.sum = [self.sum[0] + sent, self.sum[1] + cached, self.sum[2] + output]
         total = dict(zip(("input_tokens", "cached_input_tokens", "output_tokens"), self.sum, strict=True))
-        last = {"input_tokens": sent, "cached_input_tokens": cached, "output_tokens": output, "total_tokens": sent + output}
+        last = {
+            "input_tokens": sent,
+            "cached_input_tokens": cached,
+            "output_tokens": output,
+            "total_tokens": sent + output,
+        }
         info = {"total_token_usage": total, "last_token_usage": last, "model_context_window": 258_400}
         self.event("token_count", info=info, rate_limits=limits or {"primary": None, "secondary": None})
 
     def call(self, command: str = "true", *, escalated: bool = False) -> str:
         call_id = self.name("call")
         arguments = {"cmd": command} | ({"sandbox_permissions": "require_escalated"} if escalated else {})
-        payload = {"type": "function_call", "name": "exec_command", "arguments": json.dumps(arguments), "call_id": call_id}
+        payload = {
+            "type": "function_call",
+            "name": "exec_command",
+            "arguments": json.dumps(arguments),
+            "call_id": call_id,
+        }
         self.add("response_item", payload)
         return call_id
 
@@ -260,7 +303,12 @@ class Codex:
     def ran(self, call_id: str, waited_ms: int = 2_000) -> None:
         """The command was carried out, after it waited so long."""
         begun = self.at_ms + 50
-        item = {"type": "CommandExecution", "id": call_id, "status": "completed", "duration": {"secs": 0, "nanos": 20_000_000}}
+        item = {
+            "type": "CommandExecution",
+            "id": call_id,
+            "status": "completed",
+            "duration": {"secs": 0, "nanos": 20_000_000},
+        }
         self.event("item_completed", item=item, started_at_ms=begun, completed_at_ms=begun + waited_ms + 20)
 
     def output(self, call_id: str, text: str = "Process exited with code 0") -> None:

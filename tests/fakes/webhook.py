@@ -21,7 +21,9 @@ class Posted(NamedTuple):
 
 @contextmanager
 def open_webhook(tls: ssl.SSLContext | None = None) -> Iterator[tuple[str, list[Posted]]]:
-    """Yield the URL and the requests. A path that begins with a status gets it, ``/silent`` nothing, ``/garbage`` no HTTP."""
+    """Yield the URL and the requests. A path that begins with a status gets it, ``/silent`` nothing, ``/garbage`` no
+    HTTP.
+    """
     posted: list[Posted] = []
     over = threading.Event()
 
@@ -34,7 +36,11 @@ def open_webhook(tls: ssl.SSLContext | None = None) -> Iterator[tuple[str, list[
             elif first == "garbage":
                 self.wfile.write(self.path.encode())
             else:
-                self.wfile.write(f"HTTP/1.1 {first if first.isdecimal() else 200} {self.path}\r\nLocation: /moved\r\n\r\nallow".encode())
+                self.wfile.write(
+                    (
+                        f"HTTP/1.1 {first if first.isdecimal() else 200} {self.path}\r\nLocation: /moved\r\n\r\nallow"
+                    ).encode()
+                )
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         if tls is not None:

@@ -1,4 +1,6 @@
-"""Stand-ins for the windows of a user: a program on a pseudo-terminal whose bytes a test reads, and a tmux of the user's own."""
+"""Stand-ins for the windows of a user: a program on a pseudo-terminal whose bytes a test reads, and a tmux of the
+user's own.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ class Window:
         self.modes = termios.tcgetattr(self.device)
         self.shown = b""
         streams = dict.fromkeys(("stdin", "stdout", "stderr"), self.device)
-        self.process = subprocess.Popen(["setsid", "-c", *words], env={**environ, "TERM": PLAIN["TERM"]}, cwd=cwd, **streams)
+        self.process = subprocess.Popen(
+            ["setsid", "-c", *words], env={**environ, "TERM": PLAIN["TERM"]}, cwd=cwd, **streams
+        )
 
     def resize(self, cols: int, rows: int) -> None:
         termios.tcsetwinsize(self.master, (rows, cols))
@@ -93,10 +97,14 @@ class UserTmux:
         self.words = ["tmux", "-u", "-S", socket, "-f", os.devnull]
 
     def run(self, *words: str) -> str:
-        return subprocess.run([*self.words, *words], env=self.environ, capture_output=True, text=True, timeout=WAIT_S, check=True).stdout.strip()
+        return subprocess.run(
+            [*self.words, *words], env=self.environ, capture_output=True, text=True, timeout=WAIT_S, check=True
+        ).stdout.strip()
 
     def start(self, how: str, *words: str) -> tuple[int, str]:
-        """Start a program with ``new-session``, ``new-window`` or ``split-window``; returns its process and its pane."""
+        """Start a program with ``new-session``, ``new-window`` or ``split-window``; returns its process and
+        its pane.
+        """
         pid, pane = self.run(how, "-d", "-P", "-F", "#{pane_pid} #{pane_id}", *words).split()
         return int(pid), pane
 

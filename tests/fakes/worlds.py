@@ -34,11 +34,19 @@ class World:
         changes, self.round = 0, self.round + 1
         for node in self.chance.sample(self.nodes, len(self.nodes)):
             others = [
-                OtherMember(o, o in self.reachable, self.until.get((node, o), 0) <= self.round, o in self.links, len(self.links.get(o, ())))
+                OtherMember(
+                    o,
+                    o in self.reachable,
+                    self.until.get((node, o), 0) <= self.round,
+                    o in self.links,
+                    len(self.links.get(o, ())),
+                )
                 for o in self.order[node]
             ]
             for peer in choose(node, others, self.view(node), (), ()):
-                if peer in self.links and may_enter(len(self.nodes) - 1, sum(not mine for mine in self.links[peer].values())):
+                if peer in self.links and may_enter(
+                    len(self.nodes) - 1, sum(not mine for mine in self.links[peer].values())
+                ):
                     self.links[node][peer], self.links[peer][node] = True, False
                     changes += 1
                 else:

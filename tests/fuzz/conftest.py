@@ -1,4 +1,4 @@
-"""Closes what the doors opened."""
+"""Closes what the targets opened."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fuzz.doors import OPEN
+from tests.fuzz.target import OPEN
 
 
 @pytest.fixture(scope="session", autouse=True)

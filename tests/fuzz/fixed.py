@@ -1,4 +1,4 @@
-"""One mesh that is the same in every run, for the sound bytes of its doors."""
+"""One mesh that is the same in every run, for the sound bytes of its targets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from mesh.replica import store
 from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 from tests.fakes.meshes import NOW, Drawn, Machine, Mesh
-from tests.fuzz.doors import OPEN
+from tests.fuzz.target import OPEN
 
 MESH = Mesh("fuzz")
 MINI = MESH.machine("mini")

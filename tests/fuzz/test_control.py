@@ -9,13 +9,22 @@ import trio
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from node.control.call import Call
-from node.control.server import open_control_socket, run_control
+from node.base.operations.call import Call
+from node.base.operations.server import open_control_socket, run_control
 
 PIECES = st.lists(
     st.one_of(
         st.binary(max_size=200),
-        st.sampled_from([b"\n", b'{"v":1,"verb":"echo","args":{}}\n', b'{"v":1,"verb":"stream"}\n', b'{"signal":"cancel"}\n', b"{" * 3000, b"\0" * 70_000]),
+        st.sampled_from(
+            [
+                b"\n",
+                b'{"v":1,"verb":"echo","args":{}}\n',
+                b'{"v":1,"verb":"stream"}\n',
+                b'{"signal":"cancel"}\n',
+                b"{" * 3000,
+                b"\0" * 70_000,
+            ]
+        ),
     ),
     max_size=8,
 )
@@ -59,6 +68,8 @@ async def _survives(address: str, callers: list[list[bytes]]) -> None:
 
 
 @given(st.lists(PIECES, min_size=1, max_size=4))
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
+@settings(
+    max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
+)
 def test_the_node_outlives_every_caller(tmp_path, callers):
     trio.run(_survives, str(tmp_path / f"s{os.getpid()}"), callers)

@@ -11,22 +11,29 @@ import trio.lowlevel
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.messages.tasks import PURPOSE_CAPACITY, TASK_PURPOSES
-from node.system.open_at import open_folder
+from node.base.peers.purposes import PURPOSE_ANSWER, PURPOSE_CAPACITY
+from node.base.system.open_at import open_folder
 from node.tasks.launcher.executor_handle import read_exit
 from node.tasks.state.output_reader import Frame, Gap, LogReader
+from tests.fakes.channels import TASK_PURPOSES
 from tests.fakes.machines import Fleet
-from tests.fuzz.doors_tasks import SOUND
+from tests.fuzz.targets.tasks import SOUND
 
 messages = st.one_of(
     st.binary(max_size=300),
-    st.builds(lambda at, byte: SOUND[: at % len(SOUND)] + bytes([byte]) + SOUND[at % len(SOUND) + 1 :], st.integers(0, 999), st.integers(0, 255)),
+    st.builds(
+        lambda at, byte: SOUND[: at % len(SOUND)] + bytes([byte]) + SOUND[at % len(SOUND) + 1 :],
+        st.integers(0, 999),
+        st.integers(0, 255),
+    ),
     st.builds(lambda cut: SOUND[:cut], st.integers(0, len(SOUND))),
 )
 
 
 @settings(deadline=None)
-@given(st.dictionaries(st.integers(0, 500), st.binary(max_size=120), max_size=4), st.integers(0, 600), st.integers(0, 600))
+@given(
+    st.dictionaries(st.integers(0, 500), st.binary(max_size=120), max_size=4), st.integers(0, 600), st.integers(0, 600)
+)
 def test_any_bytes_in_a_log_are_read_in_order_without_an_error(segments: dict[int, bytes], offset: int, end: int):
     """A task may write into its own log; the reader neither fails, nor loops, nor goes back."""
     with tempfile.TemporaryDirectory() as folder:
@@ -60,7 +67,13 @@ def test_exit_files_are_read_or_none(data: bytes):
 
 
 @settings(deadline=None, max_examples=15)
-@given(st.lists(st.tuples(st.sampled_from([*TASK_PURPOSES, PURPOSE_CAPACITY]), messages), min_size=1, max_size=8))
+@given(
+    st.lists(
+        st.tuples(st.sampled_from([*TASK_PURPOSES, PURPOSE_ANSWER.number, PURPOSE_CAPACITY.number]), messages),
+        min_size=1,
+        max_size=8,
+    )
+)
 def test_no_sequence_of_requests_brings_a_worker_down(requests: list[tuple[int, bytes]]):
     async def main() -> None:
         with tempfile.TemporaryDirectory() as folder:
@@ -73,6 +86,6 @@ def test_no_sequence_of_requests_brings_a_worker_down(requests: list[tuple[int, 
                         channel = await channels.open_channel(mini.node, purpose, request)
                         await channel.aclose()
                     await trio.lowlevel.checkpoint()
-                    assert works.tasks(all_=True) == []
+                    assert works.listed(all_=True) == []
 
     trio.run(main)

@@ -1,7 +1,8 @@
 """Sample homes of agents with their true token totals, and a reader of homes for tests.
 
-``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0 and opencode 1.19.5 against a local stand-in for
-their models. Paths are renamed, and long texts and the inner objects of bookkeeping lines are cut. The other homes are made here.
+``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0 and opencode 1.19.5 against a local
+stand-in for their models. Paths are renamed, and long texts and the inner objects of bookkeeping lines are cut. The
+other homes are made here.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from pathlib import Path
 from hive.redaction.redact import redact
 from mesh.base.clock import Now
 from mesh.base.db import Database
-from node.agents.transcript import Row
+from node.base.agents.transcript import Row
 from node.sessions.transcripts import store
 from node.sessions.transcripts.ingest import ReadPass, Transcripts
 from node.sessions.transcripts.reader import last_rows
@@ -45,7 +46,9 @@ class Home:
 
     def open(self) -> None:
         self.database = Database(self.folder / "sessions.db", store.SCHEMA, durable=False)
-        self.transcripts = Transcripts(self.database, [self.claude], [self.codex], redact, [self.gemini], [self.opencode])
+        self.transcripts = Transcripts(
+            self.database, [self.claude], [self.codex], redact, [self.gemini], [self.opencode]
+        )
 
     def close(self) -> None:
         self.database.close()
@@ -64,17 +67,23 @@ class Home:
 
     def rows(self, prefix: str) -> list[Row]:
         found = self.session(prefix)
-        return last_rows(found.agent, store.main_position(self.database.reader, found.agent, found.session).path, 1 << 20)
+        return last_rows(
+            found.agent, store.main_position(self.database.reader, found.agent, found.session).path, 1 << 20
+        )
 
     def tokens(self, agent: str = "claude", prefix: str = "") -> Tokens:
         sums = "total(input), total(output), total(cache_read), total(write_5m + write_1h)"
-        found = self.database.reader.execute(f"SELECT {sums} FROM totals WHERE agent=? AND session GLOB ?", (agent, f"{prefix}*"))
+        found = self.database.reader.execute(
+            f"SELECT {sums} FROM totals WHERE agent=? AND session GLOB ?", (agent, f"{prefix}*")
+        )
         return tuple(map(int, found.get))
 
 
 def ccusage_tokens(claude: Path) -> Tokens:
     environ = {"PATH": os.environ["PATH"], "HOME": str(claude.parent), "CLAUDE_CONFIG_DIR": str(claude)}
-    done = subprocess.run([CCUSAGE, "daily", "--json", "--offline"], env=environ, cwd=claude, capture_output=True, check=True)
+    done = subprocess.run(
+        [CCUSAGE, "daily", "--json", "--offline"], env=environ, cwd=claude, capture_output=True, check=True
+    )
     totals = json.loads(done.stdout)["totals"]
     return tuple(totals[f"{name}Tokens"] for name in ("input", "output", "cacheRead", "cacheCreation"))
 
@@ -87,7 +96,9 @@ def recorded(folder: Path) -> None:
 
 
 def _two_replies() -> Claude:
-    """Make a session of 30 input, 12 output, 3 000 cache read and 150 cache write tokens; its first reply has two lines."""
+    """Make a session of 30 input, 12 output, 3 000 cache read and 150 cache write tokens; its first reply has two
+    lines.
+    """
     made = Claude("first")
     made.prompt()
     made.result(made.call(usage=claude_usage(10, 5, 1_000, 100)))
@@ -110,7 +121,9 @@ def forked(folder: Path) -> None:
 
 
 def torn(folder: Path) -> None:
-    """A record that was cut and written again, NULs, bytes that are not UTF-8, foreign lines, and an unfinished last line."""
+    """A record that was cut and written again, NULs, bytes that are not UTF-8, foreign lines, and an unfinished last
+    line.
+    """
     made = _two_replies()
     lines = [line.encode() for line in made.lines]
     lines[1:1] = [lines[1][:200], b"\0" * 500, b"\xff\xfe junk", b'{"type":"from-the-future"}', b"[1]"]
@@ -147,7 +160,9 @@ def gateway(folder: Path) -> None:
 
 @dataclass(frozen=True)
 class Sample:
-    """A home with the true totals of Claude Code in it; those of ccusage 18.0.5 only where they differ, with the reason."""
+    """A home with the true totals of Claude Code in it; those of ccusage 18.0.5 only where they differ, with the
+    reason.
+    """
 
     write: Callable[[Path], None]
     true: Tokens
@@ -161,7 +176,22 @@ SAMPLES = (
     Sample(forked, (31, 14, 3_003, 154)),
     Sample(torn, (30, 12, 3_000, 150)),
     Sample(repeated, (30, 12, 3_000, 150)),
-    Sample(streamed, (10, 100, 1_000, 50), (10, 1, 1_000, 50), "ryoppippi/ccusage#797: the first line of a reply counts, not the last"),
-    Sample(gateway, (30, 12, 3_000, 150), (40, 17, 4_000, 250), "ryoppippi/ccusage#976: without a request id every line counts"),
-    Sample(spliced, (30, 12, 3_000, 150), (10, 5, 1_000, 100), "it skips the whole line (the cause: anthropics/claude-code#52387)"),
+    Sample(
+        streamed,
+        (10, 100, 1_000, 50),
+        (10, 1, 1_000, 50),
+        "ryoppippi/ccusage#797: the first line of a reply counts, not the last",
+    ),
+    Sample(
+        gateway,
+        (30, 12, 3_000, 150),
+        (40, 17, 4_000, 250),
+        "ryoppippi/ccusage#976: without a request id every line counts",
+    ),
+    Sample(
+        spliced,
+        (30, 12, 3_000, 150),
+        (10, 5, 1_000, 100),
+        "it skips the whole line (the cause: anthropics/claude-code#52387)",
+    ),
 )

@@ -13,13 +13,13 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.codec import encode
-from node.agents.calls import diff_of
-from node.agents.formats import FORMATS
-from node.agents.transcript import Kind
+from node.base.agents.calls import diff_of
+from node.base.agents.formats import FORMATS
+from node.base.agents.transcript import Kind
 from node.sessions.transcripts import ingest, opencode_db, store
 from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp, write
-from tests.fuzz.doors_sessions import places, take_message
+from tests.fuzz.targets.sessions import places, take_message
 from tests.homes import CCUSAGE, RECORDED, SAMPLES, Home, ccusage_tokens, recorded
 from tests.process.nodes import open_network, until
 from tests.released.installation import RELEASED
@@ -51,7 +51,6 @@ async def test_our_totals_are_the_true_ones(home, sample):
     assert home.tokens() == sample.true
 
 
-@pytest.mark.soak
 @pytest.mark.skipif(CCUSAGE is None, reason="not installed: npm install ccusage@18.0.5")
 @samples
 def test_the_totals_of_ccusage_differ_only_for_a_named_reason(tmp_path, sample):
@@ -74,7 +73,13 @@ async def test_a_session_with_edits_errors_and_subagents(real, name, tokens, tit
     seen = found.seen
     assert real.tokens(found.agent, name) == tokens
     assert seen.title.startswith(title)
-    assert (seen.project, seen.last_words, seen.errors, seen.turn_over, found.bad_lines) == ("shop", "all done", errors, True, 0)
+    assert (seen.project, seen.last_words, seen.errors, seen.turn_over, found.bad_lines) == (
+        "shop",
+        "all done",
+        errors,
+        True,
+        0,
+    )
     assert [edit.path for edit in seen.edits] == [f"/home/dev/shop/{edited}"]
     ids = [one.id for one in found.subagents]
     assert [(one.parent, one.ended) for one in found.subagents] == [(None, True), (ids[0], True)][:depth]
@@ -85,16 +90,29 @@ async def test_a_session_with_edits_errors_and_subagents(real, name, tokens, tit
 
 
 async def test_sessions_in_terminals_with_titles_refusals_and_failures(real):
-    claude, codex, fork, refused = (real.session(name).seen for name in (CLAUDE_TERMINAL, CODEX_TERMINAL, OPENCODE_FORK, OPENCODE_TERMINAL))
-    assert (claude.title, claude.event, claude.closed, claude.errors, claude.failure) == ("my title", "interrupted", True, 0, None)
-    assert [(row.kind, row.failed) for row in real.rows(CLAUDE_TERMINAL)[1:4]] == [(Kind.RETRY, False)] * 2 + [(Kind.ENDED, True)]
+    claude, codex, fork, refused = (
+        real.session(name).seen for name in (CLAUDE_TERMINAL, CODEX_TERMINAL, OPENCODE_FORK, OPENCODE_TERMINAL)
+    )
+    assert (claude.title, claude.event, claude.closed, claude.errors, claude.failure) == (
+        "my title",
+        "interrupted",
+        True,
+        0,
+        None,
+    )
+    assert [(row.kind, row.failed) for row in real.rows(CLAUDE_TERMINAL)[1:4]] == [(Kind.RETRY, False)] * 2 + [
+        (Kind.ENDED, True)
+    ]
     assert Kind.RETRY not in [row.kind for row in real.rows(CLAUDE)]
     assert [call.ran for call in real.session(CLAUDE).seen.finished] == [True, True, False, True, False, True]
     assert (codex.title, codex.person, codex.failure[:21]) == ("my title", True, "unexpected status 503")
     assert (fork.failure, real.tokens("opencode", OPENCODE_FORK)) == ("stub says 401", (0, 0, 0, 0))
     assert (refused.event, refused.errors, refused.costs[0].micro) == ("interrupted", 0, 12_552)
     answers = store.decisions_waiting(real.database.reader, 9)
-    assert {(one.subject, one.verdict) for one in answers if one.agent != "opencode"} == {("touch x", "deny"), ("touch y", "approve")}
+    assert {(one.subject, one.verdict) for one in answers if one.agent != "opencode"} == {
+        ("touch x", "deny"),
+        ("touch y", "approve"),
+    }
     assert [(one.subject, one.verdict) for one in answers if one.agent == "opencode"] == [("touch z", "deny")]
     assert len(store.sessions_since(real.database.reader, 0, 99)) == 9
 
@@ -112,7 +130,12 @@ async def test_reading_while_the_files_grow_gives_the_same_sessions(real, tmp_pa
             await growing.read(1_000)
         for row in store.sessions_since(real.database.reader, 0, 99):
             grown, whole = growing.session(row.session), real.session(row.session)
-            assert (grown.seen, grown.totals, grown.helpers, grown.bad_lines) == (whole.seen, whole.totals, whole.helpers, 0)
+            assert (grown.seen, grown.totals, grown.helpers, grown.bad_lines) == (
+                whole.seen,
+                whole.totals,
+                whole.helpers,
+                0,
+            )
         assert len(store.sessions_since(growing.database.reader, 0, 99)) == 9
 
 
@@ -125,17 +148,25 @@ async def test_exit_after_an_interruption_is_no_prompt_and_notes_are_no_title(ho
     made.write(home.claude)
     await home.read()
     seen = home.session("s").seen
-    assert (seen.turn_over, seen.closed, seen.turns, seen.title) == (True, True, 1, "fix <b>this</b>, password=<secret>")
+    assert (seen.turn_over, seen.closed, seen.turns, seen.title) == (
+        True,
+        True,
+        1,
+        "fix <b>this</b>, password=<secret>",
+    )
     made.title("mine")
     made.lines.append(compact({"type": "ai-title", "aiTitle": "the model's"}))
-    made.prompt("<command-message>review</command-message>\n<command-name>/review</command-name>\n<command-args>12</command-args>")
+    made.prompt(
+        "<command-message>review</command-message>\n<command-name>/review</command-name>\n"
+        "<command-args>12</command-args>"
+    )
     made.write(home.claude)
     await home.read()
     seen = home.session("s").seen
     assert (seen.turn_over, seen.closed, seen.title, home.rows("s")[-1].text) == (False, False, "mine", "/review 12")
 
 
-async def test_o_s9_a_deleted_transcript_keeps_its_tokens_when_a_new_one_gets_its_inode(home):
+async def test_a_deleted_transcript_keeps_its_tokens_when_a_new_one_gets_its_inode(home):
     old, new = Claude("old"), Claude("new", at_ms=START_MS + 60_000)
     old.reply()
     new.reply()
@@ -144,7 +175,11 @@ async def test_o_s9_a_deleted_transcript_keeps_its_tokens_when_a_new_one_gets_it
     path.rename(new.path(home.claude))
     new.write(home.claude)
     await home.read()
-    assert (home.session("old").deleted, home.tokens("claude", "old"), home.tokens("claude", "new")) == (True, (10, 5, 0, 0), (10, 5, 0, 0))
+    assert (home.session("old").deleted, home.tokens("claude", "old"), home.tokens("claude", "new")) == (
+        True,
+        (10, 5, 0, 0),
+        (10, 5, 0, 0),
+    )
 
 
 async def test_codex_tokens_count_for_the_model_of_their_turn(home):
@@ -154,13 +189,22 @@ async def test_codex_tokens_count_for_the_model_of_their_turn(home):
         made.usage(10, 1)
     made.write(home.codex)
     await home.read()
-    assert [(total.model, total.input) for total in home.session(made.session).totals] == [("first", 10), ("second", 10)]
+    assert [(total.model, total.input) for total in home.session(made.session).totals] == [
+        ("first", 10),
+        ("second", 10),
+    ]
 
 
 def spoiled(line, value, tried):
-    """Yield a record with each of its fields replaced in turn, unless that was tried with a record of the same kinds."""
+    """Yield a record with each of its fields replaced in turn, unless that was tried with a record of the
+    same kinds.
+    """
     record = json.loads(line)
-    kinds = (record.get("type"), record.get("payload", {}).get("type"), record.get("payload", {}).get("item", {}).get("type"))
+    kinds = (
+        record.get("type"),
+        record.get("payload", {}).get("type"),
+        record.get("payload", {}).get("item", {}).get("type"),
+    )
     for path in list(places(record))[1:]:
         if (kinds, path) not in tried:
             tried.add((kinds, path))
@@ -171,14 +215,16 @@ def spoiled(line, value, tried):
             yield path, json.dumps(changed, separators=(",", ":")).encode()
 
 
-OTHER_VALUES = [pytest.param(value, marks=pytest.mark.soak) for value in ([{}], {"\udc00": 1}, None, -1e400, 10**30, "é" * 5_000)]
+OTHER_VALUES = [[{}], {"\udc00": 1}, None, -1e400, 10**30, "é" * 5_000]
 
 
 @pytest.mark.parametrize("value", ["a\ud83d", *OTHER_VALUES], ids=lambda v: ascii(v)[:12])
 def test_a_bad_value_in_any_field_costs_only_that_field(tmp_path, value):
     tried, counted = set(), {"type", "id", "usage", "tokens", "response_id", "info", "total_token_usage"}
     for agent, form in FORMATS.items():
-        for line in (line for path in sorted(RECORDED.glob(f"{agent}/*/**/*.jsonl")) for line in path.read_bytes().splitlines()):
+        for line in (
+            line for path in sorted(RECORDED.glob(f"{agent}/*/**/*.jsonl")) for line in path.read_bytes().splitlines()
+        ):
             whole = form.parse(line)
             for path, changed in spoiled(line, value, tried) if whole else ():
                 reducer, rows = TranscriptReducer(agent, helper=True), form.parse(changed)
@@ -212,21 +258,34 @@ async def test_opencode_is_followed_while_it_writes(real):
         async def put(number, message, part):
             row = (OPENCODE, at_ms + number, at_ms + writer.total_changes)
             writer.execute("REPLACE INTO message VALUES(?,?,?,?,?)", (f"m{number}", *row, json.dumps(message)))
-            writer.execute("REPLACE INTO part VALUES(?,?,?,?,?,?)", (f"p{number}", f"m{number}", *row, json.dumps(part)))
+            writer.execute(
+                "REPLACE INTO part VALUES(?,?,?,?,?,?)", (f"p{number}", f"m{number}", *row, json.dumps(part))
+            )
             (done,) = await real.read()
             assert (done.files, done.lines <= 2) == (1, True)
             return real.session(OPENCODE).seen
 
         prompt, reply = ({"role": role, "time": {"created": at_ms}} for role in ("user", "assistant"))
-        call = {"type": "tool", "tool": "bash", "callID": "c", "state": {"status": "running", "input": {"command": "make"}}}
+        call = {
+            "type": "tool",
+            "tool": "bash",
+            "callID": "c",
+            "state": {"status": "running", "input": {"command": "make"}},
+        }
         assert (await put(1, prompt, {"type": "text", "text": "more"})).event == "prompt"
         assert (await put(2, reply, {"type": "step-start"})).event == "prompt"
         assert [one.subject for one in (await put(2, reply, call)).open_calls] == ["make"]
         assert len((await put(3, prompt, {"type": "text", "text": "queued"})).open_calls) == 1
         call["state"]["status"] = "error"
         assert (await put(2, reply, call)).open_calls == ()
-        seen = await put(2, reply | {"time": {"created": at_ms, "completed": at_ms}, "tokens": {"output": 7, "reasoning": 3}}, call)
-        assert (seen.turns - before.turns, seen.errors - before.errors, real.tokens("opencode", OPENCODE)[1]) == (3, 1, 150)
+        seen = await put(
+            2, reply | {"time": {"created": at_ms, "completed": at_ms}, "tokens": {"output": 7, "reasoning": 3}}, call
+        )
+        assert (seen.turns - before.turns, seen.errors - before.errors, real.tokens("opencode", OPENCODE)[1]) == (
+            3,
+            1,
+            150,
+        )
         writer.execute("UPDATE session SET title=CAST(x'61ff' AS TEXT), time_updated=? WHERE id=?", (at_ms, OPENCODE))
         writer.execute("DELETE FROM session WHERE id LIKE ?", (f"{OPENCODE_TERMINAL}%",))
         await real.read(1_000)
@@ -285,7 +344,9 @@ async def test_a_brief_reading_has_the_same_totals_times_turns_and_answers(tmp_p
             await home.read()
             assert (home.session("answers").seen.last_words is None) == (after == 0)
             rows = store.sessions_since(home.database.reader, 0, 99)
-            sessions = [(row, (one := home.session(row.session)).totals, one.seen.turns, one.seen.costs) for row in rows]
+            sessions = [
+                (row, (one := home.session(row.session)).totals, one.seen.turns, one.seen.costs) for row in rows
+            ]
             found.append((sessions, store.decisions_waiting(home.database.reader, 99)))
         (tmp_path / "sessions.db").unlink()
     assert found[0] == found[1]
@@ -299,33 +360,25 @@ from node.sessions import store, watch
 assert "/released/" in store.__file__
 here = pathlib.Path.cwd()
 trio.run(watch.Watcher(Database(here / "sessions.db", store.SCHEMA), here / "claude", here / "codex", 24, str, lambda: Now(0, 0)).scan_once)
-"""
+"""  # noqa: E501
 
 
 async def test_the_database_of_the_first_release_opens_whole(tmp_path):
     recorded(tmp_path)
     (wheel,) = (path for path in RELEASED if path.parent.name == "b149e15")
     shutil.unpack_archive(wheel, tmp_path / "released", "zip")
-    await trio.run_process([sys.executable, "-c", RELEASED_SCAN], cwd=tmp_path, env=os.environ | {"PYTHONPATH": f"{tmp_path}/released"})
+    await trio.run_process(
+        [sys.executable, "-c", RELEASED_SCAN], cwd=tmp_path, env=os.environ | {"PYTHONPATH": f"{tmp_path}/released"}
+    )
     next(tmp_path.glob(f"claude/projects/*/{CLAUDE_TERMINAL}*.jsonl")).unlink()
     with closing(Home(tmp_path)) as home:
         assert home.session(CLAUDE).seen.last_words is None
         await home.read()
         gone, kept = home.session(CLAUDE_TERMINAL), home.session(CLAUDE)
-        assert (gone.deleted, gone.seen.title, home.tokens()) == (True, None, (14_000, 1_400, 0, 0)), "its use counts, and its words go with it"
+        assert (gone.deleted, gone.seen.title, home.tokens()) == (True, None, (14_000, 1_400, 0, 0)), (
+            "its use counts, and its words go with it"
+        )
         assert (kept.seen.last_words, kept.helpers, len(kept.subagents)) == ("all done", 2, 2)
-
-
-@pytest.mark.soak
-async def test_o_s8_100_000_subagents_are_one_session(home):
-    Claude("s").write(home.claude)
-    for number in range(100_000):
-        made = Claude("s", helper=f"h{number}")
-        made.reply()
-        made.write(home.claude)
-    await home.read()
-    found = home.session("s")
-    assert (found.helpers, len(found.subagents), home.tokens()) == (100_000, ingest.SUBAGENTS_MAX, (1_000_000, 500_000, 0, 0))
 
 
 def test_gemini_and_opencode_appear_in_the_fleet(tmp_path):
@@ -336,11 +389,16 @@ def test_gemini_and_opencode_appear_in_the_fleet(tmp_path):
         for path in node.user.glob(".gemini/**/*.jsonl"):
             path.write_text(path.read_text().replace("2026-12-25T03", stamp(int(time.time() - 7_200) * 1000)[:13]))
         with closing(sqlite3.connect(node.user / "opencode/opencode.db")) as database, database:
-            database.execute("UPDATE message SET data=json_replace(data, '$.time.completed', ?)", (int(time.time()) * 1000,))
+            database.execute(
+                "UPDATE message SET data=json_replace(data, '$.time.completed', ?)", (int(time.time()) * 1000,)
+            )
         node.settings += '[sessions]\nopencode_dir = "~/opencode"\n'
         node.up()
         rows = {row["session"][:12]: row for row in until("they are listed", lambda: node.ask("fleet", "--all"))}
-        shown = [(row["agent"], row["status"], row["tokens"]["output"], row["title"][:8]) for row in (rows[f"{GEMINI}-5c3"], rows[OPENCODE[:12]])]
+        shown = [
+            (row["agent"], row["status"], row["tokens"]["output"], row["title"][:8])
+            for row in (rows[f"{GEMINI}-5c3"], rows[OPENCODE[:12]])
+        ]
         assert shown == [("gemini", "ended", 140, "Tidy the"), ("opencode", "ended", 140, "all done")]
         assert "Tidy the shop" in node.run("session", "show", OPENCODE).out
 
@@ -355,7 +413,11 @@ def minimal(home, agent, sent="3", at=START_MS):
             {"type": "session_meta", "payload": {"id": "s"}},
             {"type": "token_usage_record", "payload": {"response_id": "m", "usage": usage}},
         ),
-        "gemini": ("tmp/p/chats/a.jsonl", {"sessionId": "s"}, {"type": "gemini", "id": "m", "tokens": {"input": "SENT", "output": 4}}),
+        "gemini": (
+            "tmp/p/chats/a.jsonl",
+            {"sessionId": "s"},
+            {"type": "gemini", "id": "m", "tokens": {"input": "SENT", "output": 4}},
+        ),
     }[agent]
     text = "".join(json.dumps(line | {"timestamp": stamp(at)}) + "\n" for line in lines)
     write(home.folder / agent / path, text.replace('"SENT"', sent), START_MS)

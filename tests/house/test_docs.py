@@ -1,6 +1,7 @@
-"""The documents say what there is: every command, setting, record kind, message tag, error and module that they must name.
+"""The documents say what there is: every command, setting, record kind, message tag, error and module that they must
+name.
 
-What must be there is found in the code, never listed here.
+The names are found in the code; only the functions that shape JSON answers are listed here, in ``FIELDS``.
 """
 
 from __future__ import annotations
@@ -17,40 +18,13 @@ from types import ModuleType
 
 import pytest
 
+from mesh.base.codec import Registry
 from mesh.base.errors import MeshError, Usage, outside
-from mesh.link.messages import CIRCUIT_MESSAGES, MESSAGES
 from mesh.records.kinds import KINDS
-from mesh.replica.promotion import PROMOTION_MESSAGES
-from mesh.replica.rotate_key import ROTATION_MESSAGES
+from node.base.config.live import LIVE_KEYS
+from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
 from node.cli.entry import COMMANDS, command_parser
-from node.config.live import LIVE_KEYS
-from node.config.settings import SETTINGS
-from node.messages.attach import ATTACH_MESSAGES
-from node.messages.claims import CLAIM_MESSAGES
-from node.messages.clock import CLOCK_MESSAGES
-from node.messages.git import LOOK_MESSAGES
-from node.messages.handoffs import HANDOFF_MESSAGES
-from node.messages.hold import HOLD_MESSAGES
-from node.messages.inbox import INBOX_MESSAGES
-from node.messages.jobs import JOB_MESSAGES
-from node.messages.keeper import KEEPER_MESSAGES
-from node.messages.mail import MAIL_MESSAGES
-from node.messages.move import MOVE_MESSAGES
-from node.messages.profile import PROFILE_MESSAGES
-from node.messages.reach import REACH_MESSAGES
-from node.messages.record import RECORD_MESSAGES
-from node.messages.report import REPORT_MESSAGES
-from node.messages.roles import ROLE_MESSAGES
-from node.messages.say import SAY_MESSAGES
-from node.messages.screen import SCREEN_MESSAGES
-from node.messages.sessions import SESSION_MESSAGES
-from node.messages.share import SHARE_MESSAGES
-from node.messages.spend import SPEND_MESSAGES
-from node.messages.sync import SYNC_MESSAGES
-from node.messages.tasks import TASK_TAGS
-from node.messages.terminals import TERMINAL_MESSAGES
-from node.messages.update import UPDATE_MESSAGES
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -105,7 +79,9 @@ def assigned(module: ModuleType) -> Iterator[str]:
 # Commands ------------------------------------------------------------------------------------------------------
 
 
-def parsers(parser: argparse.ArgumentParser, words: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], argparse.ArgumentParser]]:
+def parsers(
+    parser: argparse.ArgumentParser, words: tuple[str, ...]
+) -> Iterator[tuple[tuple[str, ...], argparse.ArgumentParser]]:
     """A command's parser and those below it, each once, under its first name."""
     yield words, parser
     for action in parser._actions:
@@ -133,11 +109,11 @@ def test_the_global_options_are_told_once():
 def test_every_command_has_its_heading_and_its_options(words: tuple[str, ...], parser: argparse.ArgumentParser):
     found = sections(read("CLI.md"))
     heading = "hivemesh " + " ".join(words)
-    assert heading in found
+    assert heading in found, f"docs/CLI.md needs the heading {heading!r}"
     body = found[heading] if len(words) > 1 or words[0] not in found else found[words[0]]
     options = {text for action in parser._actions for text in action.option_strings if text.startswith("--")} - GLOBALS
     missing = sorted(option for option in options if option not in body)
-    assert not missing, f"{heading} does not tell of them"
+    assert not missing, f"the section {heading!r} of docs/CLI.md lacks these options"
 
 
 def test_no_heading_tells_of_a_command_there_is_not():
@@ -147,26 +123,27 @@ def test_no_heading_tells_of_a_command_there_is_not():
 
 
 FIELDS = [
-    ("hivemesh status", "node.api.machines", "status"),
-    ("hivemesh status", "node.api.machines", "_links"),
-    ("hivemesh peers", "node.api.machines", "_peer"),
-    ("hivemesh peers forget", "node.api.machines", "peers_forget"),
-    ("hivemesh mesh show", "node.api.machines", "mesh_show"),
-    ("hivemesh mesh identity", "node.api.machines", "mesh_identity"),
-    ("hivemesh mesh rotate-key", "node.api.key_rotation", "rotate"),
-    ("hivemesh mesh promote", "node.api.promote", "_plan"),
-    ("hivemesh mesh approve", "node.api.key_rotation", "_shown"),
-    ("hivemesh mesh approve", "node.api.key_rotation", "approve"),
-    ("hivemesh invite", "node.api.invites", "invite"),
+    ("hivemesh stop", "node.cli.verbs.stop", "_result"),
+    ("hivemesh status", "node.machines.handlers", "status"),
+    ("hivemesh status", "node.machines.handlers", "_links"),
+    ("hivemesh peers", "node.machines.handlers", "_peer"),
+    ("hivemesh peers forget", "node.machines.handlers", "peers_forget"),
+    ("hivemesh mesh show", "node.machines.handlers", "mesh_show"),
+    ("hivemesh mesh identity", "node.machines.handlers", "mesh_identity"),
+    ("hivemesh mesh rotate-key", "node.machines.membership.key_rotation", "rotate"),
+    ("hivemesh mesh promote", "node.machines.membership.promote", "_plan"),
+    ("hivemesh mesh approve", "node.machines.membership.key_rotation", "_shown"),
+    ("hivemesh mesh approve", "node.machines.membership.key_rotation", "approve"),
+    ("hivemesh invite", "node.machines.membership.invites", "invite"),
     ("Add a machine over ssh", "node.cli.machines.invite_ssh", "add"),
-    ("hivemesh invite list", "node.api.invites", "_open_json"),
-    ("hivemesh join", "node.api.invites", "settle"),
-    ("hivemesh pair", "node.api.pair", "_let_in"),
-    ("hivemesh pair", "node.api.pair", "_digits"),
-    ("hivemesh pair", "node.api.pair", "_found"),
-    ("hivemesh discover", "node.api.machines", "discover"),
-    ("hivemesh connect", "node.api.machines", "connect"),
-    ("hivemesh up", "node.api.operate.compose", "start_facts"),
+    ("hivemesh invite list", "node.machines.membership.invites", "_open_json"),
+    ("hivemesh join", "node.machines.membership.invites", "settle"),
+    ("hivemesh pair", "node.machines.membership.pair", "_let_in"),
+    ("hivemesh pair", "node.machines.membership.pair", "_digits"),
+    ("hivemesh pair", "node.machines.membership.pair", "_found"),
+    ("hivemesh discover", "node.machines.handlers", "discover"),
+    ("hivemesh connect", "node.machines.handlers", "connect"),
+    ("hivemesh up", "node.app", "facts"),
     ("hivemesh down", "node.cli.node.up", "_down"),
     ("hivemesh service status", "node.cli.node.service", "_facts"),
     ("hivemesh fleet", "node.sessions.status.summary", "fleet_row"),
@@ -174,20 +151,20 @@ FIELDS = [
     ("hivemesh session show", "node.sessions.show.detail", "_model"),
     ("hivemesh session show", "node.sessions.show.detail", "_file"),
     ("hivemesh task", "node.tasks.state.task", "task_json"),
-    ("hivemesh inbox", "node.tasks.inbox.inbox", "json"),
-    ("hivemesh answer", "node.api.inbox", "answer"),
+    ("hivemesh inbox", "node.inbox.inbox", "json"),
+    ("hivemesh answer", "node.inbox.handlers", "answer"),
     ("hivemesh run", "node.cli.tasks.follow", "output_lines"),
     ("hivemesh hive status", "hive.knowledge.curator", "status"),
     ("hivemesh hive lessons", "hive.knowledge.lessons", "shown"),
     ("hivemesh hive show", "hive.knowledge.curator", "show"),
-    ("hivemesh hive learn", "node.api.hive.lessons", "_counts"),
+    ("hivemesh hive learn", "node.learning.lessons.handlers", "_counts"),
     ("hivemesh access grant", "query.access.grants", "_public"),
     ("hivemesh access list", "query.access.grants", "as_json"),
     ("hivemesh query ask", "query.search.answer", "cited"),
     ("hivemesh demo", "node.cli.node.demo", "_demo"),
     ("hivemesh config show", "node.cli.node.config", "_show"),
     ("hivemesh config set", "node.cli.node.config", "_change"),
-    ("hivemesh config reload", "node.api.node", "config_reload"),
+    ("hivemesh config reload", "node.machines.node_handlers", "config_reload"),
 ]
 """Which function shapes which command's answer."""
 
@@ -195,14 +172,23 @@ FIELDS = [
 @pytest.mark.parametrize(("heading", "module", "function"), FIELDS, ids=[f"{m}.{f}" for _, m, f in FIELDS])
 def test_every_field_of_an_answer_is_told(heading: str, module: str, function: str):
     tree = ast.parse(inspect.getsource(importlib.import_module(module)))
-    shaping = [node for node in ast.walk(tree) if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and node.name == function]
+    shaping = [
+        node
+        for node in ast.walk(tree)
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and node.name == function
+    ]
     assert shaping, "the function that shapes this answer has another name now"
     answers = [dictionary for node in shaping[:1] for dictionary in ast.walk(node) if isinstance(dictionary, ast.Dict)]
-    keys = {key.value for answer in answers for key in answer.keys if isinstance(key, ast.Constant) and isinstance(key.value, str)}
+    keys = {
+        key.value
+        for answer in answers
+        for key in answer.keys
+        if isinstance(key, ast.Constant) and isinstance(key.value, str)
+    }
     assert keys
     body = sections(read("CLI.md"))[heading]
     missing = sorted(key for key in keys if not re.search(rf"[`\"]{key}[`\"]", body))
-    assert not missing, f"{heading} does not tell of these fields"
+    assert not missing, f"the section {heading!r} of docs/CLI.md lacks these fields"
 
 
 # Settings, limits, errors --------------------------------------------------------------------------------------
@@ -222,11 +208,25 @@ def test_every_setting_has_its_heading_default_and_bounds(setting):
     assert applies in " ".join(body.split())
 
 
-UNITS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600, "days": 86400, "B": 1, "MB": 10**6, "GB": 10**9, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
+UNITS = {
+    "ms": 0.001,
+    "s": 1,
+    "min": 60,
+    "h": 3600,
+    "days": 86400,
+    "B": 1,
+    "MB": 10**6,
+    "GB": 10**9,
+    "KiB": 1 << 10,
+    "MiB": 1 << 20,
+    "GiB": 1 << 30,
+}
 
 
 def test_every_limit_has_the_value_it_has_in_the_code():
-    """A row is: the thing limited, its value, what happens there, and the constant (or the setting) that holds the value."""
+    """A row is: the thing limited, its value, what happens there, and the constant (or the setting) that holds the
+    value.
+    """
     limits = [cells for cells in rows(read("LIMITS.md")) if cells[-1].startswith("`")]
     assert len(limits) > 30, "the search itself is broken"
     settings = {setting.key: setting.default for setting in SETTINGS}
@@ -234,7 +234,11 @@ def test_every_limit_has_the_value_it_has_in_the_code():
     for _, told, what_happens, name in limits:
         assert len(what_happens) > 10, f"{name}: what happens at the limit?"
         module, _, constant = name.strip("`").rpartition(".")
-        value = settings[name.strip("`")] if name.strip("`") in settings else getattr(importlib.import_module(module), constant)
+        value = (
+            settings[name.strip("`")]
+            if name.strip("`") in settings
+            else getattr(importlib.import_module(module), constant)
+        )
         number, _, unit = told.replace(",", "").partition(" ")
         in_the_code = float(value) * (0.001 if constant.endswith(("_MS", "_MS_MAX", "_MS_MIN")) else 1)
         if float(number) * UNITS.get(unit.split(" ")[0], 1) != pytest.approx(in_the_code):
@@ -283,11 +287,13 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
 
 def test_every_message_tag_has_its_row():
     told = {cells[0]: cells[1] for cells in rows(sections(read("PROTOCOL.md"))["5. Messages on a link"])}
-    tags = {**MESSAGES.tags, **CIRCUIT_MESSAGES.tags, **ROTATION_MESSAGES.tags, **PROMOTION_MESSAGES.tags, **SESSION_MESSAGES.tags, **SAY_MESSAGES.tags, **SHARE_MESSAGES.tags, **SYNC_MESSAGES.tags, **INBOX_MESSAGES.tags, **TASK_TAGS}
-    for registry in (RECORD_MESSAGES, ROLE_MESSAGES, MAIL_MESSAGES, CLAIM_MESSAGES, KEEPER_MESSAGES, HANDOFF_MESSAGES, TERMINAL_MESSAGES, ATTACH_MESSAGES, SCREEN_MESSAGES, REACH_MESSAGES, MOVE_MESSAGES, LOOK_MESSAGES, SPEND_MESSAGES, HOLD_MESSAGES, REPORT_MESSAGES, UPDATE_MESSAGES, JOB_MESSAGES, PROFILE_MESSAGES, CLOCK_MESSAGES):
-        assert not tags.keys() & registry.tags.keys()
-        tags |= registry.tags
-    assert {number for number in told if number.isdigit()} == {str(number) for number in tags}
+    tags: dict[int, type] = {}
+    for registry in (value for module in modules() for value in vars(module).values() if isinstance(value, Registry)):
+        for number, kind in registry.tags.items():
+            assert tags.setdefault(number, kind) is kind, f"two messages have the tag {number}"
+    assert {number for number in told if number.isdigit()} == {str(number) for number in tags}, (
+        "docs/PROTOCOL.md, section 5, needs one row for each tag"
+    )
     for number, kind in tags.items():
         assert told[str(number)].replace(" ", "").lower() == kind.__name__.lower()
 
@@ -338,7 +344,11 @@ def anchors(text: str) -> set[str]:
 
 
 def test_anchors_are_made_of_headings_outside_of_code():
-    assert anchors("# 3. `up --name`, [too](a.md)\n## Use\n```sh\n# comment\n```\n## Use\n") == {"3-up---name-too", "use", "use-1"}
+    assert anchors("# 3. `up --name`, [too](a.md)\n## Use\n```sh\n# comment\n```\n## Use\n") == {
+        "3-up---name-too",
+        "use",
+        "use-1",
+    }
 
 
 @pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
@@ -349,7 +359,9 @@ def test_links_and_paths_lead_somewhere(page: Path):
             linked = page.parent / target if target else page
             assert linked.exists(), f"{page.name} links to {target}"
             if anchor and linked.suffix == ".md":
-                assert anchor in anchors(linked.read_text()), f"{page.name} links to {target}#{anchor}, which is no heading"
+                assert anchor in anchors(linked.read_text()), (
+                    f"{page.name} links to {target}#{anchor}, which is no heading"
+                )
     for path in re.findall(r"`((?:docs|tests|mesh|node|hive|query)/[A-Za-z0-9_./-]*)`", text):
         assert (ROOT / path).exists(), f"{page.name} speaks of {path}"
 
@@ -357,7 +369,22 @@ def test_links_and_paths_lead_somewhere(page: Path):
 @pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
 def test_modules_spoken_of_exist(page: Path):
     for name in re.findall(rf"`((?:{'|'.join(PACKAGES)})(?:\.\w+)+)`", page.read_text()):
-        assert name.endswith((".db", ".py")) or name in {setting.key for setting in SETTINGS} or _exists(name.split(".")), f"{page.name} speaks of {name}"
+        assert (
+            name.endswith((".db", ".py")) or name in {setting.key for setting in SETTINGS} or _exists(name.split("."))
+        ), f"{page.name} speaks of {name}"
+
+
+def test_modules_in_the_journeys_of_packages_exist():
+    missing = [
+        f"{file}: {name}"
+        for package in PACKAGES
+        for file in (ROOT / package).rglob("__init__.py")
+        for name in re.findall(
+            r"(?:\(|, +)``([a-z_.]+)``(?=[,)])", " ".join(file.read_text().partition("\n1. ")[2].split())
+        )
+        if not (_exists(name.split(".")) or _exists([*file.parent.relative_to(ROOT).parts, *name.split(".")]))
+    ]
+    assert not missing
 
 
 def _exists(parts: list[str]) -> bool:
@@ -367,7 +394,16 @@ def _exists(parts: list[str]) -> bool:
         source = place.with_suffix(".py") if place.with_suffix(".py").exists() else place / "__init__.py"
         if source.exists():
             rest = parts[count:]
-            return not rest or (len(rest) == 1 and bool(re.search(rf"^\s*(?:(?:async )?def|class) {rest[0]}\b|^{rest[0]}\b|, {rest[0]} = |^{rest[0]},", source.read_text(), re.MULTILINE)))
+            return not rest or (
+                len(rest) == 1
+                and bool(
+                    re.search(
+                        rf"^\s*(?:(?:async )?def|class) {rest[0]}\b|^{rest[0]}\b|, {rest[0]} = |^{rest[0]},",
+                        source.read_text(),
+                        re.MULTILINE,
+                    )
+                )
+            )
     return False
 
 

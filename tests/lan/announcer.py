@@ -12,7 +12,13 @@ import trio
 from mesh.discovery.discovery import Discovery, Timings, open_discovery
 
 FAST = Timings(
-    first_rounds_s=(0.3, 0.6), round_s=(0.8, 1.6), poll_s=0.3, back_off_s=(0.3, 1.0), first_echo_s=1.5, echo_s=5.0, steady_s=0.3
+    first_rounds_s=(0.3, 0.6),
+    round_s=(0.8, 1.6),
+    poll_s=0.3,
+    back_off_s=(0.3, 1.0),
+    first_echo_s=1.5,
+    echo_s=5.0,
+    steady_s=0.3,
 )
 
 
@@ -28,13 +34,16 @@ def main() -> None:
 
 async def _run(options: argparse.Namespace) -> None:
     with trio.open_signal_receiver(signal.SIGTERM) as signals:
-        async with open_discovery(
-            options.port,
-            options.advertise,
-            lambda: options.tag,
-            interfaces=options.only,
-            pace=FAST if options.fast else None,
-        ) as discovery, trio.open_nursery() as nursery:
+        async with (
+            open_discovery(
+                options.port,
+                options.advertise,
+                lambda: options.tag,
+                interfaces=options.only,
+                pace=FAST if options.fast else None,
+            ) as discovery,
+            trio.open_nursery() as nursery,
+        ):
             nursery.start_soon(_report, discovery)
             async for _ in signals:
                 nursery.cancel_scope.cancel()

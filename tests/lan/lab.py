@@ -143,7 +143,9 @@ class Lab:
     def switch_in_user_space(self, wanted: str) -> None:
         """Start a switch that plugs itself into hosts without a network, as its argument says."""
         command = [sys.executable, str(Path(__file__).with_name("switch.py")), wanted]
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True)
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True
+        )
         self._processes.append(process)
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n", "the switch did not start"
@@ -184,10 +186,17 @@ class Lab:
         """Undo every block and partition."""
         self._nft("flush", "chain", "bridge", "lab", "hop")
 
-    def run(self, host: str, *command: str, timeout_s: float = 30, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, host: str, *command: str, timeout_s: float = 30, check: bool = True
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command on a host to its end."""
         return subprocess.run(
-            self.command(host, *command), capture_output=True, text=True, timeout=timeout_s, check=check, env=self.environment()
+            self.command(host, *command),
+            capture_output=True,
+            text=True,
+            timeout=timeout_s,
+            check=check,
+            env=self.environment(),
         )
 
     def start(self, host: str, *command: str) -> subprocess.Popen[str]:

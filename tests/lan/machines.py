@@ -30,11 +30,22 @@ class Machine:
         surroundings = ["env", "-u", "HIVEMESH_HOME", f"HOME={self._home}", f"XDG_RUNTIME_DIR={self._home}"]
         return [*surroundings, sys.executable, "-m", "node.cli.entry", "--home", str(self._home / "node"), *words]
 
-    def command(self, *words: str, timeout_s: float = 60, typed: str = "", folder: Path | None = None) -> tuple[int, str, str]:
+    def command(
+        self, *words: str, timeout_s: float = 60, typed: str = "", folder: Path | None = None
+    ) -> tuple[int, str, str]:
         """Run ``hivemesh`` here; returns exit code, stdout and stderr."""
         command = self._lab.command(self.name, *self.words(*words))
         environment = self._lab.environment()
-        done = subprocess.run(command, input=typed, cwd=folder, env=environment, capture_output=True, text=True, timeout=timeout_s, check=False)
+        done = subprocess.run(
+            command,
+            input=typed,
+            cwd=folder,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=timeout_s,
+            check=False,
+        )
         return done.returncode, done.stdout, done.stderr
 
     def screen(self) -> Screen:

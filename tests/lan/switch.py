@@ -1,9 +1,9 @@
 """A switch in user space that delays, loses and throttles, since not every kernel can: ``python switch.py JSON``.
 
 The argument is an object: ``hosts`` (namespace and address of each), ``delay_s`` and ``jitter_s`` one way, ``loss`` (a
-probability), ``bits_per_s`` (0: no limit) for what each host sends, ``queue_bytes`` that wait for the line before more is
-dropped, and ``seed``. Frames to one host keep their order, as on a cable. It prints ``ready`` when every host is plugged
-in by a TAP device named ``eth0``, and runs until it is ended.
+probability), ``bits_per_s`` (0: no limit) for what each host sends, ``queue_bytes`` that wait for the line before more
+is dropped, and ``seed``. Frames to one host keep their order, as on a cable. It prints ``ready`` when every host is
+plugged in by a TAP device named ``eth0``, and runs until it is ended.
 """
 
 from __future__ import annotations

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.lan.lab import open_lab
 from tests.lan.machines import Machine, linked, until
 
 
-@pytest.mark.soak
 def test_two_subnets_joined_by_one_node(tmp_path: Path) -> None:
     """A command runs across, over the one machine that is in both networks."""
     with open_lab("ana", "both", network="10.98.0") as lab:

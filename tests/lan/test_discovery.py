@@ -1,4 +1,4 @@
-"""Discovery by real multicast between network namespaces (CASES.md, discovery and O-V3)."""
+"""Discovery by real multicast between network namespaces."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_two_machines_find_each_other_and_say_goodbye() -> None:
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_a_machine_that_restarts_on_another_address_is_found_there(how: int) -> None:
-    """O-D8: a new start has a new instance name; where it said goodbye, only the new one is listed."""
+    """A new start has a new instance name; where it said goodbye, only the new one is listed."""
     with open_lab("a", "b") as lab:
         listener = _announce(lab, "b")
         moving = _announce(lab, "a")
@@ -81,9 +81,8 @@ def test_a_machine_that_restarts_on_another_address_is_found_there(how: int) -> 
             assert LIFE_S < 120, "a killed one is forgotten by age: see the unit test of the book"
 
 
-@pytest.mark.soak
 def test_a_changed_network_is_followed_without_a_restart() -> None:
-    """O-D1: new interface, new address, old one gone, at the real pace; an untouched network notices nothing."""
+    """New interface, new address, old one gone, at the real pace; an untouched network notices nothing."""
     with open_lab("a", "old") as lab:
         for number, switch in enumerate(("fresh", "third"), start=1):
             lab.add_switch(switch)
@@ -106,7 +105,7 @@ def test_a_changed_network_is_followed_without_a_restart() -> None:
 
 
 def test_a_held_port_is_told_and_waited_for() -> None:
-    """O-D5: somebody holds UDP 5353 without sharing it; discovery is off with the reason, and comes up later."""
+    """Somebody holds UDP 5353 without sharing it; discovery is off with the reason, and comes up later."""
     with open_lab("a", "b") as lab:
         squatter = lab.start("a", sys.executable, "-c", SQUATTER)
         assert squatter.stdout is not None
@@ -121,7 +120,7 @@ def test_a_held_port_is_told_and_waited_for() -> None:
 
 
 def test_a_network_that_swallows_multicast_is_noticed() -> None:
-    """O-D5: the packets go nowhere, not even back to us; that is said instead of "nobody is there"."""
+    """The packets go nowhere, not even back to us; that is said instead of "nobody is there"."""
     with open_lab("a") as lab:
         for words in (
             ["add", "table", "inet", "deaf"],
@@ -137,9 +136,8 @@ def test_a_network_that_swallows_multicast_is_noticed() -> None:
         node.wait(lambda line: line["state"] == ["on", ""], 60)
 
 
-@pytest.mark.soak
 def test_a_node_started_before_the_network_finds_it() -> None:
-    """O-V3: not even loopback is up; at the real pace the peer is found within 30 s of the network."""
+    """Not even loopback is up; at the real pace the peer is found within 30 s of the network."""
     with open_lab("b") as lab:
         lab.add_host("early", loopback=False)
         node = _announce(lab, "early", fast=False)
@@ -152,7 +150,6 @@ def test_a_node_started_before_the_network_finds_it() -> None:
         node.wait(lambda line: line["state"] == ["on", ""] and bool(line["heard"]), 30)
 
 
-@pytest.mark.soak
 def test_a_partition_from_the_start_heals_by_itself() -> None:
     """Nobody asks again after a partition but us: at the real pace both sides know each other within 30 s."""
     with open_lab("a", "b") as lab:
@@ -178,7 +175,7 @@ def test_one_way_silence_hides_only_one_side() -> None:
 
 
 def test_a_pulled_cable_and_back() -> None:
-    """O-D1: without a carrier the address is not announced; with it, everything is as before."""
+    """Without a carrier the address is not announced; with it, everything is as before."""
     with open_lab("a", "b") as lab:
         one, other = _announce(lab, "a"), _announce(lab, "b")
         other.wait(_hears("10.99.0.1"), 60)
@@ -191,7 +188,7 @@ def test_a_pulled_cable_and_back() -> None:
 
 
 def test_a_network_with_ipv6_only() -> None:
-    """O-D3: without IPv4 they meet over IPv6 multicast."""
+    """Without IPv4 they meet over IPv6 multicast."""
     with open_lab() as lab:
         for number, host in enumerate(("a", "b"), start=1):
             lab.add_host(host)
@@ -202,17 +199,24 @@ def test_a_network_with_ipv6_only() -> None:
 
 
 def test_link_local_addresses_come_with_the_interface_they_were_heard_on() -> None:
-    """O-D3: a bare fe80:: is skipped; one heard over IPv6 is kept with its scope, so that it can be dialled.
+    """A bare fe80:: is skipped; one heard over IPv6 is kept with its scope, so that it can be dialled.
 
     The node starts while its own address is still tentative, as at a boot.
     """
     with open_lab("a", "b", "c") as lab:
-        lab.run("a", "sh", "-c", "echo 4 >/proc/sys/net/ipv6/conf/eth0/dad_transmits && ip link set eth0 down && ip link set eth0 up")
+        lab.run(
+            "a",
+            "sh",
+            "-c",
+            "echo 4 >/proc/sys/net/ipv6/conf/eth0/dad_transmits && ip link set eth0 down && ip link set eth0 up",
+        )
         node = _announce(lab, "a")
         for host, port, *more in (("b", "7002"), ("c", "7003", "--ipv6")):
             tentative = "while ip -6 addr show dev eth0 tentative | grep -q fe80; do sleep 0.05; done"
             lab.run(host, "sh", "-c", tentative)
-            foreign = Watcher(lab, host, "publisher.py", "--name", host, "--address", "fe80::1234", "--port", port, *more)
+            foreign = Watcher(
+                lab, host, "publisher.py", "--name", host, "--address", "fe80::1234", "--port", port, *more
+            )
             foreign.wait(lambda line: "ready" in line, 60)
         index = lab.run("a", "cat", "/sys/class/net/eth0/ifindex").stdout.strip()
         line = node.wait(_hears_anything, 60)
@@ -221,7 +225,7 @@ def test_link_local_addresses_come_with_the_interface_they_were_heard_on() -> No
 
 
 def test_addresses_that_lead_elsewhere_are_dropped() -> None:
-    """O-D2, SECURITY.md 31: of what a stranger claims, only what is near is kept; 4 of them, nearest first."""
+    """Of what a stranger claims, only what is near is kept; 4 of them, nearest first."""
     claimed = ["127.0.0.1", "169.254.169.254", "8.8.8.8", "224.0.0.1", "172.17.0.1", "10.99.0.2"]
     with open_lab("a", "b") as lab:
         node = _announce(lab, "a")
@@ -246,9 +250,8 @@ def test_nodes_on_loopback_meet_and_stay_there() -> None:
         third.wait(lambda line: _hears("127.0.0.1", 7001)(line) and _hears("127.0.0.1", 7002)(line), 60)
 
 
-@pytest.mark.soak
 def test_strangers_see_no_name_and_little_traffic(tmp_path: Path) -> None:
-    """PROTOCOL.md section 2: not the machine's, person's or folder's name on the wire. O-D6: < 5 packets/s a side."""
+    """PROTOCOL.md section 2: not the machine's, person's or folder's name on the wire. Under 5 packets/s a side."""
     hostname, person = "anas-secret-laptop", "ana-private"
     with open_lab("a", "b") as lab:
         wire = Watcher(lab, "b", "sniffer.py")
@@ -267,9 +270,8 @@ def test_strangers_see_no_name_and_little_traffic(tmp_path: Path) -> None:
         assert len(packets) < 5 * time_s
 
 
-@pytest.mark.soak
 def test_many_addresses_and_many_peers_cost_little() -> None:
-    """O-D7: 40 networks and 100 announced peers: below 2 % of a core, at the real pace."""
+    """40 networks and 100 announced peers: below 2 % of a core, at the real pace."""
     with open_lab("a", "b") as lab:
         for number in range(40):
             pair = ["link", "add", f"v{number}", "type", "veth", "peer", "name", f"w{number}"]
@@ -309,7 +311,9 @@ def test_avahi_and_we_see_each_other(tmp_path: Path) -> None:
     conf = tmp_path / "avahi.conf"
     conf.write_text(AVAHI_CONF)
     with open_lab("a", "b") as lab:
-        if lab.run("a", "which", "avahi-daemon", "avahi-browse", "avahi-publish", "dbus-daemon", check=False).returncode:
+        if lab.run(
+            "a", "which", "avahi-daemon", "avahi-browse", "avahi-publish", "dbus-daemon", check=False
+        ).returncode:
             pytest.skip("needs the Debian packages avahi-daemon, avahi-utils and dbus")
         for host, port in (("a", 4001), ("b", 4002)):
             publish = f"exec avahi-publish -f -s avahi-on-{host} _hivemesh._tcp {port} v=1 t=bcdefghijklm3"
@@ -317,7 +321,10 @@ def test_avahi_and_we_see_each_other(tmp_path: Path) -> None:
             lab.start(host, "unshare", "--mount", "--uts", "sh", "-c", script)
         node = _announce(lab, "a", "--port", "7001")
         line = node.wait(
-            lambda line: _hears("10.99.0.2", 4002)(line) and _hears("10.99.0.1", 4001)(line) and line["state"][0] == "on", 60
+            lambda line: (
+                _hears("10.99.0.2", 4002)(line) and _hears("10.99.0.1", 4001)(line) and line["state"][0] == "on"
+            ),
+            60,
         )
         assert {tag for _, tag, _ in line["heard"]} == {"bcdefghijklm3"}
         # One look ends with what is known by then, so it looks until we are there.
@@ -325,7 +332,9 @@ def test_avahi_and_we_see_each_other(tmp_path: Path) -> None:
         lab.add_host("c")
         lab.plug("c", "lan", "10.99.0.3/24")
         script = AVAHI_START.format(conf=conf, host="watcher") + look
-        resolved = lab.run("c", "timeout", "50", "unshare", "--mount", "--uts", "sh", "-c", script, timeout_s=60, check=False).stdout
+        resolved = lab.run(
+            "c", "timeout", "50", "unshare", "--mount", "--uts", "sh", "-c", script, timeout_s=60, check=False
+        ).stdout
         assert "10.99.0.1;7001" in resolved
         assert '"v=1"' in resolved
 

@@ -1,17 +1,13 @@
-"""Troubles of the network: each is made to happen between namespaces, ``doctor`` names it, and its advice ends it (O-C3)."""
+"""Troubles of the network: each is made to happen between namespaces, ``doctor`` names it, and its advice ends it."""
 
 from __future__ import annotations
 
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import Network, Node, until
 from tests.process.troubles import open_clinic, patient, pid_of, rows_of_node, soon_gone, soon_named, start
-
-pytestmark = pytest.mark.soak
 
 
 def on_host(network: Network, lab: Lab, name: str) -> Node:
@@ -21,10 +17,15 @@ def on_host(network: Network, lab: Lab, name: str) -> Node:
 
 
 def drop(lab: Lab, host: str, protocol: str, port: int) -> None:
-    lab.run(host, "nft", f"add table inet wall; add chain inet wall in {{ type filter hook input priority 0; }}; add rule inet wall in {protocol} dport {port} drop")
+    lab.run(
+        host,
+        "nft",
+        f"add table inet wall; add chain inet wall in {{ type filter hook input priority 0; }}; "
+        f"add rule inet wall in {protocol} dport {port} drop",
+    )
 
 
-def test_o_c3_a_firewall_and_a_network_without_multicast(tmp_path: Path):
+def test_a_firewall_and_a_network_without_multicast(tmp_path: Path):
     with open_lab("laptop", "mini") as lab, open_clinic(tmp_path) as network:
         laptop, mini = on_host(network, lab, "laptop"), on_host(network, lab, "mini")
         start(laptop, mini)
@@ -49,7 +50,12 @@ def test_a_node_without_the_default_http_port_runs_and_doctor_says_who_has_it(tm
             (mini.user / place).mkdir(parents=True)
             (mini.user / place / "hivemesh").symlink_to(mini.home)
         mini.words = lambda *words: [*mini.prefix, *mini.program, *words]
-        holder = lab.start("mini", sys.executable, "-uc", "import socket, time; held = socket.create_server(('127.0.0.1', 9876)); print(); time.sleep(600)")
+        holder = lab.start(
+            "mini",
+            sys.executable,
+            "-uc",
+            "import socket, time; held = socket.create_server(('127.0.0.1', 9876)); print(); time.sleep(600)",
+        )
         holder.stdout.readline()
         start(mini)
         assert "hivemesh config set api.listen 127.0.0.1:PORT" in soon_named(mini, "http", f"pid {holder.pid}")["mend"]
@@ -58,7 +64,7 @@ def test_a_node_without_the_default_http_port_runs_and_doctor_says_who_has_it(tm
         soon_gone(mini, "http")
 
 
-def test_o_v3_a_node_that_starts_before_the_network_links_without_a_restart(tmp_path: Path):
+def test_a_node_that_starts_before_the_network_links_without_a_restart(tmp_path: Path):
     with open_lab("laptop", "mini") as lab, open_clinic(tmp_path) as network:
         laptop, mini = on_host(network, lab, "laptop"), on_host(network, lab, "mini")
         start(laptop, mini)

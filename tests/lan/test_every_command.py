@@ -1,4 +1,4 @@
-"""Every command of the parser's tree, also each one that is added later, on a real machine without a network (O-C1 to O-C3)."""
+"""Every command of the parser's tree, also each one that is added later, on a real machine without a network."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",)}
 ASK_FOR_MORE = {"backup", "join -", "mesh root sign"}
 """Advised commands that go on to ask for a secret or for arguments."""
 LAST = ("leave", "down")
-NOT_JSON = {("hook",), ("query", "stdio")}
+SERVERS = {("mcp",), ("query", "stdio")}
+"""Commands that end only with their input."""
+NOT_JSON = {("hook",), *SERVERS}
 """Commands whose output is a protocol of another program."""
 
 
@@ -36,21 +38,44 @@ def command_lines(word: str) -> list[list[str]]:
     lines = []
     for name in sorted(COMMANDS, key=lambda name: (name in LAST, name == "down")):
         for words, parser in parsers(command_parser(name), (name,)):
-            needed = [one for one in parser._actions if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)]
+            needed = [
+                one
+                for one in parser._actions
+                if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)
+            ]
             if words not in RUN_ON:
                 lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
-    return [*lines[:-2], ["up", "--listen", word], ["join", "-"], ["rules", "add", "-"], ["run", "mini", "--", "true"], ["down", "--terminals"], *lines[-2:]]
+    return [
+        *lines[:-2],
+        ["up", "--listen", word],
+        ["join", "-"],
+        ["rules", "add", "-"],
+        ["run", "mini", "--", "true"],
+        ["down", "--terminals"],
+        *lines[-2:],
+    ]
 
 
-def run_all(node: Node, folder: Path, calls: list[tuple[list[str], str]]) -> list[tuple[list[str], int | None, str, str]]:
+def run_all(
+    node: Node, folder: Path, calls: list[tuple[list[str], str]]
+) -> list[tuple[list[str], int | None, str, str]]:
     (listed := node.user / "calls.json").write_text(json.dumps(calls))
     words = [*node.prefix, sys.executable, str(ROOT / "tests/process/every_command.py"), str(listed)]
-    done = subprocess.run(words, env=node.environ | {"HIVEMESH_HOME": str(node.home)}, cwd=folder, capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        words,
+        env=node.environ | {"HIVEMESH_HOME": str(node.home)},
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     return [(call[0], *json.loads(line)) for call, line in zip(calls, done.stdout.splitlines(), strict=True)]
 
 
 def hints_in(results: list[tuple[list[str], int | None, str, str]]) -> list[list[str]]:
-    """List the commands that errors advise, except those that need a value of the user; a start of the node is first."""
+    """List the commands that errors advise, except those that need a value of the user; a start of the node
+    is first.
+    """
     hints = [json.loads(out)["error"]["hint"] for _, _, out, _ in results if out.startswith('{"error"')]
     commands = {found for hint in hints for found in re.findall(r"(?:^|: |`)hivemesh ([-a-z ]+)(?=$|[`;,])", hint)}
     commands -= {"up", "fleet --watch --json"}  # They run on.
@@ -76,17 +101,30 @@ def fault_of(words: list[str], code: int | None, out: str, err: str) -> str:
         return ""
     if not is_json(out):
         return "prints something else than JSON"
-    return "prints several values" if out.count("\n") > 1 and command[0] not in ("events", "run", "logs", "wait") else ""
+    if command[0] in ("events", "run", "logs", "wait"):
+        return ""
+    values_max = 2 if command[:2] == ["slash", "inbox"] else 1  # It runs `inbox`, then `mail`.
+    return "prints several values" if out.count("\n") > values_max else ""
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("state", "options", "word", "stdin"),
-    [("down", ["--json"], "x", "closed"), ("empty", ["--json"], "x", "/dev/null"), ("many", ["--json", "--yes"], "shop", "/dev/zero"), ("many", [], HOSTILE, "/dev/zero")],
+    [
+        ("down", ["--json"], "x", "closed"),
+        ("empty", ["--json"], "x", "/dev/null"),
+        ("many", ["--json", "--yes"], "shop", "/dev/zero"),
+        ("many", [], HOSTILE, "/dev/zero"),
+    ],
     ids=["down", "empty", "many", "plain"],
 )
-def test_o_c1_o_c2_o_c3_json_is_one_value_nothing_waits_for_input_and_advice_works(tmp_path: Path, state: str, options: list[str], word: str, stdin: str):
-    with open_lab() as lab, open_clinic(tmp_path) as network, closing(ServiceManagers(tmp_path / "managers", works=False)) as managers:
+def test_json_is_one_value_nothing_waits_for_input_and_advice_works(
+    tmp_path: Path, state: str, options: list[str], word: str, stdin: str
+):
+    with (
+        open_lab() as lab,
+        open_clinic(tmp_path) as network,
+        closing(ServiceManagers(tmp_path / "managers", works=False)) as managers,
+    ):
         lab.add_host("mini")
         mini = patient(network)
         mini.prefix, mini.environ["PATH"] = lab.command("mini"), f"{managers.folder}:{mini.environ['PATH']}"
@@ -98,18 +136,34 @@ def test_o_c1_o_c2_o_c3_json_is_one_value_nothing_waits_for_input_and_advice_wor
             write_sample(mini.user / ".claude", mini.user / ".codex", time.time_ns() // 1_000_000)
         if state != "down":
             start(mini)
-        # `query stdio` is a server, which ends with its input.
-        calls = [([*options, *line], "/dev/null" if line == ["query", "stdio"] else stdin) for line in command_lines(word)]
+        finite = "/dev/null" if stdin == "/dev/zero" else stdin
+        calls = [([*options, *line], finite if tuple(line) in SERVERS else stdin) for line in command_lines(word)]
         if state == "many":
-            before = (["run", "mini", "--", "echo", HOSTILE], ["invite"], ["query", "index"], ["access", "grant", "shop"], ["hive", "learn", f"Use {HOSTILE} here"], ["hold", "on", "--reason", HOSTILE])
+            before = (
+                ["run", "mini", "--", "echo", HOSTILE],
+                ["invite"],
+                ["query", "index"],
+                ["access", "grant", "shop"],
+                ["hive", "learn", f"Use {HOSTILE} here"],
+                ["hold", "on", "--reason", HOSTILE],
+            )
             calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["hold", "off"])]
         results = run_all(mini, shop, calls)
-        faults = [f"{' '.join(ran[0])!r} {fault}: {(ran[2] + ran[3])[-300:]!r}" for ran in results if (fault := fault_of(*ran))]
+        faults = [
+            f"{' '.join(ran[0])!r} {fault}: {(ran[2] + ran[3])[-300:]!r}"
+            for ran in results
+            if (fault := fault_of(*ran))
+        ]
         if state == "empty":
             start(mini)
         if state != "many":
+            (shop / "tasks.toml").unlink()  # `job init` has run since an error advised it.
             advised = run_all(mini, shop, [(words, stdin) for words in hints_in(results)])
-            faults += [f"the advice {' '.join(words)!r} ends with {code}: {err!r}" for words, code, _, err in advised if code != (2 if " ".join(words) in ASK_FOR_MORE else 0)]
+            faults += [
+                f"the advice {' '.join(words)!r} ends with {code}: {err!r}"
+                for words, code, _, err in advised
+                if code != (2 if " ".join(words) in ASK_FOR_MORE else 0)
+            ]
         if pid_of(mini):
             mini.run("down", "--terminals", "--yes")
         assert not faults, "\n".join(faults)

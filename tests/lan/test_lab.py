@@ -16,12 +16,7 @@ def _namespaces() -> list[str]:
 
 
 def _reaches(lab, host: str, address: str) -> bool:
-    program = (
-        "import socket,sys\n"
-        "s=socket.create_connection((sys.argv[1],7777),1)\n"
-        "s.recv(1)\n"
-        "s.close()\n"
-    )
+    program = "import socket,sys\ns=socket.create_connection((sys.argv[1],7777),1)\ns.recv(1)\ns.close()\n"
     return lab.run(host, "python3", "-c", program, address, check=False, timeout_s=10).returncode == 0
 
 
@@ -40,7 +35,6 @@ def _serve(lab, host: str) -> None:
     assert process.stdout.readline() == "ready\n"
 
 
-@pytest.mark.soak
 def test_cables_partitions_and_addresses_do_what_they_say() -> None:
     with open_lab("a", "b") as lab:
         _serve(lab, "b")
@@ -84,7 +78,9 @@ def test_what_a_killed_run_left_behind_is_swept() -> None:
     gone.wait()
     name = f"{PREFIX}-{gone.pid}-1-orphan"
     subprocess.run(["ip", "netns", "add", name], check=True)
-    left = subprocess.Popen(["ip", "netns", "exec", name, "sh", "-c", "echo inside; exec sleep 1000"], stdout=subprocess.PIPE)
+    left = subprocess.Popen(
+        ["ip", "netns", "exec", name, "sh", "-c", "echo inside; exec sleep 1000"], stdout=subprocess.PIPE
+    )
     try:
         assert left.stdout is not None
         assert left.stdout.readline() == b"inside\n"
@@ -125,12 +121,17 @@ print(got * 8 / (time.monotonic() - began))
 
 
 def test_a_slow_line_delays_and_throttles() -> None:
-    """40 ms there and back is the least a connection and its first byte take, two round trips; 4 Mb/s the most there is."""
+    """40 ms there and back is the least a connection and its first byte take, two round trips; 4 Mb/s the most there
+    is.
+    """
     with open_slow_lab("a", "b", delay_s=0.020, jitter_s=0.002) as lab:
         _serve(lab, "b")
         assert float(lab.run("a", "python3", "-c", ROUND_TRIPS, "10.98.0.2").stdout) >= 0.080
     with open_slow_lab("a", "b", delay_s=0.001, bits_per_s=4e6) as lab:
-        program = "import socket\ns=socket.create_server(('',7777))\nprint('ready',flush=True)\nc,_=s.accept()\nc.sendall(bytes(400_000))\nc.recv(1)\n"
+        program = (
+            "import socket\ns=socket.create_server(('',7777))\nprint('ready',flush=True)\nc,_=s.accept()\n"
+            "c.sendall(bytes(400_000))\nc.recv(1)\n"
+        )
         process = lab.start("b", "python3", "-c", program)
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"

@@ -5,8 +5,6 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.fakes.screens import choose, digits_of, wrong_digits
 from tests.lan.lab import open_lab
 from tests.lan.machines import Machine, linked, pair, until
@@ -28,7 +26,6 @@ def test_pairing_by_multicast_and_a_run_across(tmp_path: Path) -> None:
             machine.ask("down")
 
 
-@pytest.mark.soak
 def test_a_machine_restarted_on_another_address_is_linked_again(tmp_path: Path) -> None:
     """First one of them moves; then both move at once, so that no remembered address can lead anywhere."""
     with open_lab("ana", "mini") as lab:
@@ -49,15 +46,20 @@ def test_a_machine_restarted_on_another_address_is_linked_again(tmp_path: Path) 
             machine.ask("down")
 
 
-@pytest.mark.soak
 def test_a_running_machine_that_gets_another_address_is_linked_again_and_listed_there(tmp_path: Path) -> None:
-    """O-D1, O-G1: cable to Wi-Fi under running nodes: no restart, the same one machine, at the new address only, in 30 s."""
+    """Cable to Wi-Fi under running nodes: no restart, the same one machine, at the new address only, in 30
+    s.
+    """
     with open_lab("ana", "mini") as lab:
         ana, mini = Machine(lab, "ana", tmp_path), Machine(lab, "mini", tmp_path)
         pair(ana, mini)
         until("ana lists where mini is", lambda: _hosts(ana, mini) == ["10.99.0.2"])
         lab.readdress("mini", "10.99.0.72/24")
-        until("linked at the new address", lambda: linked(ana, mini) and linked(mini, ana) and _hosts(ana, mini) == ["10.99.0.72"], 30)
+        until(
+            "linked at the new address",
+            lambda: linked(ana, mini) and linked(mini, ana) and _hosts(ana, mini) == ["10.99.0.72"],
+            30,
+        )
         assert [peer["name"] for peer in ana.ask("peers")] == ["mini"]
         for machine in (ana, mini):
             machine.ask("down")
@@ -69,7 +71,7 @@ def _hosts(one: Machine, other: Machine) -> list[str]:
 
 
 def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
-    """O-D5: UDP 5353 is held; ``status`` says that discovery is off and why, and pairing by address works."""
+    """UDP 5353 is held; ``status`` says that discovery is off and why, and pairing by address works."""
     with open_lab("ana", "mini") as lab:
         squatter = lab.start(
             "ana",
@@ -95,7 +97,6 @@ def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
             machine.ask("down")
 
 
-@pytest.mark.soak
 def test_eight_characters_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
     """The code names no address: the joiner asks who announces itself here."""
     with open_lab("studio", "mini") as lab:
@@ -109,9 +110,8 @@ def test_eight_characters_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
         until("they are linked", lambda: linked(studio, mini) and linked(mini, studio))
 
 
-@pytest.mark.soak
 def test_a_stranger_with_a_known_name_gets_nowhere_without_the_other_screen(tmp_path: Path) -> None:
-    """O-P5, O-P6: it is listed like any other, marked where the name is a member's."""
+    """It is listed like any other, marked where the name is a member's."""
     with open_lab("studio", "mini", "rogue") as lab:
         studio, mini, rogue = (Machine(lab, host, tmp_path) for host in ("studio", "mini", "rogue"))
         studio.up()
@@ -122,7 +122,8 @@ def test_a_stranger_with_a_known_name_gets_nowhere_without_the_other_screen(tmp_
             choose(here, "mini")
             shown = digits_of(here, stranger)
             stranger.say(shown[0])
-            here.say(wrong_digits(*shown))  # What its person reads off the right machine's screen, which shows no such number.
+            # What its person reads off the right machine's screen, which shows no such number.
+            here.say(wrong_digits(*shown))
             assert [screen.end()[1]["error"]["reason"] for screen in (here, stranger)] == ["wrong_digits"] * 2
         assert studio.ask("peers") == []
         _pair_by_digits(studio, mini)
@@ -130,7 +131,6 @@ def test_a_stranger_with_a_known_name_gets_nowhere_without_the_other_screen(tmp_
             assert "in your mesh" in here.until("found", name="mini")["warning"]
 
 
-@pytest.mark.soak
 def test_digits_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
     with open_lab("studio", "mini") as lab:
         studio, mini = Machine(lab, "studio", tmp_path), Machine(lab, "mini", tmp_path)

@@ -38,7 +38,15 @@ def laptop(lab: Lab, tmp_path: Path) -> Iterator[Node]:
 
 def tunnel(lab: Lab, host: str, name: str = "vpn0") -> subprocess.Popen[str]:
     own, other = ENDS[host]
-    process = lab.start(host, sys.executable, "-I", str(Path(__file__).with_name("tunnel.py")), name, f"{VPN}.{own}/24", f"{LAN}.{other}")
+    process = lab.start(
+        host,
+        sys.executable,
+        "-I",
+        str(Path(__file__).with_name("tunnel.py")),
+        name,
+        f"{VPN}.{own}/24",
+        f"{LAN}.{other}",
+    )
     assert process.stdout is not None
     assert process.stdout.readline() == "ready\n"
     return process
@@ -55,7 +63,7 @@ def allow_a_prompt(laptop: Node, phone: Visitor) -> None:
     assert reply(hook) == {"behavior": "allow"}
 
 
-def test_next_5_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(lab: Lab, laptop: Node) -> None:
+def test_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(lab: Lab, laptop: Node) -> None:
     refusal = laptop.fault("phone", code=5)
     assert (refusal["reason"], "Tailscale" in refusal["hint"], listening(lab)) == ("no_private_network", True, [])
     for host in ENDS:
@@ -65,10 +73,17 @@ def test_next_5_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(
     assert listening(lab) == [f"{VPN}.1%vpn0:9877"]
 
     lab.run("neighbour", "ip", "route", "add", f"{VPN}.1", "via", f"{LAN}.1")
-    other = lab.start("laptop", sys.executable, "-Ic", f"import socket, time; one = socket.create_server(('{VPN}.1', 9000)); print(flush=True); time.sleep(600)")
+    other = lab.start(
+        "laptop",
+        sys.executable,
+        "-Ic",
+        f"import socket, time; one = socket.create_server(('{VPN}.1', 9000)); print(flush=True); time.sleep(600)",
+    )
     assert other.stdout is not None
     other.stdout.readline()
-    assert Visitor(f"http://{VPN}.1:9000", namespace=lab.namespace("neighbour")).is_served(), "a socket that is bound only to the address"
+    assert Visitor(f"http://{VPN}.1:9000", namespace=lab.namespace("neighbour")).is_served(), (
+        "a socket that is bound only to the address"
+    )
     assert not Visitor(url, namespace=lab.namespace("neighbour")).is_served()
     assert not Visitor(f"http://{LAN}.1:9877", namespace=lab.namespace("neighbour")).is_served()
 
@@ -80,7 +95,6 @@ def test_next_5_a_plain_lan_is_refused_and_the_vpns_address_is_not_served_on_it(
     until("the listener closes with the last device", lambda: not listening(lab))
 
 
-@pytest.mark.soak
 def test_a_device_outlasts_a_restart_and_a_vpn_that_comes_late_or_anew(lab: Lab, laptop: Node) -> None:
     ours, _ = (tunnel(lab, host) for host in ENDS)
     phone = Visitor(verb(laptop, "phone")["url"], namespace=lab.namespace("phone")).login()
@@ -101,13 +115,17 @@ def test_a_device_outlasts_a_restart_and_a_vpn_that_comes_late_or_anew(lab: Lab,
     lab.run("laptop", "ip", "link", "set", "eth0", "master", "vpn0")
     lab.run("laptop", "ip", "addr", "add", f"{VPN}.1/24", "dev", "vpn0")
     lab.run("laptop", "ip", "link", "set", "vpn0", "up")
-    until("a LAN with the name and address of the VPN is refused", lambda: any("vpn0 is no VPN" in text for text in verb(laptop, "status")["warnings"]))
+    until(
+        "a LAN with the name and address of the VPN is refused",
+        lambda: any("vpn0 is no VPN" in text for text in verb(laptop, "status")["warnings"]),
+    )
     assert listening(lab) == []
 
 
-@pytest.mark.soak
 @pytest.mark.skipif(not shutil.which("chromedriver"), reason="needs chromium and chromedriver")
-def test_the_page_and_a_link_work_in_chromium_on_a_vpn_without_a_secure_context(lab: Lab, laptop: Node, tmp_path: Path) -> None:
+def test_the_page_and_a_link_work_in_chromium_on_a_vpn_without_a_secure_context(
+    lab: Lab, laptop: Node, tmp_path: Path
+) -> None:
     for host in ENDS:
         tunnel(lab, host)
     session = Session(laptop, laptop.user)
@@ -119,7 +137,10 @@ def test_the_page_and_a_link_work_in_chromium_on_a_vpn_without_a_secure_context(
             browser.call("/url", url=(url := verb(laptop, "phone")["url"]))
             until("it is paired", lambda: browser.evaluate("JSON.stringify(localStorage).includes('hmt_')"))
             browser.call("/url", url=url.partition("#")[0] + "#inbox")
-            allow = "[...document.querySelectorAll('button')].find((one) => /^Allow/.test(one.textContent) && !one.disabled && one.ariaDisabled != 'true')"
+            allow = (
+                "[...document.querySelectorAll('button')].find((one) => /^Allow/.test(one.textContent) && "
+                "!one.disabled && one.ariaDisabled != 'true')"
+            )
             until("the prompt is shown", lambda: browser.evaluate(f"!!{allow}"))
             assert browser.evaluate(f"{allow}.click() ?? isSecureContext") is False
             assert reply(hook) == {"behavior": "allow"}
@@ -129,13 +150,17 @@ def test_the_page_and_a_link_work_in_chromium_on_a_vpn_without_a_secure_context(
     run_in(lab.namespace("phone"), browse)
 
 
-@pytest.mark.soak
-@pytest.mark.skipif(not (shutil.which("wireguard-go") and shutil.which("wg")), reason="needs wireguard-go and wg (Debian: wireguard-go, wireguard-tools)")
+@pytest.mark.skipif(
+    not (shutil.which("wireguard-go") and shutil.which("wg")),
+    reason="needs wireguard-go and wg (Debian: wireguard-go, wireguard-tools)",
+)
 def test_a_phone_answers_and_a_colleague_watches_through_wireguard(lab: Lab, laptop: Node, tmp_path: Path) -> None:
     public, names = {}, {host: f"wg{own}-{laptop.process.pid}" for host, (own, _) in ENDS.items()}
     for host in ENDS:
         (tmp_path / f"{host}.key").write_text(key := lab.run(host, "wg", "genkey").stdout)
-        public[host] = subprocess.run(["wg", "pubkey"], input=key, capture_output=True, text=True, check=True).stdout.strip()
+        public[host] = subprocess.run(
+            ["wg", "pubkey"], input=key, capture_output=True, text=True, check=True
+        ).stdout.strip()
     for (host, (own, other)), peer in zip(ENDS.items(), reversed(ENDS), strict=True):
         lab.start(host, "wireguard-go", "-f", names[host])
         far = ["peer", public[peer], "allowed-ips", f"{VPN}.{other}/32", "endpoint", f"{LAN}.{other}:51820"]
@@ -144,6 +169,8 @@ def test_a_phone_answers_and_a_colleague_watches_through_wireguard(lab: Lab, lap
         lab.run(host, "ip", "addr", "add", f"{VPN}.{own}/24", "dev", names[host])
         lab.run(host, "ip", "link", "set", names[host], "up")
     allow_a_prompt(laptop, Visitor(laptop.ask("phone")["url"], namespace=lab.namespace("phone")).login())
-    link = laptop.ask("share", until("a session", lambda: verb(laptop, "fleet", all=True))[0]["session"], "--watch", "1h")
+    link = laptop.ask(
+        "share", until("a session", lambda: verb(laptop, "fleet", all=True))[0]["session"], "--watch", "1h"
+    )
     with Visitor(link["url"], namespace=lab.namespace("phone")).open("/api/watch") as stream:
         assert (link["reach"], next(events(stream))[0]) == ("vpn", "session")

@@ -5,17 +5,16 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from tests.lan.lab import open_lab
 from tests.lan.machines import Machine, join, linked, pair, until
 
 
-@pytest.mark.soak
 def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -> None:
     """The thief expels the others and invites a machine of his own; the root's words on paper overrule all of it."""
     with open_lab("mini", "laptop", "tower", "desk", "thief") as lab:
-        mini, laptop, tower, desk, thief = (Machine(lab, name, tmp_path) for name in ("mini", "laptop", "tower", "desk", "thief"))
+        mini, laptop, tower, desk, thief = (
+            Machine(lab, name, tmp_path) for name in ("mini", "laptop", "tower", "desk", "thief")
+        )
         pair(mini, laptop)
         join(mini, tower)
         for machine in (mini, laptop, tower):
@@ -23,7 +22,9 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
         _run_and_apply(laptop, tmp_path / "project")
         assert mini.ask("mesh", "promote", "laptop", "--yes")["owner_key"]
         paper = " ".join(mini.ask("mesh", "root", "export", "--yes")["words"])
-        until("tower would stay without mini", lambda: "tower, which it let in" not in laptop.command("expel", "mini")[2])
+        until(
+            "tower would stay without mini", lambda: "tower, which it let in" not in laptop.command("expel", "mini")[2]
+        )
 
         lab.part(("mini", "tower", "thief"), ("laptop", "desk"))
         mini.ask("expel", "laptop", "--yes")
@@ -40,8 +41,14 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
 
         lab.heal()
         until("tower is back", lambda: linked(tower, laptop) and linked(laptop, tower) and linked(tower, desk))
-        until("the thief knows that he is out", lambda: "expelled" in mini.command("status")[1] + mini.command("status")[2])
-        assert (mini.command("expel", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in ((5, False), (0, True))
+        until(
+            "the thief knows that he is out",
+            lambda: "expelled" in mini.command("status")[1] + mini.command("status")[2],
+        )
+        assert (mini.command("expel", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in (
+            (5, False),
+            (0, True),
+        )
         assert mini.command("invite")[0] == 5
         assert desk.command("run", "tower", "--no-tree", "--", "echo", "ran")[1] == "ran\n"
         for machine in (laptop, tower, desk):

@@ -1,4 +1,6 @@
-"""One end of a tunnel as VPN programs make it: a tun interface, whose packets travel by UDP. Arguments: NAME ADDRESS/BITS PEER."""
+"""One end of a tunnel as VPN programs make it: a tun interface, whose packets travel by UDP. Arguments: NAME
+ADDRESS/BITS PEER.
+"""
 
 from __future__ import annotations
 

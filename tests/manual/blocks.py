@@ -13,7 +13,10 @@ from pathlib import Path
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).parents[2]
-PAGES = {str(path.relative_to(ROOT)).removeprefix("docs/"): path for path in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))}
+PAGES = {
+    str(path.relative_to(ROOT)).removeprefix("docs/"): path
+    for path in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+}
 _SHELLS = ("sh", "bash", "shell", "console")
 _PROMPT = re.compile(r"([a-z]*)\$ (.*)")
 _COMMAND = re.compile(r"(?m)^([a-z]*\$|hivemesh|curl|git|pipx?|uv|python3?|sudo|systemctl|\.venv/\S+) ")
@@ -36,15 +39,21 @@ class Command:
 
 
 def parse(page: str, text: str) -> list[Command]:
-    """Find the commands of a page: in blocks of ``sh`` and ``console``, and in those without a language that have a command's line."""
+    """Find the commands of a page: in blocks of ``sh`` and ``console``, and in those without a language that have a
+    command's line.
+    """
     found, section = [], ""
     tokens = MarkdownIt().parse(text)
     for at, token in enumerate(tokens):
         if token.type == "heading_open" and token.tag == "h2":
             section = tokens[at + 1].content
-        elif token.type in ("fence", "code_block") and (token.info in _SHELLS if token.info else _COMMAND.search(token.content)):
+        elif token.type in ("fence", "code_block") and (
+            token.info in _SHELLS if token.info else _COMMAND.search(token.content)
+        ):
             first = token.map[0] + 1 + (token.type == "fence")
-            found += [Command(page, section, first + offset, *rest) for offset, *rest in _split(token.content.splitlines())]
+            found += [
+                Command(page, section, first + offset, *rest) for offset, *rest in _split(token.content.splitlines())
+            ]
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 
 from tests.manual.reader import CTRL_C, DETACH, ENTER, Reader
 from tests.manual.scenes import (
@@ -71,6 +72,8 @@ def machines(read: Reader) -> None:
     host = SshHost(laptop, laptop.user.parent / "ssh")
     host.server.append("PermitRootLogin yes")
     host.write()
+    # The page's user has no account here; of two names, ssh takes the first.
+    host.client_program(f'exec {shutil.which("ssh")} -F {host.folder}/config -l root "$@"')
     (laptop.programs / "ssh").symlink_to(host.folder / "client/ssh")
     host.program("systemctl", "#!/bin/sh\nexit 1\n")
 
@@ -78,8 +81,12 @@ def machines(read: Reader) -> None:
 @scene("CLI.md", "Tasks", "Results", needs=AGENTS)
 def tasks(read: Reader) -> None:
     laptop, mini = fleet(read)
-    mini.agents.models.scripts[FIX] = "DO python3 -m unittest\nSAY The login test compared local time with UTC. It passes now."
-    mini.agents.models.scripts["now the same for the logout test"] = "SAY The logout test had the same error. It passes now."
+    mini.agents.models.scripts[FIX] = (
+        "DO python3 -m unittest\nSAY The login test compared local time with UTC. It passes now."
+    )
+    mini.agents.models.scripts["now the same for the logout test"] = (
+        "SAY The logout test had the same error. It passes now."
+    )
     read.only("run mini")
     read.values["uxos"] = laptop.ask("tasks")[0]["task"]
     laptop.sh("hivemesh run mini -- sed -i 's/cents/euro cents/' README.md")
@@ -98,7 +105,9 @@ def tasks(read: Reader) -> None:
         own = laptop.agents.terminal("claude", laptop.shop)
         own.prompt("SAY hello")
         own.wait_said("hello")
-    read.values["3f1c"] = until("it is idle", lambda: [row for row in laptop.ask("fleet") if row["status"] == "your_turn"])[0]["session"]
+    read.values["3f1c"] = until(
+        "it is idle", lambda: [row for row in laptop.ask("fleet") if row["status"] == "your_turn"]
+    )[0]["session"]
     read.values["ofkl"] = laptop.sh("hivemesh run mini --detach -- sleep 600")
     read.values["o74o"] = laptop.sh("hivemesh run mini --detach -- false")
     laptop.sh(f"hivemesh wait {read.values['o74o']} || true")
@@ -119,7 +128,12 @@ def sessions(read: Reader) -> None:
     read.values["3f1c"] = past_session(laptop, session)
     read.run("fleet", example=True)
     read.run("session show")
-    event = {"session_id": session.session, "cwd": session.cwd, "tool_name": "Bash", "tool_input": {"command": "git push --force"}}
+    event = {
+        "session_id": session.session,
+        "cwd": session.cwd,
+        "tool_name": "Bash",
+        "tool_input": {"command": "git push --force"},
+    }
     (laptop.shop / "event.json").write_text(json.dumps(event))
     assert '"ask"' in read.run("hook")
     read.run("--follow", keys=[('"event"', CTRL_C)], code=130)
@@ -129,7 +143,10 @@ def sessions(read: Reader) -> None:
 def terminals(read: Reader) -> None:
     laptop, _ = fleet(read)
     (laptop.shop / "screenshot.png").write_bytes(b"\x89PNG\r\n")
-    laptop.sh("hivemesh init --yes; hivemesh new mini --name shell; hivemesh new --worktree fix/login; echo >> ~/.local/share/hivemesh-worktrees/*/*/README.md")
+    laptop.sh(
+        "hivemesh init --yes; hivemesh new mini --name shell; hivemesh new --worktree fix/login; "
+        "echo >> ~/.local/share/hivemesh-worktrees/*/*/README.md"
+    )
     read.run("rename")
     read.only("attach", keys=[("Claude|trust", DETACH)])
     read.only("type")

@@ -1,4 +1,6 @@
-"""The machines of the manual: hosts of a lab, so that each has its own name, address and ports, and reaches nothing outside."""
+"""The machines of the manual: hosts of a lab, so that each has its own name, address and ports, and reaches nothing
+outside.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +16,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from tests.fakes.agents import Agents
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.models import models
@@ -57,11 +59,16 @@ class Shop(unittest.TestCase):
     ".gitignore": "__pycache__/\n.pytest_cache/\n",
 }
 """Files of the repository ``~/src/shop``."""
-_ENTER = 'hostname "$1" && mount --bind "$2/../hosts" /etc/hosts && mount --bind "$2/passwd" /etc/passwd && shift 2 && exec "$@"'
+_ENTER = (
+    'hostname "$1" && mount --bind "$2/../hosts" /etc/hosts && mount --bind "$2/passwd" /etc/passwd && shift 2 && '
+    'exec "$@"'
+)
 
 
 class Machine:
-    """A host on which HiveMesh and the agents are installed, and nothing was run yet; its service manager and models are stand-ins."""
+    """A host on which HiveMesh and the agents are installed, and nothing was run yet; its service manager and models
+    are stand-ins.
+    """
 
     def __init__(self, lab: Lab, name: str, folder: Path, stack: ExitStack) -> None:
         user, self.address = HOSTS[name]
@@ -78,12 +85,29 @@ class Machine:
         self.agents._trust_folder("codex", self.shop)
         settings = self.user / ".claude/settings.json"
         login = {key: value for key, value in self.agents.environ.items() if key.startswith("ANTHROPIC_")}
-        settings.write_text(json.dumps(json.loads(settings.read_text()) | {"env": login, "permissions": {"defaultMode": "default", "disableAutoMode": "disable"}}))
+        settings.write_text(
+            json.dumps(
+                json.loads(settings.read_text())
+                | {"env": login, "permissions": {"defaultMode": "default", "disableAutoMode": "disable"}}
+            )
+        )
         self.programs = ServiceManagers(folder / name / "bin").folder
-        self.environ = {key: value for key, value in self.agents.environ.items() if not key.endswith("_PROXY") and key not in login}
+        self.environ = {
+            key: value for key, value in self.agents.environ.items() if not key.endswith("_PROXY") and key not in login
+        }
         path = f"{self.programs}:{Path(sys.executable).parent}:{self.environ['PATH']}"
-        self.environ |= {"PATH": path, "PYTHONPATH": PYTHONPATH, "USER": user, "LOGNAME": user, "TERM": "xterm", "PAGER": "cat"}
-        self.environ |= {"OPENAI_API_KEY": login["ANTHROPIC_API_KEY"], "OPENAI_BASE_URL": f"{login['ANTHROPIC_BASE_URL']}/v1"}
+        self.environ |= {
+            "PATH": path,
+            "PYTHONPATH": PYTHONPATH,
+            "USER": user,
+            "LOGNAME": user,
+            "TERM": "xterm",
+            "PAGER": "cat",
+        }
+        self.environ |= {
+            "OPENAI_API_KEY": login["ANTHROPIC_API_KEY"],
+            "OPENAI_BASE_URL": f"{login['ANTHROPIC_BASE_URL']}/v1",
+        }
         self.prefix = lab.command(name, "unshare", "--uts", "sh", "-c", _ENTER, "sh", name, str(folder / name))
         (folder / name / "passwd").write_text(f"{user}:x:0:0::{self.user}:/bin/bash\n{Path('/etc/passwd').read_text()}")
         self.home = find_home(None, self.environ)
@@ -106,7 +130,9 @@ class Machine:
     def sh(self, script: str, stdin: str = "") -> str:
         """Run a step that the page takes for granted, in the shop and without a terminal."""
         words = [*self.prefix, "bash", "-ec", script]
-        done = subprocess.run(words, env=self.environ, cwd=self.shop, input=stdin, capture_output=True, text=True, timeout=START_S)
+        done = subprocess.run(
+            words, env=self.environ, cwd=self.shop, input=stdin, capture_output=True, text=True, timeout=START_S
+        )
         assert done.returncode == 0, f"{self.name}: {script}\n{done.stdout}{done.stderr}"
         return done.stdout.strip()
 
@@ -123,7 +149,12 @@ class Machine:
     def wait_linked(self, other: Machine) -> None:
         """Wait until this machine and another one see each other."""
         for one, name in ((self, other.name), (other, self.name)):
-            until(f"{one.name} sees {name}", lambda: any(peer["name"] == name and peer["link"] and peer["state"] == "live" for peer in one.ask("peers")))
+            until(
+                f"{one.name} sees {name}",
+                lambda: any(
+                    peer["name"] == name and peer["link"] and peer["state"] == "live" for peer in one.ask("peers")
+                ),
+            )
 
 
 class Machines(dict[str, Machine]):

@@ -15,7 +15,11 @@ from tests.released.updates import _borrow_byte_code, saved, variant
 def older_mini(read: Reader) -> Machine:
     """Connect the laptop to a mini that has an earlier build installed, and takes updates."""
     mini = read.machines["mini"]
-    installed = Installation(mini.user / "venv", saved(variant(VERSION, {"node/__init__.py": lambda text: f"{text}# earlier\n"}), mini.user), compiles=False)
+    installed = Installation(
+        mini.user / "venv",
+        saved(variant(VERSION, {"node/__init__.py": lambda text: f"{text}# earlier\n"}), mini.user),
+        compiles=False,
+    )
     _borrow_byte_code(installed.packages / "hivemesh/packages")
     (mini.programs / "hivemesh").symlink_to(installed.program)
     del mini.environ["PYTHONPATH"]

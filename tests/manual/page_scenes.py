@@ -2,22 +2,12 @@
 
 from __future__ import annotations
 
-from node.undo.loss import EDITED, Loss
-from node.undo.save import set_aside
+from node.hooks.undo.loss import EDITED, Loss
+from node.hooks.undo.save import set_aside
 from tests.fakes.chat_server import open_chat_server
 from tests.fakes.webhook import open_webhook
 from tests.manual.reader import CTRL_C, DETACH, ENTER, Reader
-from tests.manual.scenes import (
-    AGENTS,
-    alone,
-    certify,
-    export,
-    fleet,
-    live_session,
-    past_session,
-    scene,
-    transcript,
-)
+from tests.manual.scenes import AGENTS, alone, certify, export, fleet, live_session, past_session, scene, transcript
 from tests.process.nodes import until
 
 SERVED = [("page: .*\n", CTRL_C)]
@@ -78,7 +68,9 @@ def health(read: Reader) -> None:
 def hive(read: Reader) -> None:
     laptop, mini = fleet(read)
     read.run("hive lessons")
-    read.values["k3vq7a2m"] = next(row["lesson"] for row in laptop.ask("hive.lessons") if "deploy" in (row["pattern"] or ""))
+    read.values["k3vq7a2m"] = next(
+        row["lesson"] for row in laptop.ask("hive.lessons") if "deploy" in (row["pattern"] or "")
+    )
     read.to("advise")
     session = transcript(mini, "Ship it")
     session.denied(session.call("Bash", {"command": "make deploy"}))
@@ -111,7 +103,9 @@ def index(read: Reader) -> None:
 
 @scene("MIGRATING.md")
 def migrating(read: Reader) -> None:
-    read.machines["laptop"].sh("mkdir -p ~/.config/claudectl; printf '[defaults]\\nbudget = 5.0\\n' > ~/.config/claudectl/config.toml")
+    read.machines["laptop"].sh(
+        "mkdir -p ~/.config/claudectl; printf '[defaults]\\nbudget = 5.0\\n' > ~/.config/claudectl/config.toml"
+    )
 
 
 @scene("MODEL.md")
@@ -169,14 +163,19 @@ def rules(read: Reader) -> None:
 def search(read: Reader) -> None:
     laptop = read.machines["laptop"]
     (page := laptop.shop / "docs/Reference/Routes.md").parent.mkdir(parents=True)
-    page.write_text("# Fastify\n\n## Routes\n\nRoutes are declared one by one.\n\n### Route Prefixing\n\nTo prefix routes, pass `prefix` to `register`.\n")
+    page.write_text(
+        "# Fastify\n\n## Routes\n\nRoutes are declared one by one.\n\n### Route Prefixing\n\n"
+        "To prefix routes, pass `prefix` to `register`.\n"
+    )
     laptop.sh("git add -A; git commit -qm Routes; hivemesh query index --project fastify")
 
 
 @scene("SERVER.md", needs=("curl", "openssl"))
 def server(read: Reader) -> None:
     laptop = read.machines["laptop"]
-    export(read, "laptop", TOKEN=laptop.sh("hivemesh up -d >&2; hivemesh -q query index >&2; hivemesh access grant shop"))
+    export(
+        read, "laptop", TOKEN=laptop.sh("hivemesh up -d >&2; hivemesh -q query index >&2; hivemesh access grant shop")
+    )
     assert "whole cents" in read.run("curl")
     shell = read.shell("laptop")
     shell.begin("kill %1; wait")
@@ -217,9 +216,12 @@ def terminals(read: Reader) -> None:
 
 @scene("UNDO.md")
 def undo(read: Reader) -> None:
-    """The hook's saving with real agents is in ``tests/process/test_undo_agents.py``."""
+    """The hook's saving with real agents is in ``tests/process/hooks/test_undo_agents.py``."""
     laptop, files = read.machines["laptop"], "src/cart.py src/prices.py tests/test_cart.py"
     laptop.sh(f"mkdir src tests; touch {files}; git add .; git commit -qm Cart; echo work | tee .env {files}")
-    for loss, what, by in ((Loss([f"{laptop.shop}/.env"]), "rm .env", "codex 019a4f0c"), (Loss([str(laptop.shop)], [EDITED]), "git reset --hard", "claude 8be95b7b")):
+    for loss, what, by in (
+        (Loss([f"{laptop.shop}/.env"]), "rm .env", "codex 019a4f0c"),
+        (Loss([str(laptop.shop)], [EDITED]), "git reset --hard", "claude 8be95b7b"),
+    ):
         set_aside(laptop.home.undo_dir, loss, what=what, by=by)
         laptop.sh(what)

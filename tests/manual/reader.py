@@ -20,10 +20,16 @@ ENTER, CTRL_C, DETACH = "\r", "\x03", "\x02d"
 _END = re.compile(r"\x1e(\d+)\x1e")
 """The shell's prompt, with the exit code of the last command."""
 _QUESTION = re.compile(r"(\[Y/n\]|\[y/N\]) $|(?:Pause agents after how many|Role by which mail finds) [^\n]* $")
-_ESCAPES = re.compile(r"(?m)^[^\n\x1e]*\r\x1b\[2?K|\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()].|[=>78])|\r")
+_ESCAPES = re.compile(
+    r"(?m)^[^\n\x1e]*\r\x1b\[2?K|\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()].|[=>78])|\r"
+)
 """Status lines that were erased, and control sequences."""
-_LOOKS = re.compile(r"hivemesh (peers|status|fleet|inbox|tasks|spend|screen|session show|hold status|access audit|hive (lessons|advise|curriculum))\b")
-"""Commands that only look. A reader is slower than the nodes, so these are repeated until they show what the page does."""
+_LOOKS = re.compile(
+    r"hivemesh (peers|status|fleet|inbox|tasks|spend|screen|session show|hold status|access audit|hive "
+    r"(lessons|advise|curriculum))\b"
+)
+"""Commands that only look. A reader is slower than the nodes, so these are repeated until they show what the page does.
+"""
 
 Keys = Sequence[tuple[str, str | Callable[[str], str]]]
 """Keys to type, each after a regular expression has appeared; a function gets all output so far."""
@@ -36,8 +42,23 @@ class Shell:
         self._machine, self._bytes = machine, b""
         self._terminal, inner = os.openpty()
         fcntl.ioctl(inner, termios.TIOCSWINSZ, struct.pack("4H", 50, 130, 0, 0))
-        words = [*machine.prefix, "setsid", "--ctty", "env", "PS1=\x1e$?\x1e", "PS2=", "HISTFILE=", "bash", "--norc", "--noediting", "+H", "-i"]
-        self._process = subprocess.Popen(words, env=machine.environ, cwd=machine.shop, stdin=inner, stdout=inner, stderr=inner)
+        words = [
+            *machine.prefix,
+            "setsid",
+            "--ctty",
+            "env",
+            "PS1=\x1e$?\x1e",
+            "PS2=",
+            "HISTFILE=",
+            "bash",
+            "--norc",
+            "--noediting",
+            "+H",
+            "-i",
+        ]
+        self._process = subprocess.Popen(
+            words, env=machine.environ, cwd=machine.shop, stdin=inner, stdout=inner, stderr=inner
+        )
         os.close(inner)
         machine.stack.callback(self._close)
         self.finish()
@@ -50,7 +71,11 @@ class Shell:
     @property
     def printed(self) -> str:
         """The text on the terminal since the last command began, as on a machine with its users in /home."""
-        return re.sub(rf"{re.escape(str(self._machine.user.parents[1]))}/\w+", "/home", _ESCAPES.sub("", self._bytes.decode(errors="replace")))
+        return re.sub(
+            rf"{re.escape(str(self._machine.user.parents[1]))}/\w+",
+            "/home",
+            _ESCAPES.sub("", self._bytes.decode(errors="replace")),
+        )
 
     def begin(self, text: str) -> None:
         """Type a command."""
@@ -74,11 +99,16 @@ class Shell:
         return bool(_END.search(self.printed))
 
     def finish(self, keys: Keys = ()) -> int:
-        """Type keys, answer other questions with yes or their default, and wait for the prompt; returns the exit code."""
+        """Type keys, answer other questions with yes or their default, and wait for the prompt; returns the
+        exit code.
+        """
         left, seen = list(keys), 0
         while True:
             wanted = [re.compile(pattern) for pattern, _ in left[:1]] + [_END, _QUESTION]
-            match = self._read(lambda: next(filter(None, (one.search(self.printed, seen) for one in wanted)), None), "the command's end")
+            match = self._read(
+                lambda: next(filter(None, (one.search(self.printed, seen) for one in wanted)), None),
+                "the command's end",
+            )
             if match.re is _END:
                 return int(match[1])
             seen, reply = match.end(), ("y" if match[1] else "") + ENTER if match.re is _QUESTION else left.pop(0)[1]
@@ -87,7 +117,9 @@ class Shell:
     def _read(self, done: Callable[[], object], what: str):
         end_s = time.monotonic() + START_S
         while not (found := done()):
-            assert select.select([self._terminal], [], [], max(0, end_s - time.monotonic()))[0], f"waited in vain for {what}:\n{self.printed[-3000:]}"
+            assert select.select([self._terminal], [], [], max(0, end_s - time.monotonic()))[0], (
+                f"waited in vain for {what}:\n{self.printed[-3000:]}"
+            )
             self._bytes += os.read(self._terminal, 65536)
             assert time.monotonic() < end_s, f"waited in vain for {what}:\n{self.printed[-3000:]}"
         return found
@@ -133,8 +165,8 @@ class Reader:
 
         Args:
             part: Any part of the command.
-            **how: ``on``: its machine. ``keys``: what to type. ``code``: its exit code. ``example``: the output on the page is
-                from a larger fleet or project than the scene has, and is not compared.
+            **how: ``on``: its machine. ``keys``: what to type. ``code``: its exit code. ``example``: the output on the
+                page is from a larger fleet or project than the scene has, and is not compared.
         """
         return self._start(self._find(part), **how)
 
@@ -149,10 +181,16 @@ class Reader:
         return found
 
     def _value(self, word: re.Match[str]) -> str:
-        longer = (real for shown, real in reversed(self.values.items()) if len(word[0]) >= 4 and len(shown) >= 8 and shown.startswith(word[0]))
+        longer = (
+            real
+            for shown, real in reversed(self.values.items())
+            if len(word[0]) >= 4 and len(shown) >= 8 and shown.startswith(word[0])
+        )
         return self.values.get(word[0]) or next(longer, word[0])
 
-    def _start(self, command: Command, *, on: str = "", keys: Keys = (), code: int = 0, example: bool = False) -> Callable[[], str]:
+    def _start(
+        self, command: Command, *, on: str = "", keys: Keys = (), code: int = 0, example: bool = False
+    ) -> Callable[[], str]:
         self.left.remove(command)
         name = on or self.people.get(command.prompt, command.prompt) or self.at
         shell, text = self.shell(name), re.sub(r"https://ntfy\S+|[\w-]+", self._value, command.text)

@@ -1,7 +1,8 @@
 """The scenes in which the manual's commands run, and the commands that cannot run in a test.
 
-A scene covers a page or some of its ``##`` sections. It sets up what the text takes for granted, and says what is special about a command:
-its machine, the keys to type, a placeholder's value. The commands that it does not mention are run too, in their order.
+A scene covers a page or some of its ``##`` sections. It sets up what the text takes for granted, and says what is
+special about a command: its machine, the keys to type, a placeholder's value. The commands that it does not mention are
+run too, in their order.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from tests.process.nodes import until
 
 NOT_RUN = {
     ("README.md", "-m venv"): "the set-up of the test run itself",
-    ("README.md", "pip install"): "needs a package index; tests/process/test_install.py installs the wheel",
+    ("README.md", "pip install"): "needs a package index; tests/process/cli/test_install.py installs the wheel",
     ("README.md", "uv tool install"): "needs a package index",
     ("README.md", "-m pytest"): "the test run itself",
     ("TESTING.md", "-m pytest"): "the test run itself",
@@ -31,7 +32,10 @@ NOT_RUN = {
     ("SCALE.md", "-m tests.bench"): "benchmarks that take minutes",
     ("PHONE.md", "tailscale cert"): "a third party's service",
     ("SEARCH.md", "pip install"): "needs a package index",
-    ("SEARCH.md", "semantic install"): "downloads models from a third party; tests/process/test_query_semantic.py installs them",
+    (
+        "SEARCH.md",
+        "semantic install",
+    ): "downloads models from a third party; tests/process/query/test_semantic.py installs them",
 }
 """The reason, by the page and a part of the command."""
 AGENTS = ("tmux", "bwrap", "claude", "codex")
@@ -105,13 +109,20 @@ def root_words(printed: str) -> list[str]:
     return re.findall(r"\b\d+ ([a-z]+)", printed.partition("type word")[0])
 
 
-TYPE_BACK: Keys = [(r"type word \d+: $", lambda printed: root_words(printed)[int(found(r"(\d+): $", printed)) - 1] + ENTER)] * 2
+TYPE_BACK: Keys = [
+    (r"type word \d+: $", lambda printed: root_words(printed)[int(found(r"(\d+): $", printed)) - 1] + ENTER)
+] * 2
 
 
 def break_login(laptop: Machine, mini: Machine) -> None:
     """Make the login test fail on the laptop, and let the model on mini know the fix."""
     laptop.sh("sed -i 's/now < expires/now > expires/' login.py")
-    steps = "DO python3 -m unittest", "READ login.py", "EDIT login.py now > expires => now < expires", "SAY The comparison was the wrong way round."
+    steps = (
+        "DO python3 -m unittest",
+        "READ login.py",
+        "EDIT login.py now > expires => now < expires",
+        "SAY The comparison was the wrong way round.",
+    )
     mini.agents.models.scripts[FIX] = "\n".join(steps)
 
 
@@ -128,7 +139,10 @@ def past_session(machine: Machine, session: Claude | None = None) -> str:
     session = session or transcript(machine, "Round prices half up")
     session.reply()
     session.write(machine.user / ".claude")
-    until("the session is listed", lambda: any(row["session"] == session.session for row in machine.ask("fleet", all=True)))
+    until(
+        "the session is listed",
+        lambda: any(row["session"] == session.session for row in machine.ask("fleet", all=True)),
+    )
     return session.session
 
 
@@ -137,7 +151,11 @@ def live_session(machine: Machine, prompt: str = "say hello", status: str = "you
     machine.sh(f"hivemesh new --agent claude --name {name} --prompt '{prompt}'")
 
     def rows() -> list[dict]:
-        return [row for row in machine.ask("fleet") if row["status"] == status and row["name"] == machine.name and row["tokens"]["output"]]
+        return [
+            row
+            for row in machine.ask("fleet")
+            if row["status"] == status and row["name"] == machine.name and row["tokens"]["output"]
+        ]
 
     try:
         return until(f"the session is {status}", rows)[0]["session"]
@@ -156,7 +174,10 @@ def vpn(machine: Machine) -> None:
 def certify(machine: Machine, name: str, certificate: str, key: str) -> None:
     """Make a certificate in place of an authority's."""
     curve = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
-    machine.sh(f"openssl req -x509 {curve} -nodes -subj /CN={name} -addext subjectAltName=DNS:{name} -out {certificate} -keyout {key}")
+    machine.sh(
+        f"openssl req -x509 {curve} -nodes -subj /CN={name} -addext subjectAltName=DNS:{name} -out {certificate} "
+        f"-keyout {key}"
+    )
 
 
 def export(read: Reader, name: str, **variables: str) -> None:

@@ -1,4 +1,6 @@
-"""Every command in a code block of the README and of docs/ is run as written, or is listed with the reason why it cannot be."""
+"""Every command in a code block of the README and of docs/ is run as written, or is listed with the reason why it
+cannot be.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,9 @@ COMMANDS = [command for page in PAGES for command in commands(page)]
 def test_every_command_is_in_one_scene_or_listed():
     assert len(COMMANDS) > 200, "the search itself is broken"
     scenes = Counter(command for scene in SCENES for command in scene.commands())
-    assert [str(command) for command in COMMANDS if scenes[command] != is_run(command)] == [], "see docs/TESTING.md, The manual"
+    assert [str(command) for command in COMMANDS if scenes[command] != is_run(command)] == [], (
+        "see docs/TESTING.md, The manual"
+    )
     assert [scene.play.__name__ for scene in SCENES if not scene.commands()] == []
     assert [key for key in NOT_RUN if not any(key[1] in command.text for command in commands(key[0]))] == []
 
@@ -61,7 +65,15 @@ def test_every_command_line_parses(tmp_path: Path):
     subprocess.run(["bash", "-n"], input="\n".join(command.text for command in COMMANDS), text=True, check=True)
 
 
-@pytest.mark.parametrize("line", ["hivemesh flet", "X=1 .venv/bin/hivemesh fleet --al1 | cat", "true && hivemesh hive lesons", "source <(hivemesh completion dash)"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "hivemesh flet",
+        "X=1 .venv/bin/hivemesh fleet --al1 | cat",
+        "true && hivemesh hive lesons",
+        "source <(hivemesh completion dash)",
+    ],
+)
 def test_a_wrong_command_line_is_found(line: str, tmp_path: Path):
     (words,) = calls(line)
     with pytest.raises(Usage):
@@ -69,19 +81,28 @@ def test_a_wrong_command_line_is_found(line: str, tmp_path: Path):
 
 
 def test_commands_are_told_from_output_and_from_other_blocks():
-    page = "## A\n\n    # first\n    hivemesh up \\\n      -d\n\n```\nwhen a=b\n```\n```text\nhivemesh up [-d]\n```\n## B\n```\nmini$ ls\n  $ a\n$ id\n```\n"
+    page = (
+        "## A\n\n    # first\n    hivemesh up \\\n      -d\n\n```\nwhen a=b\n```\n```text\nhivemesh up [-d]\n```\n"
+        "## B\n```\nmini$ ls\n  $ a\n$ id\n```\n"
+    )
     found = [(one.section, one.line, one.prompt, one.text, one.shown) for one in parse("A.md", page)]
-    assert found == [("A", 4, "", "hivemesh up \\\n  -d", ()), ("B", 15, "mini", "ls", ("  $ a",)), ("B", 17, "", "id", ())]
+    assert found == [
+        ("A", 4, "", "hivemesh up \\\n  -d", ()),
+        ("B", 15, "mini", "ls", ("  $ a",)),
+        ("B", 17, "", "id", ()),
+    ]
 
 
 def test_output_may_differ_in_ids_numbers_and_spaces_but_not_in_words_or_order():
     shown = ("task 6deqbjyisoim on mini~abcd", "took ... seconds")
-    assert compare(shown, "a note\ntask  aaaabbbbcccc on\n  mini~efgh\ntook some 3 seconds") == ("", {"6deqbjyisoim": "aaaabbbbcccc"})
+    assert compare(shown, "a note\ntask  aaaabbbbcccc on\n  mini~efgh\ntook some 3 seconds") == (
+        "",
+        {"6deqbjyisoim": "aaaabbbbcccc"},
+    )
     assert compare(shown, "job a on mini~efgh\ntook 3 seconds")[0] == shown[0]
     assert compare(shown, "took 3 seconds\ntask a on mini~efgh")[0] == shown[1]
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: f"{scene.page}-{scene.play.__name__}")
 def test_the_commands_work(scene: Scene):
     if absent := [name for name in scene.needs if not shutil.which(name, path=f"{PLACES}:/usr/sbin")]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from node.hooks.undo.loss import Loss
+from node.hooks.undo.save import set_aside
 from tests.manual.operating_scenes import older_mini
 from tests.manual.reader import CTRL_C, DETACH, ENTER, Reader
 from tests.manual.scenes import (
@@ -50,6 +52,12 @@ def tour(read: Reader) -> None:
     laptop, mini = fleet(read)
     mini.sh(f"hivemesh config set tasks.sandbox_read {sys.prefix},{sys.base_prefix}")
     laptop.sh("hivemesh init --yes")
+    laptop.sh("echo work > draft.txt")
+    set_aside(laptop.home.undo_dir, Loss([f"{laptop.shop}/draft.txt"]), what="rm draft.txt", by="claude 8be95b7b")
+    laptop.sh("rm draft.txt")
+    read.values["ID"] = found(r'"id":"(\w+)"', laptop.sh("hivemesh undo --json"))
+    read.run("undo ID")
+    laptop.sh("rm draft.txt")
     read.run("run mini")
     break_login(laptop, mini)
     mini.agents.models.scripts = {key: steps.partition("\n")[2] for key, steps in mini.agents.models.scripts.items()}

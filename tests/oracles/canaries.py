@@ -12,10 +12,29 @@ CANARIES = {
     "javascript": b"/** Canary7 words. */\nCanary7(a)\n{}\n/** Canary7 words. */\nexports.Canary7 = function () {};\n",
     "c": b"/** Canary7 words. */\nint Canary7(int a) {}\n",
 }
-DAMAGE = (b"}", b"{", b"(", b")", b"[", b"]", b'"', b"'", b"`", b"@ ? $", b"class", b"if (", b"a <b", b"=> =", b"new syntax { a b } c", b"\\")
+DAMAGE = (
+    b"}",
+    b"{",
+    b"(",
+    b")",
+    b"[",
+    b"]",
+    b'"',
+    b"'",
+    b"`",
+    b"@ ? $",
+    b"class",
+    b"if (",
+    b"a <b",
+    b"=> =",
+    b"new syntax { a b } c",
+    b"\\",
+)
 
 
-def planted(language: str, data: bytes, marks: list[tuple[str, int, int]], damage: bytes, chance: random.Random) -> bytes:
+def planted(
+    language: str, data: bytes, marks: list[tuple[str, int, int]], damage: bytes, chance: random.Random
+) -> bytes:
     """Put a canary into every body, and a syntax error before one of them."""
     bodies = sorted({(start, end) for kind, start, end in marks if kind == "body"}, reverse=True)
     damaged = chance.choice(bodies) if bodies else None

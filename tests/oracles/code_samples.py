@@ -234,7 +234,17 @@ int table[] = { SECRET };
 TEST(Secret, Runs) { SECRET; }
 """
 SAMPLES = {
-    "a.py": PYTHON, "a.rs": RUST, "a.go": GO, "A.java": JAVA, "a.cjs": JAVASCRIPT, "a.ts": TYPESCRIPT, "a.d.ts": DTS, "a.h": HEADER, "a.c": C,
+    "a.py": PYTHON,
+    "a.rs": RUST,
+    "a.go": GO,
+    "A.java": JAVA,
+    "a.cjs": JAVASCRIPT,
+    "a.ts": TYPESCRIPT,
+    "a.d.ts": DTS,
+    "a.h": HEADER,
+    "a.c": C,
     "a.tsx": "/** SHOWN */\nexport const Button = ({ icon = <Secret /> }: Props) => <b>SECRET</b>;\n",
-    "a.cpp": "namespace { int secret() {} }\nnamespace pot { int boil(int SHOWN) { SECRET; }\nPot::Pot() : a(SECRET) {} }\n",
-}  # fmt: skip
+    "a.cpp": (
+        "namespace { int secret() {} }\nnamespace pot { int boil(int SHOWN) { SECRET; }\nPot::Pot() : a(SECRET) {} }\n"
+    ),
+}

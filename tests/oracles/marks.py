@@ -29,7 +29,9 @@ def run(folder: Path, *command, paths=(), **variables) -> str:
     if not shutil.which(command[0]):
         pytest.skip(f"{command[0]} is not installed")
     text = "\n".join(map(str, paths))
-    return subprocess.run(command, cwd=folder, input=text, env={**os.environ, **variables}, check=True, text=True, stdout=subprocess.PIPE).stdout
+    return subprocess.run(
+        command, cwd=folder, input=text, env={**os.environ, **variables}, check=True, text=True, stdout=subprocess.PIPE
+    ).stdout
 
 
 def unpack(folder: Path, *packages: str) -> None:
@@ -87,7 +89,9 @@ def python_marks(data: bytes) -> list[Mark]:
 
 def python(folder: Path) -> Marked:
     marked = {}
-    for path in [path for place in ("stdlib", "purelib") for path in sample(Path(sysconfig.get_path(place)), "*.py", 1_000)]:
+    for path in [
+        path for place in ("stdlib", "purelib") for path in sample(Path(sysconfig.get_path(place)), "*.py", 1_000)
+    ]:
         try:
             marked[path] = python_marks(path.read_bytes())
         except (SyntaxError, ValueError):
@@ -111,18 +115,59 @@ def java(folder: Path) -> Marked:
 
 def rust(folder: Path) -> Marked:
     shutil.copytree(HERE / "rust", folder, dirs_exist_ok=True)
-    crates = ("syn", "proc-macro2", "quote", "unicode-ident", "tokio", "clap", "regex", "regex-syntax", "serde-json", "rayon", "hyper", "chrono")
+    crates = (
+        "syn",
+        "proc-macro2",
+        "quote",
+        "unicode-ident",
+        "tokio",
+        "clap",
+        "regex",
+        "regex-syntax",
+        "serde-json",
+        "rayon",
+        "hyper",
+        "chrono",
+    )
     unpack(folder, *(f"librust-{crate}-dev" for crate in crates))
-    sources = ("--config=source.crates-io.replace-with='debian'", "--config=source.debian.directory='usr/share/cargo/registry'")
+    sources = (
+        "--config=source.crates-io.replace-with='debian'",
+        "--config=source.debian.directory='usr/share/cargo/registry'",
+    )
     # Tests have a HOME of their own, in which rustup finds no toolchain.
     toolchains = os.environ.get("RUSTUP_HOME") or os.path.normpath(f"{shutil.which('cargo')}/../../../.rustup")
-    return parsed(run(folder, "cargo", "run", "--quiet", *sources, paths=sample(folder / "usr", "*.rs", 1_000), RUSTUP_HOME=toolchains))
+    return parsed(
+        run(
+            folder,
+            "cargo",
+            "run",
+            "--quiet",
+            *sources,
+            paths=sample(folder / "usr", "*.rs", 1_000),
+            RUSTUP_HOME=toolchains,
+        )
+    )
 
 
 def javascript(folder: Path) -> Marked:
     packages = ("typescript@5", "rxjs@7", "zod@3", "express@4", "eslint@8", "@types/node@22", "ra-ui-materialui@4")
-    run(folder, "npm", "install", "--prefix", folder, "--ignore-scripts", "--legacy-peer-deps", "--no-audit", "--loglevel=error", *packages)
-    paths = [path for pattern, count in (("*.js", 1_200), ("*[!d].ts", 400), ("*.d.ts", 400), ("*.tsx", 400)) for path in sample(folder, pattern, count)]
+    run(
+        folder,
+        "npm",
+        "install",
+        "--prefix",
+        folder,
+        "--ignore-scripts",
+        "--legacy-peer-deps",
+        "--no-audit",
+        "--loglevel=error",
+        *packages,
+    )
+    paths = [
+        path
+        for pattern, count in (("*.js", 1_200), ("*[!d].ts", 400), ("*.d.ts", 400), ("*.tsx", 400))
+        for path in sample(folder, pattern, count)
+    ]
     return parsed(run(folder, "node", HERE / "typescript.js", paths=paths, NODE_PATH=str(folder / "node_modules")))
 
 
@@ -132,4 +177,14 @@ def c(folder: Path) -> Marked:
     paths = [*sample(Path("/usr/include"), "*.h", 400), *sample(folder / "usr/include", "*.h", 100)]
     paths += [*sample(folder, "*.c", 500), *sample(folder, "*.cc", 60)]
     builtin = run(folder, "gcc", "-print-file-name=include").strip()
-    return parsed(run(folder, sys.executable, HERE / "clang_marks.py", f"-idirafter{builtin}", "-Iusr/include", paths=paths, PYTHONPATH=str(folder / "bindings")))
+    return parsed(
+        run(
+            folder,
+            sys.executable,
+            HERE / "clang_marks.py",
+            f"-idirafter{builtin}",
+            "-Iusr/include",
+            paths=paths,
+            PYTHONPATH=str(folder / "bindings"),
+        )
+    )

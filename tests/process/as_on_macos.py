@@ -1,7 +1,8 @@
-"""A copy of the checkout that behaves on Linux as it would on macOS, as far as ``tests/fakes/apple_rules.py`` knows the difference.
+"""A copy of the checkout that behaves on Linux as it would on macOS, as far as ``tests/fakes/apple_rules.py`` knows the
+difference.
 
-In the copy the platform is ``darwin``, and ``/proc`` and ``/sys`` are absent. It is a copy because the rules must also hold in
-executors, hooks and the demo's nodes, which ignore ``PYTHONPATH``.
+In the copy the platform is ``darwin``, and ``/proc`` and ``/sys`` are absent. It is a copy because the rules must also
+hold in executors, hooks and the demo's nodes, which ignore ``PYTHONPATH``.
 """
 
 from __future__ import annotations
@@ -17,15 +18,15 @@ FILES_MAX = 256
 """Soft limit of open files that launchd gives every process."""
 _RULES = "__import__('sys').modules['node.apple_rules']"
 _REPLACED = {
-    "node/control/protocol.py": ("connection.getsockopt(0, ", f"{_RULES}.local_option(connection, "),
-    "node/system/process_table.py": ("self._psutil.Process(pid).name()", f"{_RULES}.name_of(pid)"),
+    "node/base/operations/protocol.py": ("connection.getsockopt(0, ", f"{_RULES}.local_option(connection, "),
+    "node/base/system/process_table.py": ("self._psutil.Process(pid).name()", f"{_RULES}.name_of(pid)"),
     "node/tasks/executor/process_tree.py": ("19 if LINUX else 17", "19"),
     "mesh/base/db.py": ("_type_in(buffer.raw, sys.platform)", "'apfs'"),
 }
 """Places that ask the kernel in a way that Linux cannot answer."""
 _APPENDED = {
     "node/__init__.py": "import node.apple_rules\nnode.apple_rules.apply()\n",
-    "node/system/darwin.py": f"sysctl = {_RULES}.sysctl\n",
+    "node/base/system/darwin.py": f"sysctl = {_RULES}.sysctl\n",
     "node/app.py": f"trio.lowlevel.wait_readable = {_RULES}.as_kqueue(trio.lowlevel.wait_readable)\n",
 }
 
@@ -39,12 +40,21 @@ def make_copy(target: Path) -> tuple[str, ...]:
         old, new = _REPLACED.get(name, ("", ""))
         assert old in text, name
         changed = re.sub(r"\bsys\.platform\b", "str('darwin')", text.replace(old, new)) + _APPENDED.get(name, "")
-        if not name.startswith("node/gate/"):  # The gate judges such paths in commands, and opens none.
+        if not name.startswith("node/hooks/gate/"):  # The gate judges such paths in commands, and opens none.
             changed = re.sub(r"""(["'])/(proc|sys)\b""", r"\1/no\2", changed)
         if changed != text:
             file.write_text(changed)
     shutil.copy(ROOT / "tests/fakes/apple_rules.py", target / "node")
-    return "/bin/sh", "-c", f'ulimit -Sn {FILES_MAX}; exec "$@"', "sh", sys.executable, "-E", "-P", str(target / "node/__main__.py")
+    return (
+        "/bin/sh",
+        "-c",
+        f'ulimit -Sn {FILES_MAX}; exec "$@"',
+        "sh",
+        sys.executable,
+        "-E",
+        "-P",
+        str(target / "node/__main__.py"),
+    )
 
 
 class Mac(Node):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.clock import rfc3339
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from node.hooks.command import hook_argv
 from tests.process.nodes import Node
 from tests.process.terminals import ask
@@ -32,27 +32,49 @@ class Spender:
 
     def write(self, **fields: object) -> None:
         """Append a line to the transcript."""
-        common = {"uuid": str(uuid.uuid4()), "sessionId": self.id, "cwd": str(self.folder), "timestamp": rfc3339(time.time_ns() // 1_000_000)}
+        common = {
+            "uuid": str(uuid.uuid4()),
+            "sessionId": self.id,
+            "cwd": str(self.folder),
+            "timestamp": rfc3339(time.time_ns() // 1_000_000),
+        }
         with self.path.open("a") as file:
             file.write(json.dumps(common | fields, separators=(",", ":")) + "\n")
 
     def spend(self, tokens: int, model: str = MODEL) -> Spender:
         """Append a reply."""
         usage, content = {"input_tokens": tokens, "output_tokens": 0}, [{"type": "text", "text": "Yes."}]
-        self.write(type="assistant", message={"id": f"msg_{uuid.uuid4().hex}", "role": "assistant", "model": model, "content": content, "usage": usage})
+        self.write(
+            type="assistant",
+            message={
+                "id": f"msg_{uuid.uuid4().hex}",
+                "role": "assistant",
+                "model": model,
+                "content": content,
+                "usage": usage,
+            },
+        )
         return self
 
     def hook(self, event: str, **fields: object) -> dict[str, Any]:
         """Run the hook, and return its reply."""
         given = {"session_id": self.id, "cwd": str(self.folder), "transcript_path": str(self.path), **fields}
-        words, environ = hook_argv(find_home(str(self.node.home), {}), "claude", event), self.node.environ | {"CLAUDE_CODE_ENTRYPOINT": "cli"}
-        return json.loads(subprocess.run(words, input=json.dumps(given).encode(), env=environ, capture_output=True, check=True).stdout or b"{}")
+        words, environ = (
+            hook_argv(find_home(str(self.node.home), {}), "claude", event),
+            self.node.environ | {"CLAUDE_CODE_ENTRYPOINT": "cli"},
+        )
+        return json.loads(
+            subprocess.run(words, input=json.dumps(given).encode(), env=environ, capture_output=True, check=True).stdout
+            or b"{}"
+        )
 
     def call(self, command: str = "make") -> tuple[str, str]:
         """Return the verdict on a call, ``end_turn`` for a denial that ends the turn, and its reason."""
         reply = self.hook("PreToolUse", tool_name="Bash", tool_input={"command": command})
         found = reply.get("hookSpecificOutput", {})
-        return "end_turn" if reply.get("continue") is False else found.get("permissionDecision", "none"), found.get("permissionDecisionReason", "")
+        return "end_turn" if reply.get("continue") is False else found.get("permissionDecision", "none"), found.get(
+            "permissionDecisionReason", ""
+        )
 
 
 @contextmanager

@@ -1,4 +1,6 @@
-"""Runs ``hivemesh`` until one call of one function, and kills it there: ``crashing.py MODULE:NAME before|after NUMBER WORD...``."""
+"""Runs ``hivemesh`` until one call of one function, and kills it there:
+``crashing.py MODULE:NAME before|after NUMBER WORD...``.
+"""
 
 from __future__ import annotations
 

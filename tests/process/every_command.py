@@ -1,7 +1,7 @@
 """Runs command lines of ``hivemesh``, each in a forked process, which is ten times as fast as a new interpreter.
 
-Reads a JSON list of ``[words, stdin]`` from the file that is its argument, and prints ``[exit code, stdout, stderr]`` for each. The code is
-null for a command that was still running after ``WAIT_S``.
+Reads a JSON list of ``[words, stdin]`` from the file that is its argument, and prints ``[exit code, stdout, stderr]``
+for each. The code is null for a command that was still running after ``WAIT_S``.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ def _run(words: list[str], stdin: str) -> list[object]:
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-        return [code if ended else None, *(os.pread(file.fileno(), 1 << 22, 0).decode(errors="replace") for file in (out, err))]
+        return [
+            code if ended else None,
+            *(os.pread(file.fileno(), 1 << 22, 0).decode(errors="replace") for file in (out, err)),
+        ]
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
-"""Runs ``hivemesh`` with a fault at the commits of jobs or tasks: ``job_faults.py LOG jobs|tasks before|after|cut NUMBER WORD...``.
+"""Runs ``hivemesh`` with a fault at the commits of jobs or tasks:
+``job_faults.py LOG jobs|tasks before|after|cut NUMBER WORD...``.
 
-``before`` and ``after`` kill the process at that commit; ``cut`` breaks all its links after every NUMBERth. Each fault is a line of LOG.
+``before`` and ``after`` kill the process at that commit; ``cut`` breaks all its links after every NUMBERth. Each fault
+is a line of LOG.
 """
 
 from __future__ import annotations
@@ -21,8 +23,14 @@ from node.tasks.state.store import TaskStore
 def _described(written: Any) -> str:
     if not isinstance(written, Change):
         return f"task {written.state}"
-    ended, begun = (" ".join(id_.partition("/")[2] for id_ in ids) for ids in (written.removed, [action.id for action in written.added]))
-    return f"{'end of ' + ended if ended else 'a task has started' if written.task else written.summary['state']}{' -> ' + begun if begun else ''}"
+    ended, begun = (
+        " ".join(id_.partition("/")[2] for id_ in ids)
+        for ids in (written.removed, [action.id for action in written.added])
+    )
+    return (
+        f"{'end of ' + ended if ended else 'a task has started' if written.task else written.summary['state']}"
+        f"{' -> ' + begun if begun else ''}"
+    )
 
 
 def _cut_links() -> int:
@@ -64,6 +72,11 @@ def _add_fault(log: str, holder: Any, names: tuple[str, ...], moment: str, numbe
 
 
 if __name__ == "__main__":
-    _add_fault(sys.argv[1], *{"jobs": (JobStore, ("put",)), "tasks": (TaskStore, ("put", "put_starting"))}[sys.argv[2]], sys.argv[3], int(sys.argv[4]))
+    _add_fault(
+        sys.argv[1],
+        *{"jobs": (JobStore, ("put",)), "tasks": (TaskStore, ("put", "put_starting"))}[sys.argv[2]],
+        sys.argv[3],
+        int(sys.argv[4]),
+    )
     sys.argv[1:5] = []
     sys.exit(main())

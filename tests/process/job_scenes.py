@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, letter, open_fleet, verdict
+from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, letter, open_job_fleet, verdict
 from tests.process.nodes import until
 
 PLAN = """goal = "Rate limit the login"
@@ -43,18 +43,22 @@ run = "echo '<b>no luck</b>'; false"
 
 @contextmanager
 def open_served_fleet(folder: Path) -> Iterator[Fleet]:
-    with open_fleet(folder, settings='hive.distil = false') as fleet:
+    with open_job_fleet(folder, settings="hive.distil = false") as fleet:
         fleet.home.end()
         fleet.home.up("--api", "127.0.0.1:0")
         yield fleet
 
 
 def job_at_gate(fleet: Fleet, name: str) -> dict[str, Any]:
-    """Start a goal. Once it is approved, its first step is reviewed twice, and its second waits for ``fleet.release(name)``."""
+    """Start a goal. Once it is approved, its first step is reviewed twice, and its second waits for
+    ``fleet.release(name)``.
+    """
     top = fleet.repository(name)
     fleet.home.ask("profile", "edit", "check", "true", "--anyway", cwd=top)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
-    fleet.on(WRITER, "sliding minute").play(f"WRITE limit.txt five\n{done()}", f"WRITE limit.txt six\n{done('It counts now.')}")
+    fleet.on(WRITER, "sliding minute").play(
+        f"WRITE limit.txt five\n{done()}", f"WRITE limit.txt six\n{done('It counts now.')}"
+    )
     fleet.on(REVIEWER, "step limit:").play(verdict("changes", "It refuses the 5th."), verdict("approve"))
     fleet.on(WRITER, "next try is possible").play(f"WRITE form.txt wait\nHOLD {name}\n{done()}")
     job = fleet.home.ask("job", "start", "Rate limit the login", "--detach", cwd=top)["job"]

@@ -12,7 +12,7 @@ from typing import Any
 
 from hive.unit import ACCEPTANCE_KIND, LESSON_KIND
 from mesh.records.kinds import KINDS
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from node.hooks.command import hook_argv
 from tests.fakes.secrets import CANARY, SHAPES
 from tests.fakes.transcripts import Claude
@@ -32,7 +32,9 @@ def hook(node: Node, cwd: Path, event: str = "SessionStart", agent: str = "claud
     (path := node.user / "hook-input").write_bytes(given)
     with path.open() as file:
         words = hook_argv(find_home(str(node.home), {}), agent, event)
-        said = subprocess.run(words, env={"HOME": str(node.user)}, stdin=file, capture_output=True, timeout=NEAR_S, check=True).stdout
+        said = subprocess.run(
+            words, env={"HOME": str(node.user)}, stdin=file, capture_output=True, timeout=NEAR_S, check=True
+        ).stdout
     return json.loads(said)["hookSpecificOutput"]["additionalContext"] if said else ""
 
 
@@ -64,8 +66,12 @@ def write_leaky_session(node: Node, cwd: Path) -> None:
     session.prompt(f"deploy with PASSWORD={CANARY}")
     session.approved(session.call("Bash", {"command": f"mysql -uroot -p{CANARY} shop"}))
     session.approved(session.call("Write", {"file_path": f"{cwd}/keys/{SECRETS[3]}.txt", "content": SECRETS[4]}))
-    session.result(session.call("Bash", {"command": "make build"}), f"Exit code 2\nerror: {LOGGED}: {SECRETS[1]}", failed=True)
-    failures = f"Exit code 1\nFAILED tests/test_cart.py::test_total - {SECRETS[2]}\nFAILED tests/test_key.py::{SECRETS[1]}"
+    session.result(
+        session.call("Bash", {"command": "make build"}), f"Exit code 2\nerror: {LOGGED}: {SECRETS[1]}", failed=True
+    )
+    failures = (
+        f"Exit code 1\nFAILED tests/test_cart.py::test_total - {SECRETS[2]}\nFAILED tests/test_key.py::{SECRETS[1]}"
+    )
     session.result(session.call("Bash", {"command": "pytest"}), failures, failed=True)
     session.denied(session.call("Bash", {"command": f"curl -u admin:{CANARY} https://shop.invalid/"}))
     session.prompt(f"No, always set REGION first, and never use {SECRETS[4]} here.")
@@ -74,7 +80,9 @@ def write_leaky_session(node: Node, cwd: Path) -> None:
 
 
 def stored_bytes(node: Node, peer: Node) -> bytes:
-    """Kill a node; returns the bytes of its files, with free pages, write-ahead logs and the log, and its decrypted records."""
+    """Kill a node; returns the bytes of its files, with free pages, write-ahead logs and the log, and its decrypted
+    records.
+    """
     node.kill()
     files = node.bytes_at_rest() + (node.network.folder / f"{node.name}.stderr").read_bytes()
     home = Rogue(node, peer)

@@ -1,9 +1,10 @@
 """The crash matrix: journeys of tasks between two real nodes, and everything that can die at every point of them.
 
 A *journey* is what people do: start something, allow it, cancel it. It is gone through once to observe its points
-(``points.py``), and then once more for each point and each victim: when the point is reached, the victim dies by SIGKILL, or
-every connection between the two nodes is reset. Whoever died is started again and the journey is driven to its end. Then
-must hold: what was acknowledged is there, each attempt started once at most, and the state it ended in is true.
+(``points.py``), and then once more for each point and each victim: when the point is reached, the victim dies by
+SIGKILL, or every connection between the two nodes is reset. Whoever died is started again and the journey is driven to
+its end. Then must hold: what was acknowledged is there, each attempt started once at most, and the state it ended in is
+true.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
+from node.base.home.paths import find_home
+from node.base.system.processes import stat_fields
 from node.cli.client import call, stream
-from node.home.paths import find_home
-from node.system.processes import stat_fields
 from tests.fakes.ports import free_port
 from tests.process.nodes import START_S, Network, Node, git, open_network, until
 
@@ -170,7 +171,10 @@ class Errand:
         """Say that it begins, wait for its gate, and say that it ends; each beginning and each end leaves a line."""
         m = self.mark
         made = f"echo {m} > {self.makes.name}; " if self.makes else ""
-        return f"{made}echo x >> {m}.began; echo one; while ! [ -e {m}.gate ]; do sleep 0.02; done; echo x >> {m}.ended; echo two; exit {self.code}"
+        return (
+            f"{made}echo x >> {m}.began; echo one; while ! [ -e {m}.gate ]; do sleep 0.02; done; echo x >> {m}.ended; "
+            f"echo two; exit {self.code}"
+        )
 
     def count(self, what: str) -> int:
         path = Path(f"{self.mark}.{what}")
@@ -204,7 +208,10 @@ class Row:
 
     def __str__(self) -> str:
         ends = f"{', '.join(self.states)}; began {self.began}" if self.states else "not acknowledged, not there"
-        return f"{self.journey:10} | {self.victim:10} | {self.point.role}: {self.point.label} #{self.point.number} | {ends}"
+        return (
+            f"{self.journey:10} | {self.victim:10} | {self.point.role}: "
+            f"{self.point.label} #{self.point.number} | {ends}"
+        )
 
 
 @dataclass
@@ -248,7 +255,11 @@ class Stage:
         """Start a node, watched, at its own port, known by that of its proxy."""
         port = self._ports[node.name]
         options = ("--advertise", f"127.0.0.1:{self._proxies[node.name].port}")
-        node.up(*options, listen=f"127.0.0.1:{port}", through=(str(Path(__file__).with_name("points.py")), str(self.address), node.name))
+        node.up(
+            *options,
+            listen=f"127.0.0.1:{port}",
+            through=(str(Path(__file__).with_name("points.py")), str(self.address), node.name),
+        )
 
     def _kill(self, victim: str, supervisor: int) -> bool:
         """Kill a victim at once; whether there was one."""
@@ -290,7 +301,14 @@ class Stage:
 
     def start(self, errand: Errand, *, tree: bool = False, timeout: str | None = None) -> None:
         """Ask for it, detached; without an answer nothing is acknowledged, and it is not asked for again."""
-        args: dict[str, Any] = {"node": "worker", "argv": ["sh", "-c", errand.script], "cwd": str(self.tree), "tree": tree, "detach": True, "yes": True}
+        args: dict[str, Any] = {
+            "node": "worker",
+            "argv": ["sh", "-c", errand.script],
+            "cwd": str(self.tree),
+            "tree": tree,
+            "detach": True,
+            "yes": True,
+        }
         found = self.ask(self.requester, "run", args | ({"timeout": timeout} if timeout else {}))
         if found is not None:
             errand.task = found["task"]
@@ -302,7 +320,9 @@ class Stage:
 
     def output(self, task: str) -> bytes:
         """What the requester has of the output of a task's newest attempt."""
-        with stream(find_home(str(self.requester.home), {}), "logs", {"task": task, "since": 0, "follow": False}) as conversation:
+        with stream(
+            find_home(str(self.requester.home), {}), "logs", {"task": task, "since": 0, "follow": False}
+        ) as conversation:
             return b"".join(data for event, data in conversation.events() if event.get("kind") == "output")
 
     def settle(self, errands: list[Errand], drive: Callable[[Errand, dict[str, Any]], None]) -> None:
@@ -310,21 +330,35 @@ class Stage:
         end_s = time.monotonic() + ROUND_S
         while True:
             self.mend()
-            seen, before = [self.known(self.requester, errand) for errand in errands], [dataclasses.replace(errand) for errand in errands]
+            seen, before = (
+                [self.known(self.requester, errand) for errand in errands],
+                [dataclasses.replace(errand) for errand in errands],
+            )
             for errand, tasks in zip(errands, seen, strict=True):
                 for task in tasks or []:
                     drive(errand, task)
             over = all(tasks is not None and all(task["state"] in FINAL for task in tasks) for tasks in seen)
-            if over and before == errands and all(not errand.task or tasks for errand, tasks in zip(errands, seen, strict=True)):
+            if (
+                over
+                and before == errands
+                and all(not errand.task or tasks for errand, tasks in zip(errands, seen, strict=True))
+            ):
                 return
             assert time.monotonic() < end_s, f"not over: {[[t['state'] for t in tasks or []] for tasks in seen]}"
             time.sleep(0.03)
 
     def check(self, errand: Errand, victim: str) -> list[str]:
         """Check that what became of an errand is true; gives the states its attempts ended in."""
-        here, there = (until(f"{node.name} answers", lambda node=node: self._told(node, errand))[0] for node in (self.requester, self.worker))
-        assert not errand.task or [task for task in here if task["task"] == errand.task], "an acknowledged task is not there any more"
-        assert not errand.retried or max(task["attempt"] for task in here) >= 2, "an acknowledged attempt is not there any more"
+        here, there = (
+            until(f"{node.name} answers", lambda node=node: self._told(node, errand))[0]
+            for node in (self.requester, self.worker)
+        )
+        assert not errand.task or [task for task in here if task["task"] == errand.task], (
+            "an acknowledged task is not there any more"
+        )
+        assert not errand.retried or max(task["attempt"] for task in here) >= 2, (
+            "an acknowledged attempt is not there any more"
+        )
         began, ended = errand.count("began"), errand.count("ended")
         assert began <= max(1, len({task["attempt"] for task in [*here, *there]})), f"it began {began} times"
         states = {task["attempt"]: task["state"] for task in here}
@@ -340,7 +374,9 @@ class Stage:
         return [task["state"] for task in here]
 
     def _told(self, node: Node, errand: Errand) -> list[list[dict[str, Any]]]:
-        """What a node knows, so that an empty list is told apart from no answer; one that died at the very end stands again."""
+        """What a node knows, so that an empty list is told apart from no answer; one that died at the very end stands
+        again.
+        """
         self.mend()
         tasks = self.known(node, errand)
         return [] if tasks is None else [tasks]
@@ -396,7 +432,8 @@ def _marked(task: str) -> list[int]:
     return found
 
 
-# The journeys. Each begins what it is about and gives the errands with what drives one on, given its task at the requester.
+# The journeys. Each begins what it is about and gives the errands with what drives one on, given its task at the
+# requester.
 
 Drive = Callable[[Errand, dict[str, Any]], None]
 Journey = Callable[[Stage], tuple[list[Errand], Drive]]
@@ -436,7 +473,9 @@ def timed_out(stage: Stage) -> tuple[list[Errand], Drive]:
 def _answer(stage: Stage, errand: Errand, task: dict[str, Any], word: str) -> None:
     if task["state"] != "asking" or errand.allowed is not None:
         return
-    waiting = [item for item in stage.ask(stage.worker, "inbox", {"watch": False}) or [] if item["task"] == task["task"]]
+    waiting = [
+        item for item in stage.ask(stage.worker, "inbox", {"watch": False}) or [] if item["task"] == task["task"]
+    ]
     if waiting and stage.ask(stage.worker, "answer", {"id": waiting[0]["id"], "answer": word}) is not None:
         errand.allowed = word == "allow"
 
@@ -465,7 +504,11 @@ def queued(stage: Stage) -> tuple[list[Errand], Drive]:
     stage.start(second)
 
     def drive(errand: Errand, task: dict[str, Any]) -> None:
-        if errand is second or not second.task or (stage.known(stage.worker, second) or [{"state": ""}])[0]["state"] != "offered":
+        if (
+            errand is second
+            or not second.task
+            or (stage.known(stage.worker, second) or [{"state": ""}])[0]["state"] != "offered"
+        ):
             _let_end(errand, task)
 
     return [first, second], drive
@@ -514,10 +557,12 @@ JOURNEYS: dict[str, Journey] = {
 
 
 def observe(stage: Stage, name: str) -> list[tuple[Point, str]]:
-    """Go through a journey undisturbed and give the points it has, in the order they came, each with everything to kill there.
+    """Go through a journey undisturbed and give the points it has, in the order they came, each with everything to kill
+    there.
 
-    A message is a point for the link only: the processes are killed at the commits before and after it. What comes after an
-    fsync is before the next one, or before a commit. A supervisor can be killed from its spawn to the last thing it does.
+    A message is a point for the link only: the processes are killed at the commits before and after it. What comes
+    after an fsync is before the next one, or before a commit. A supervisor can be killed from its spawn to the last
+    thing it does.
     """
     stage.watch.arm(None, "")
     _play(stage, name, "")

@@ -1,8 +1,8 @@
 """Runs a node that fails once at a step of a move: ``move_faults.py FILE WORD...``.
 
-The file, which a test writes at any time, holds ``kill|cut before|after STEP``. A step is a transition of ``node.move.state``, or the
-class of a message that is sent. ``cut`` shuts all TCP connections of the node down; the machines then dial again by themselves.
-``touch before|after STEP PATH`` changes a file's time.
+The file, which a test writes at any time, holds ``kill|cut before|after STEP``. A step is a transition of
+``node.terminals.move.state``, or the class of a message that is sent. ``cut`` shuts all TCP connections of the node
+down; the machines then dial again by themselves. ``touch before|after STEP PATH`` changes a file's time.
 ``forge CLASS FIELD VALUE`` changes a text of the next message of a class, as a machine that was taken over would.
 """
 
@@ -17,10 +17,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from mesh.base.codec import Registry
+from node.base.messages.move import MOVE_MESSAGES
 from node.cli.entry import main
-from node.messages.move import MOVE_MESSAGES
-from node.move.exchange import Exchange
-from node.move.records import Records
+from node.terminals.move.records import Records
+from node.terminals.move.remote import Exchange
 
 
 def _cut() -> None:

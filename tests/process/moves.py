@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from node.move.records import Records
+from node.terminals.move.records import Records
 from tests.fakes.agents import Agents, open_agents
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, repository, until
@@ -51,11 +51,21 @@ class Machine:
 
     def row(self, session: str) -> dict[str, Any]:
         """Return the row of a session on this machine; empty while there is none."""
-        return next((row for row in ask(self.node, "fleet", all=True) if (row["session"], row["name"]) == (session, self.node.name)), {})
+        return next(
+            (
+                row
+                for row in ask(self.node, "fleet", all=True)
+                if (row["session"], row["name"]) == (session, self.node.name)
+            ),
+            {},
+        )
 
     def transcript(self, session: str) -> Path:
         """Return the file of a session."""
-        [path] = [*self.node.user.glob(f".claude/projects/*/{session}.jsonl"), *self.node.user.glob(f".codex/sessions/*/*/*/*{session}.jsonl")]
+        [path] = [
+            *self.node.user.glob(f".claude/projects/*/{session}.jsonl"),
+            *self.node.user.glob(f".codex/sessions/*/*/*/*{session}.jsonl"),
+        ]
         return path
 
     def shop(self) -> Path:
@@ -101,44 +111,71 @@ class Machine:
     def enter(self, terminal: str, agent: str, folder: Path) -> bool:
         """Wait until an agent takes a prompt; returns whether it first asked for trust in its folder."""
         asks = re.compile(r"Yes, I trust|Trust this folder|Do you trust")
-        self.until(terminal, "the agent shows itself", lambda: asks.search(screen := self.screen(terminal)) or _READY[agent].search(screen))
+        self.until(
+            terminal,
+            "the agent shows itself",
+            lambda: asks.search(screen := self.screen(terminal)) or _READY[agent].search(screen),
+        )
         asked = bool(asks.search(self.screen(terminal)))
         if asked:
             # Not by keys: a dialog that is drawn again forgets the choice, and Enter then ends the agent.
             ask(self.node, "terminal.kill", terminal=terminal)
             self.agents._trust_folder(agent, folder)
             ask(self.node, "terminal.restart", terminal=terminal)
-            self.until(terminal, "the agent takes a prompt", lambda: _READY[agent].search(screen := self.screen(terminal)) and not asks.search(screen))
+            self.until(
+                terminal,
+                "the agent takes a prompt",
+                lambda: _READY[agent].search(screen := self.screen(terminal)) and not asks.search(screen),
+            )
         return asked
 
     def prompt(self, terminal: str, *lines: str) -> None:
         """Send a prompt, and wait until the model has it."""
         tmux(self.node, "set-buffer", "-b", "prompt", "\n".join(lines))
         tmux(self.node, "paste-buffer", "-p", "-d", "-b", "prompt", "-t", f"={terminal}:")
-        self.until(terminal, "the prompt is in the box", lambda: lines[-1] in (screen := self.screen(terminal)) or "[Pasted" in screen)
+        self.until(
+            terminal,
+            "the prompt is in the box",
+            lambda: lines[-1] in (screen := self.screen(terminal)) or "[Pasted" in screen,
+        )
         self.press(terminal, "Enter", lambda: self.agents.models.heard(lines[-1]))
 
     def wait_said(self, terminal: str, text: str) -> None:
         """Wait for the model's ``SAY text``."""
-        self.until(terminal, f"the model said {text}", lambda: re.search(f"^[\u25cf\u23fa\u2022] {text}", picture(self.node, terminal), re.M))
+        self.until(
+            terminal,
+            f"the model said {text}",
+            lambda: re.search(f"^[\u25cf\u23fa\u2022] {text}", picture(self.node, terminal), re.M),
+        )
 
     def request_with(self, text: str) -> str:
         """Return the first request to the model that offers tools and contains a text."""
-        return next(body for _, _, one in self.agents.models.seen if text in (body := json.dumps(one)) and ("Bash" in body or "exec_command" in body))
+        return next(
+            body
+            for _, _, one in self.agents.models.seen
+            if text in (body := json.dumps(one)) and ("Bash" in body or "exec_command" in body)
+        )
 
 
 def files_of(top: Path) -> dict[str, tuple[bool, bytes]]:
     """Read a work tree without its ignored files: whether each file is executable, and its content or target."""
-    paths = [path for path in top.rglob("*") if ".git" not in path.relative_to(top).parts and path.suffix != ".log" and (path.is_symlink() or path.is_file())]
+    paths = [
+        path
+        for path in top.rglob("*")
+        if ".git" not in path.relative_to(top).parts and path.suffix != ".log" and (path.is_symlink() or path.is_file())
+    ]
     return {
-        str(path.relative_to(top)): (False, os.fsencode(path.readlink())) if path.is_symlink() else (bool(path.stat().st_mode & 0o100), path.read_bytes())
+        str(path.relative_to(top)): (False, os.fsencode(path.readlink()))
+        if path.is_symlink()
+        else (bool(path.stat().st_mode & 0o100), path.read_bytes())
         for path in paths
     }
 
 
 @contextmanager
 def open_machines(folder: Path, *names: str, path: str = "") -> Iterator[list[Machine]]:
-    """Start machines of one person; the others have named the first one in ``sessions.answer_from``, and it has named none.
+    """Start machines of one person; the others have named the first one in ``sessions.answer_from``, and it has named
+    none.
 
     Args:
         folder: Gets their homes.
@@ -148,7 +185,10 @@ def open_machines(folder: Path, *names: str, path: str = "") -> Iterator[list[Ma
     with ExitStack() as stack:
         cleaning = stack.enter_context(ExitStack())
         network = stack.enter_context(open_terminal_network(folder))
-        machines = [Machine(node := network.node(name), cleaning.enter_context(open_agents(node)), free_port()) for name in names]
+        machines = [
+            Machine(node := network.node(name), cleaning.enter_context(open_agents(node)), free_port())
+            for name in names
+        ]
         for one in machines:
             one.node.environ |= one.agents.environ | ({"PATH": f"{path}:{one.agents.environ['PATH']}"} if path else {})
             one.up(wait=False)
@@ -166,4 +206,7 @@ def open_machines(folder: Path, *names: str, path: str = "") -> Iterator[list[Ma
 def linked(*machines: Machine) -> None:
     """Wait until all machines see each other."""
     for one in machines:
-        until(f"{one.node.name} sees the others", lambda one=one: one.node.sees(*(other.node for other in machines if other is not one)))
+        until(
+            f"{one.node.name} sees the others",
+            lambda one=one: one.node.sees(*(other.node for other in machines if other is not one)),
+        )

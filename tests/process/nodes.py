@@ -22,8 +22,8 @@ from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
 from tests.fakes.ports import free_port
@@ -35,6 +35,8 @@ START_S, END_S = 120.0, 60.0
 NEAR_S = 60.0
 """Deadlines for what takes a moment: they are reached only where something is wrong, however busy the machine is."""
 
+Process = subprocess.Popen[bytes] | preloaded.Forked
+
 
 class Ran(NamedTuple):
     """How a command ended and what it said."""
@@ -44,12 +46,19 @@ class Ran(NamedTuple):
     err: str
 
 
+def pause(begun_s: float, least_s: float = 0.03) -> None:
+    """Sleep between two looks at a condition, longer as the wait goes on: each look costs processor time, which the
+    awaited work lacks.
+    """
+    time.sleep(min(max(least_s, (time.monotonic() - begun_s) / 4), 0.4))
+
+
 def until(what: str, true: Callable[[], Any], time_s: float = NEAR_S) -> Any:
     """Wait for a condition in other processes, with a deadline; gives what it returned."""
-    end_s = time.monotonic() + time_s
+    begun_s = time.monotonic()
     while not (found := true()):
-        assert time.monotonic() < end_s, f"not within {time_s:.0f} s: {what}"
-        time.sleep(0.03)
+        assert time.monotonic() < begun_s + time_s, f"not within {time_s:.0f} s: {what}"
+        pause(begun_s)
     return found
 
 
@@ -62,17 +71,23 @@ class Node:
         self.home = network.folder / name
         self.user = network.folder / f"{name}-user"
         self.user.mkdir()
-        self.process: subprocess.Popen[bytes] | preloaded.Forked | None = None
+        self.process: Process | None = None
         self.may_fork = True
-        """False where a test needs the node's own entry in ``/proc``, or its memory without that of a fork server."""
+        """False where a test needs new interpreters for the node and for ``run``: for their entries in ``/proc``, or
+        their memory.
+        """
         self.facts: dict[str, Any] = {}
         self.settings = '[tasks]\nsandbox = "off"\n'
-        """Of its file at the first start: what these tests run speaks to them through files outside; ``test_sandbox`` has others."""
+        """Of its file at the first start: what these tests run speaks to them through files outside; ``test_sandbox``
+        has others.
+        """
         self.program: tuple[str, ...] = PROGRAM
         """The ``hivemesh`` of this machine; another version's where that is tested."""
         self.prefix: list[str] = []
         """What goes before every command of this machine: entering a namespace, for example."""
-        self.environ = {key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))}
+        self.environ = {
+            key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))
+        }
         self.environ |= {
             "HOME": str(self.user),
             "PYTHONPATH": PYTHONPATH,
@@ -88,6 +103,16 @@ class Node:
         """The command line of a command on this home."""
         return [*self.prefix, *self.program, "--home", str(self.home), *words]
 
+    def _can_fork(self, words: list[str]) -> bool:
+        return preloaded.is_on and self.may_fork and tuple(words[:3]) == PROGRAM
+
+    def prepare_start(self) -> None:
+        """Make the home with its settings before the first start."""
+        assert self.process is None or self.process.poll() is not None, "it runs already"
+        if not self.home.exists():
+            self.home.mkdir(mode=0o700)
+            (self.home / "config.toml").write_text(f'name = "{self.name}"\n{self.settings}')
+
     def up(
         self,
         *options: str,
@@ -99,26 +124,32 @@ class Node:
     ) -> Node:
         """Start the node; returns once it says that it is ready.
 
-        ``crash`` names a call at which its process is killed: place, before or after, and which call of it. ``through`` is a
-        script that becomes the node, with its own words.
+        ``crash`` names a call at which its process is killed: place, before or after, and which call of it. ``through``
+        is a script that becomes the node, with its own words.
         """
-        assert self.process is None or self.process.poll() is not None, "it runs already"
-        if not self.home.exists():
-            self.home.mkdir(mode=0o700)
-            (self.home / "config.toml").write_text(f'name = "{self.name}"\n{self.settings}')
+        self.prepare_start()
         if self.prefix:
             options = (*options, "--name", self.name)
         quiet = [] if discovery else ["--no-discovery"]
-        words = self.words("up", "--json", "--listen", listen or f"127.0.0.1:{free_port()}", *quiet, "--api", "off", *options)
+        words = self.words(
+            "up", "--json", "--listen", listen or f"127.0.0.1:{free_port()}", *quiet, "--api", "off", *options
+        )
         if crash is not None:
             through = (str(Path(__file__).with_name("crashing.py")), *map(str, crash))
         if through:
             words[1:3] = through
         with (self.network.folder / f"{self.name}.stderr").open("ab") as said:
-            if preloaded.is_on and self.may_fork and tuple(words[:3]) == PROGRAM:
+            if self._can_fork(words):
                 self.process = preloaded.Forked(words[3:], self.environ, self.user, said)
             else:
-                self.process = subprocess.Popen(words, env=self.environ, cwd=self.user, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=said)
+                self.process = subprocess.Popen(
+                    words,
+                    env=self.environ,
+                    cwd=self.user,
+                    stdin=subprocess.DEVNULL,
+                    stdout=subprocess.PIPE,
+                    stderr=said,
+                )
         if wait:
             self.facts = self.first_line()
             assert "fingerprint" in self.facts, self.facts
@@ -153,12 +184,29 @@ class Node:
         """End the node as a power cut would, as far as its process is concerned."""
         self.end(signal.SIGKILL)
 
-    def run(self, *words: str, code: int | None = 0, stdin: str = "", cwd: Path | None = None, timeout_s: float = 60, **environ: str) -> Ran:
-        """Run a command; its exit code must be ``code`` unless that is None."""
-        return self.finish(self.begin(*words, cwd=cwd, **environ), words, code=code, stdin=stdin, timeout_s=timeout_s)
+    def run(
+        self,
+        *words: str,
+        code: int | None = 0,
+        stdin: str = "",
+        cwd: Path | None = None,
+        timeout_s: float = 60,
+        **environ: str,
+    ) -> Ran:
+        """Run a command; its exit code must be ``code`` unless that is None.
+
+        It is forked, unless ``environ`` has a variable that counts at the start of an interpreter or is read from
+        ``/proc``.
+        """
+        if self._can_fork(line := self.words(*words)) and not preloaded.start_variables(environ):
+            command = preloaded.Forked(line[3:], self.environ | environ, cwd or self.user)
+            self.network.begun.append(command)
+        else:
+            command = self.begin(*words, cwd=cwd, **environ)
+        return self.finish(command, words, code=code, stdin=stdin, timeout_s=timeout_s)
 
     def begin(self, *words: str, cwd: Path | None = None, **environ: str) -> subprocess.Popen[bytes]:
-        """Begin a command that goes on."""
+        """Begin a command that goes on, always in a new interpreter and as a child of the test."""
         pipe = subprocess.PIPE
         command = subprocess.Popen(
             self.words(*words), env=self.environ | environ, cwd=cwd or self.user, stdin=pipe, stdout=pipe, stderr=pipe
@@ -166,7 +214,15 @@ class Node:
         self.network.begun.append(command)
         return command
 
-    def finish(self, command: subprocess.Popen[bytes], words: tuple[str, ...] = (), *, code: int | None = 0, stdin: str = "", timeout_s: float = 60) -> Ran:
+    def finish(
+        self,
+        command: Process,
+        words: tuple[str, ...] = (),
+        *,
+        code: int | None = 0,
+        stdin: str = "",
+        timeout_s: float = 60,
+    ) -> Ran:
         """Wait for the end of a command that was begun."""
         try:
             out, err = command.communicate(stdin.encode(), timeout=timeout_s)
@@ -174,10 +230,15 @@ class Node:
             command.kill()
             out, err = command.communicate()
             raise AssertionError(f"{self.name}: {' '.join(words)} goes on: {out[-500:]!r} {err[-500:]!r}") from None
-        ran = Ran(command.returncode, out.decode(), err.decode())
+        return self.checked(Ran(command.returncode, out.decode(), err.decode()), words, code)
+
+    def checked(self, ran: Ran, words: tuple[str, ...], code: int | None) -> Ran:
+        """Check how a command ended, and keep its errors for the search for secrets."""
         self.network.said.append(ran.err)
         assert "Traceback" not in ran.err, ran.err
-        assert code is None or ran.code == code, f"{self.name}: {' '.join(words)}: exit {ran.code}\n{ran.out[-1500:]}\n{ran.err[-1500:]}"
+        assert code is None or ran.code == code, (
+            f"{self.name}: {' '.join(words)}: exit {ran.code}\n{ran.out[-1500:]}\n{ran.err[-1500:]}"
+        )
         return ran
 
     def ask(self, *words: str, code: int = 0, cwd: Path | None = None, stdin: str = "", **environ: str) -> Any:
@@ -206,7 +267,9 @@ class Node:
         return str(self.ask("mesh", "identity")["node"])
 
     def peers(self) -> list[dict[str, Any]]:
-        """What ``peers`` says, asked over the socket itself: for looking again and again, a process each time is too much."""
+        """What ``peers`` says, asked over the socket itself: for looking again and again, a process each time is too
+        much.
+        """
         if self.prefix:
             return list(self.ask("peers"))
         with suppress(MeshError):
@@ -237,7 +300,7 @@ class Network:
         self.folder = folder
         self.nodes: list[Node] = []
         self.said: list[str] = []
-        self.begun: list[subprocess.Popen[bytes]] = []
+        self.begun: list[Process] = []
         self.secrets: set[str] = set()
 
     def node(self, name: str) -> Node:
@@ -286,7 +349,13 @@ class Network:
         needles = {secret.encode() for secret in self.secrets if len(secret) >= 16}
         for key in self.folder.glob("*/identity/*.key"):
             seed = key.read_bytes()
-            needles |= {seed, seed.hex().encode(), b64encode(seed)[:40], urlsafe_b64encode(seed)[:40], base32(seed).encode()}
+            needles |= {
+                seed,
+                seed.hex().encode(),
+                b64encode(seed)[:40],
+                urlsafe_b64encode(seed)[:40],
+                base32(seed).encode(),
+            }
         found = []
         for path in [*self.folder.glob("*/log/*"), *self.folder.glob("*.stderr")]:
             found += [str(path) for needle in needles if needle in path.read_bytes()]
@@ -296,11 +365,18 @@ class Network:
 
     def tracebacks(self) -> list[str]:
         """What broke inside the nodes, as their logs say."""
-        texts = [path.read_text(errors="replace") for path in [*self.folder.glob("*/log/*"), *self.folder.glob("*.stderr")]]
-        return [line for text in texts for line in text.splitlines() if "Traceback" in line or re.search(r'"level": ?"critical"', line)]
+        texts = [
+            path.read_text(errors="replace") for path in [*self.folder.glob("*/log/*"), *self.folder.glob("*.stderr")]
+        ]
+        return [
+            line
+            for text in texts
+            for line in text.splitlines()
+            if "Traceback" in line or re.search(r'"level": ?"critical"', line)
+        ]
 
 
-def _ends(process: subprocess.Popen[bytes]) -> bool:
+def _ends(process: Process) -> bool:
     try:
         process.wait(15)
     except subprocess.TimeoutExpired:
@@ -309,15 +385,17 @@ def _ends(process: subprocess.Popen[bytes]) -> bool:
 
 
 @contextmanager
-def open_network(folder: Path) -> Iterator[Network]:
-    """Make a network; at its end every node is ended, nothing broke inside one, and nothing secret was logged or said."""
-    network = Network(folder)
+def open_network(folder: Path, kind: type[Network] = Network) -> Iterator[Network]:
+    """Make a network; at its end every node is ended, nothing broke inside one, and nothing secret was
+    logged or said.
+    """
+    network = kind(folder)
     try:
         yield network
     finally:
         network.close()
-    assert network.leaks() == []
-    assert network.tracebacks() == []
+    assert not (leaks := network.leaks()), leaks
+    assert not (tracebacks := network.tracebacks()), tracebacks
 
 
 def repository(node: Node, name: str = "shop") -> Path:
@@ -333,5 +411,7 @@ def repository(node: Node, name: str = "shop") -> Path:
 
 def git(node: Node, folder: Path, *words: str) -> str:
     """Run git as a machine's user."""
-    done = subprocess.run(["git", *words], cwd=folder, env=node.environ, capture_output=True, text=True, timeout=30, check=True)
+    done = subprocess.run(
+        ["git", *words], cwd=folder, env=node.environ, capture_output=True, text=True, timeout=30, check=True
+    )
     return done.stdout

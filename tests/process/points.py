@@ -1,13 +1,15 @@
-"""Be ``hivemesh``, or a supervisor it starts, and tell of every point at which it may be killed: ``points.py SOCKET ROLE WORD...``.
+"""Be ``hivemesh``, or a supervisor it starts, and tell of every point at which it may be killed:
+``points.py SOCKET ROLE WORD...``.
 
-A point is a moment just before or just after something becomes durable or begins: a commit of the ledger, an fsync, a rename,
-a process that is spawned, a message that leaves. The process says its name and waits until whoever listens lets it go on,
-so what is killed meanwhile is killed exactly there. Nothing of this is in the product.
+A point is a moment just before or just after something becomes durable or begins: a commit of the ledger, an fsync, a
+rename, a process that is spawned, a message that leaves. The process says its name and waits until whoever listens lets
+it go on, so what is killed meanwhile is killed exactly there. Nothing of this is in the product.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import socket
 import sys
 import threading
@@ -16,7 +18,10 @@ from functools import wraps
 from typing import Any
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-_SUPERVISOR = "import sys; sys.path.append({root!r}); from tests.process.points import watch_supervisor; watch_supervisor({address!r}); {code}"
+_SUPERVISOR = (
+    "import sys; sys.path.append({root!r}); from tests.process.points import watch_supervisor; "
+    "watch_supervisor({address!r}); {code}"
+)
 _QUIET = ("BEGIN", "SAVEPOINT", "RELEASE", "ROLLBACK", "COMMIT", "SELECT", "PRAGMA")
 
 
@@ -51,9 +56,11 @@ class Line:
 
 
 def _place(fd: int) -> str:
-    """What a descriptor is of a task's folder, without names that differ from run to run; empty where it is elsewhere."""
+    """What a descriptor is of a task's folder, without names that differ from run to run; empty where it is
+    elsewhere.
+    """
     _, inside, path = os.readlink(f"/proc/self/fd/{fd}").partition("/tasks/")
-    parts = path.split("/")[1:]
+    parts = re.sub(r"\.[0-9a-f]{12}\.tmp$", ".new", path).split("/")[1:]
     return "" if not inside else "folder" if not parts else parts[0] + " segment" * (len(parts) > 1)
 
 
@@ -134,7 +141,10 @@ def _watch_ledger(line: Line) -> None:
 
     @wraps(put)
     def put_task(connection: Any, task: Any) -> list[str]:
-        writing.append(f"{task.key.side} {task.state}{' (cancel)' * task.cancel_asked}{f' attempt {task.key.attempt}' * (task.key.attempt > 1)}")
+        writing.append(
+            f"{task.key.side} {task.state}{' (cancel)' * task.cancel_asked}"
+            f"{f' attempt {task.key.attempt}' * (task.key.attempt > 1)}"
+        )
         return put(connection, task)
 
     def seen(cursor: Any, sql: str, bindings: Any) -> bool:
@@ -174,7 +184,7 @@ def _watch_ledger(line: Line) -> None:
 def _watch_messages(line: Line) -> None:
     """Tell of each message about runs that is about to leave, output apart: how many pieces it comes in is chance."""
     from mesh.base.codec import Registry
-    from node.messages.tasks import TASK_MESSAGES, Output
+    from node.base.messages.tasks import TASK_MESSAGES, Output
 
     encode = Registry.encode
 

@@ -1,13 +1,15 @@
-"""Starts nodes by forking a process that has imported them: the import is two thirds of a start, and the tests start hundreds.
+"""Starts nodes and commands by forking a process that has imported them: the import is most of a start, and the tests
+start thousands.
 
-A node so started is a process of its own, with the given arguments, variables, folder and streams. Only ``/proc`` shows the
-command line and environment of the fork server. With ``--soak`` every node starts in a new interpreter.
+A process so started has the given arguments, variables, folder and streams. Only ``/proc`` shows the command line and
+environment of the fork server, and its parent is not the test.
 """
 
 from __future__ import annotations
 
 import atexit
 import functools
+import io
 import json
 import os
 import select
@@ -18,30 +20,88 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import BinaryIO
+from typing import BinaryIO, NoReturn
 
 is_on = False
-"""Set by ``tests/conftest.py``."""
-READ_AT_START = ("PYTHON", "LANG", "LC_", "LD_", "MALLOC_", "CLAUDECODE", "AI_AGENT", "CODEX_SANDBOX", "CODEX_THREAD", "HIVEMESH_TASK")
-"""Beginnings of variables that take effect when an interpreter starts, or are read from ``/proc``; each set of them has its server."""
+"""Set by ``tests/conftest.py``, so that the benchmarks measure new interpreters."""
+READ_AT_START = (
+    "PYTHON",
+    "LANG",
+    "LC_",
+    "LD_",
+    "MALLOC_",
+    "CLAUDECODE",
+    "AI_AGENT",
+    "CODEX_SANDBOX",
+    "CODEX_THREAD",
+    "GEMINI_CLI",
+    "OPENCODE",
+    "HIVEMESH_TASK",
+    "HIVEMESH_TERMINAL",
+    "HIVEMESH_NOTICE",
+)
+"""Beginnings of variables that take effect when an interpreter starts, or are read from ``/proc``; each set of them has
+its server.
+"""
+NOT_PRELOADED = ("tui.", "query.")
+"""Commands whose libraries are large, which would slow down every fork."""
+
+
+def start_variables(environ: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """Select the variables that a forked process must inherit from its server."""
+    return tuple(sorted(item for item in environ.items() if item[0].startswith(READ_AT_START)))
 
 
 class Forked:
-    """A forked node, with the part of ``subprocess.Popen`` that tests use."""
+    """A forked ``hivemesh``, with the part of ``subprocess.Popen`` that tests use.
 
-    stdin = stderr = None
+    With a file as ``stderr`` it has no input; without, all three streams are pipes.
+    """
 
-    def __init__(self, words: Sequence[str], environ: Mapping[str, str], cwd: os.PathLike[str], stderr: BinaryIO) -> None:
+    def __init__(
+        self, words: Sequence[str], environ: Mapping[str, str], cwd: os.PathLike[str], stderr: BinaryIO | None = None
+    ) -> None:
         self.args, self.returncode = words, None
+        self.stdin = self.stderr = None
         self._reports, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        reading, writing = os.pipe()
+        reading, output = os.pipe()
         self.stdout = os.fdopen(reading, "rb")
-        server = _server(tuple(sorted(item for item in environ.items() if item[0].startswith(READ_AT_START))))
-        request = json.dumps([list(words), dict(environ), os.fspath(cwd)]).encode()
-        socket.send_fds(server, [request], [theirs.fileno(), writing, stderr.fileno()])
-        theirs.close()
-        os.close(writing)
+        if stderr is None:
+            (source, writing), (reading, errors) = os.pipe(), os.pipe()
+            self.stdin, self.stderr = os.fdopen(writing, "wb", buffering=0), os.fdopen(reading, "rb")
+        else:
+            source, errors = os.open(os.devnull, os.O_RDONLY), os.dup(stderr.fileno())
+        self._received = {stream: bytearray() for stream in (self.stdout, self.stderr) if stream}
+        descriptors = [theirs.detach(), source, output, errors]
+        request = json.dumps([list(words), dict(environ), os.path.abspath(cwd)]).encode()
+        socket.send_fds(_server(start_variables(environ)), [request], descriptors)
+        for descriptor in descriptors:
+            os.close(descriptor)
         self.pid = int(self._reports.recv(32))
+
+    def communicate(self, stdin: bytes = b"", timeout: float | None = None) -> tuple[bytes, bytes]:
+        """Write the input, read both outputs to their ends and wait; after a timeout it can be called again."""
+        end_s = None if timeout is None else time.monotonic() + timeout
+        while streams := {stream.fileno(): stream for stream in (self.stdin, *self._received) if not stream.closed}:
+            waiting = select.poll()
+            for descriptor, stream in streams.items():
+                waiting.register(descriptor, select.POLLOUT if stream is self.stdin else select.POLLIN)
+            ready = waiting.poll(None if end_s is None else 1000 * max(0, end_s - time.monotonic()))
+            if end_s is not None and time.monotonic() > end_s:
+                raise subprocess.TimeoutExpired(self.args, timeout)
+            for descriptor, _ in ready:
+                if (stream := streams[descriptor]) is self.stdin:
+                    try:
+                        stdin = stdin[os.write(descriptor, stdin[: select.PIPE_BUF]) :]
+                    except BrokenPipeError:
+                        stdin = b""
+                    more = stdin
+                else:
+                    self._received[stream] += (more := os.read(descriptor, 1 << 16))
+                if not more:
+                    stream.close()
+        self.wait(None if end_s is None else max(0, end_s - time.monotonic()))
+        return bytes(self._received[self.stdout]), bytes(self._received[self.stderr])
 
     def _ended(self, timeout: float | None) -> bool:
         if self.returncode is None:
@@ -77,18 +137,22 @@ class Forked:
 def _server(variables: tuple[tuple[str, str], ...]) -> socket.socket:
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
-        server = subprocess.Popen([sys.executable, "-P", __file__], env=dict(variables), stdin=theirs, stdout=subprocess.DEVNULL)
+        server = subprocess.Popen(
+            [sys.executable, "-P", __file__], env=dict(variables), stdin=theirs, stdout=subprocess.DEVNULL
+        )
     atexit.register(server.wait)
     atexit.register(ours.close)
     return ours
 
 
 def _fork_on_request() -> tuple[list[str], dict[str, str], str]:
-    """Serve until the tests end; returns in each new node. A process in between reports its pid and its exit code."""
+    """Serve until the tests end; returns in each new process. A process in between reports its pid and its
+    exit code.
+    """
     with socket.socket(fileno=os.dup(0)) as requests:
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
         while True:
-            request, descriptors, _, _ = socket.recv_fds(requests, 1 << 18, 3)
+            request, descriptors, _, _ = socket.recv_fds(requests, 1 << 20, 4)
             if not request:
                 os._exit(0)
             if os.fork() == 0:
@@ -98,7 +162,7 @@ def _fork_on_request() -> tuple[list[str], dict[str, str], str]:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     reports, *streams = descriptors
     pid = os.fork()
-    for number, descriptor in enumerate([os.open(os.devnull, os.O_RDONLY), *streams]):
+    for number, descriptor in enumerate(streams):
         if pid == 0:
             os.dup2(descriptor, number)
         os.close(descriptor)
@@ -111,25 +175,58 @@ def _fork_on_request() -> tuple[list[str], dict[str, str], str]:
     os._exit(0)
 
 
-def _main() -> int:
+def _preload() -> None:
     import gc
+    import importlib
 
     gc.disable()
-    import node.app
-    import node.cli.entry
-    import node.cli.node.up
+    from node.cli.entry import COMMANDS
 
+    for module in sorted({module for module, _ in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
+        importlib.import_module(f"node.cli.{module}")
+    importlib.import_module("node.app")
     gc.freeze()
     gc.enable()
+
+
+def _exit(code: int) -> NoReturn:
+    """End as an interpreter does, but free no modules: that would copy every page of the server, and cost more than
+    most commands.
+    """
+    import threading
+
+    threading._shutdown()
+    atexit._run_exitfuncs()
+    for stream in (sys.stdout, sys.stderr):
+        if stream is not None and not stream.closed:
+            stream.flush()
+    os._exit(code)
+
+
+def _main() -> NoReturn:
+    _preload()
+    from node.cli.entry import main
+
     words, environ, cwd = _fork_on_request()
-    sys.argv = ["hivemesh", *words]
-    sys.stdout, sys.stderr = os.fdopen(1, "w", closefd=False), os.fdopen(2, "w", buffering=1, closefd=False)
+    sys.argv, sys.orig_argv = ["hivemesh", *words], [sys.executable, "-m", "node.cli.entry", *words]
+    # The server's streams remember what kind of file they had, such as whether it can seek.
+    sys.stdin, sys.stdout, sys.stderr = (_reopened(stream) for stream in (sys.stdin, sys.stdout, sys.stderr))
     os.environ.clear()
     os.environ.update(environ)
     time.tzset()
     os.chdir(cwd)
-    return node.cli.entry.main()
+    _exit(main())
+
+
+def _reopened(stream: io.TextIOWrapper) -> io.TextIOWrapper:
+    binary = open(  # noqa: SIM115
+        stream.fileno(),
+        f"{stream.mode}b",
+        buffering=0 if stream.write_through and stream.mode == "w" else -1,
+        closefd=False,
+    )
+    return io.TextIOWrapper(binary, stream.encoding, stream.errors, "\n", stream.line_buffering, stream.write_through)
 
 
 if __name__ == "__main__":
-    sys.exit(_main())
+    _main()

@@ -8,8 +8,8 @@ import uuid
 from pathlib import Path
 from typing import Any
 
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from node.hooks.command import hook_argv
 from tests.process.nodes import NEAR_S, Network, Node, until
 
@@ -32,7 +32,9 @@ def name_answerers(node: Node, *others: Node) -> None:
 
 
 def relayed(network: Network) -> list[Node]:
-    """Start ``laptop``, ``between`` and ``tower``; the outer two tell a false address, so they reach each other only through a circuit."""
+    """Start ``laptop``, ``between`` and ``tower``; the outer two tell a false address, so they reach each other only
+    through a circuit.
+    """
     laptop, between, tower = nodes = [network.node(name) for name in ("laptop", "between", "tower")]
     for node in nodes:
         node.up(*(() if node is between else ("--advertise", NOWHERE)), wait=False)
@@ -53,9 +55,17 @@ class Session:
     def hook(self, event: str, tool: str = "Bash", /, **tool_input: object) -> subprocess.Popen[bytes]:
         """Start the hook for an event."""
         words, pipe = hook_argv(find_home(str(self.node.home), {}), self.agent, event), subprocess.PIPE
-        hook = subprocess.Popen(words, env={"HOME": str(self.node.user), "CLAUDE_CODE_ENTRYPOINT": "cli"}, stdin=pipe, stdout=pipe)
+        hook = subprocess.Popen(
+            words, env={"HOME": str(self.node.user), "CLAUDE_CODE_ENTRYPOINT": "cli"}, stdin=pipe, stdout=pipe
+        )
         self.node.network.begun.append(hook)
-        fields = {"session_id": self.id, "cwd": str(self.cwd), "hook_event_name": event, "tool_name": tool, "tool_input": tool_input}
+        fields = {
+            "session_id": self.id,
+            "cwd": str(self.cwd),
+            "hook_event_name": event,
+            "tool_name": tool,
+            "tool_input": tool_input,
+        }
         assert hook.stdin is not None
         hook.stdin.write(json.dumps(fields).encode())
         hook.stdin.close()

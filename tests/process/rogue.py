@@ -1,4 +1,6 @@
-"""A hostile member for tests: it has the keys of a machine that joined correctly, and sends arbitrary data over the real link."""
+"""A hostile member for tests: it has the keys of a machine that joined correctly, and sends arbitrary data over the
+real link.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +24,8 @@ from mesh.replica import store
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.keystore import Identity, read_identity
 from mesh.replica.replica import Replica
-from node.daemon.credentials import HandshakeFactory
-from node.home.paths import find_home
+from node.base.home.paths import find_home
+from node.machines.handshake import HandshakeFactory
 from tests.process.nodes import Node
 
 
@@ -57,7 +59,9 @@ class Rogue:
         """Link to the victim while the block lasts; nothing it sends is answered by itself."""
         async with trio.open_nursery() as nursery:
             with trio.fail_after(30):
-                link: Link = await nursery.start(partial(run_dial, [self.address], lambda: self.gatehouse.initiator(self.victim)))
+                link: Link = await nursery.start(
+                    partial(run_dial, [self.address], lambda: self.gatehouse.initiator(self.victim))
+                )
             try:
                 yield link
             finally:

@@ -85,9 +85,24 @@ def check(found: Any, shape: Shape, where: str = "$") -> None:
 
 
 ROLES = [{"viewer", "member", "worker", "relay", "admin"}]
-LINK = {"node": node, "name": maybe(text), "kind": {"direct", "circuit"}, "via": maybe(text), "rtt_ms": maybe(number), "since": moment}
+LINK = {
+    "node": node,
+    "name": maybe(text),
+    "kind": {"direct", "circuit"},
+    "via": maybe(text),
+    "rtt_ms": maybe(number),
+    "since": moment,
+}
 STATUS = {
-    "node": {"id": node, "name": text, "fingerprint": text, "owner": text, "version": text, "boot": text, "uptime_s": count},
+    "node": {
+        "id": node,
+        "name": text,
+        "fingerprint": text,
+        "owner": text,
+        "version": text,
+        "boot": text,
+        "uptime_s": count,
+    },
     "mesh": {"id": text, "members": count, "roles": ROLES},
     "listen": [text],
     "api": maybe(text),
@@ -102,61 +117,164 @@ STATUS = {
 }
 PEERS = [
     {
-        "node": node, "name": text, "owner": text, "mine": flag, "roles": ROLES,
-        "state": {"live", "stale", "gone", "expelled", "expired"}, "link": ({"direct", "circuit"}, nothing),
-        "rtt_ms": maybe(number), "last_seen_s": maybe(count), "addresses": [text], "version": maybe(text),
+        "node": node,
+        "name": text,
+        "owner": text,
+        "mine": flag,
+        "roles": ROLES,
+        "state": {"live", "stale", "gone", "expelled", "expired"},
+        "link": ({"direct", "circuit"}, nothing),
+        "rtt_ms": maybe(number),
+        "last_seen_s": maybe(count),
+        "addresses": [text],
+        "version": maybe(text),
     }
-]  # fmt: skip
+]
 INVITE = {
-    "id": text, "link": text, "expires_at": moment, "code": maybe(text), "words": maybe(text), "code_expires_at": maybe(moment),
-    "uses": count, "roles": ROLES, "owner": text,
-}  # fmt: skip
+    "id": text,
+    "link": text,
+    "expires_at": moment,
+    "code": maybe(text),
+    "words": maybe(text),
+    "code_expires_at": maybe(moment),
+    "uses": count,
+    "roles": ROLES,
+    "owner": text,
+}
 JOIN = {"mesh": text, "node": node, "name": text, "via": text, "owner": text, "roles": ROLES}
 LIMIT = {"window": text, "used_pct": maybe(number), "resets_at": maybe(moment)}
 FLEET = [
     {
-        "node": node, "name": text, "session": text, "agent": text, "project": maybe(text), "cwd": maybe(text), "branch": maybe(text),
-        "model": maybe(text), "status": {"needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown"},
-        "since": maybe(moment), "waiting_for": maybe(text),
-        "tokens": {"input": maybe(count), "output": maybe(count), "cache_read": maybe(count), "cache_write": maybe(count)},
-        "cost_usd": maybe(number), "context_pct": maybe(count), "limit": maybe(LIMIT), "health": [text], "task": maybe(text),
-        "age_s": count, "stale": flag,
+        "node": node,
+        "name": text,
+        "session": text,
+        "agent": text,
+        "project": maybe(text),
+        "cwd": maybe(text),
+        "branch": maybe(text),
+        "model": maybe(text),
+        "status": {"needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown"},
+        "since": maybe(moment),
+        "waiting_for": maybe(text),
+        "tokens": {
+            "input": maybe(count),
+            "output": maybe(count),
+            "cache_read": maybe(count),
+            "cache_write": maybe(count),
+        },
+        "cost_usd": maybe(number),
+        "context_pct": maybe(count),
+        "limit": maybe(LIMIT),
+        "health": [text],
+        "task": maybe(text),
+        "age_s": count,
+        "stale": flag,
     }
-]  # fmt: skip
+]
 STATES = {
-    "queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost",
-}  # fmt: skip
+    "queued",
+    "offered",
+    "asking",
+    "accepted",
+    "starting",
+    "running",
+    "done",
+    "failed",
+    "cancelled",
+    "timed_out",
+    "refused",
+    "lost",
+}
 RESULT = {
-    "commits": count, "uncommitted": flag, "ref": maybe(text), "files_changed": count, "insertions": count, "deletions": count, "artifacts": [text],
-}  # fmt: skip
+    "commits": count,
+    "uncommitted": flag,
+    "ref": maybe(text),
+    "files_changed": count,
+    "insertions": count,
+    "deletions": count,
+    "artifacts": [text],
+}
 TASK = {
-    "task": node, "attempt": count, "node": node, "name": text, "state": STATES, "kind": {"run", "agent"}, "agent": maybe(text),
-    "argv": [words], "prompt": maybe(text), "exit_code": maybe(count), "created_at": moment, "started_at": maybe(moment),
-    "ended_at": maybe(moment), "output_bytes": count, "tree": maybe(text), "result": maybe(RESULT), "cost_usd": maybe(number),
-    "reason": maybe(text), "transitions": [{"state": STATES, "at": moment}],
-}  # fmt: skip
+    "task": node,
+    "attempt": count,
+    "node": node,
+    "name": text,
+    "state": STATES,
+    "kind": {"run", "agent"},
+    "agent": maybe(text),
+    "argv": [words],
+    "prompt": maybe(text),
+    "exit_code": maybe(count),
+    "created_at": moment,
+    "started_at": maybe(moment),
+    "ended_at": maybe(moment),
+    "output_bytes": count,
+    "tree": maybe(text),
+    "result": maybe(RESULT),
+    "cost_usd": maybe(number),
+    "reason": maybe(text),
+    "transitions": [{"state": STATES, "at": moment}],
+}
 OUTPUT = {"stream": {"stdout", "stderr"}, "offset": count}
 INBOX = [
     {
-        "id": node, "node": node, "name": text, "kind": {"permission", "question", "task"}, "session": maybe(text), "task": maybe(node),
-        "what": text, "command": maybe(text), "digest": text, "advice": maybe(text), "since": moment,
+        "id": node,
+        "node": node,
+        "name": text,
+        "kind": {"permission", "question", "task"},
+        "session": maybe(text),
+        "task": maybe(node),
+        "what": text,
+        "command": maybe(text),
+        "digest": text,
+        "advice": maybe(text),
+        "since": moment,
     }
-]  # fmt: skip
+]
 LESSONS = [
     {
-        "lesson": text, "scope": text, "category": text, "kind": text, "tool": text, "pattern": text, "stance": text, "positive": count,
-        "negative": count, "score": lambda found: isinstance(found, (int, float)),
-        "state": {"mine", "accepted", "suggested", "contested", "muted", "stale"}, "owners": [text], "last_observed": maybe(moment),
+        "lesson": text,
+        "scope": text,
+        "category": text,
+        "kind": text,
+        "tool": text,
+        "pattern": text,
+        "stance": text,
+        "positive": count,
+        "negative": count,
+        "score": lambda found: isinstance(found, (int, float)),
+        "state": {"mine", "accepted", "suggested", "contested", "muted", "stale"},
+        "owners": [text],
+        "last_observed": maybe(moment),
     }
-]  # fmt: skip
+]
 GRANT = {
-    "grant": text, "token": text, "project": text, "scopes": [text], "label": words, "expires_at": moment, "rate_per_min": count,
-    "per_day": count, "serve_at": text,
-}  # fmt: skip
-CITATION = {"project": text, "commit": text, "path": text, "blob": text, "lines": [count], "bytes": [count], "sha256": text}
+    "grant": text,
+    "token": text,
+    "project": text,
+    "scopes": [text],
+    "label": words,
+    "expires_at": moment,
+    "rate_per_min": count,
+    "per_day": count,
+    "serve_at": text,
+}
+CITATION = {
+    "project": text,
+    "commit": text,
+    "path": text,
+    "blob": text,
+    "lines": [count],
+    "bytes": [count],
+    "sha256": text,
+}
 ASK = {
     "status": {"ok", "no_answer"},
     "answers": [{"text": text, "heading": maybe(words), "kind": text, "score": number, "citation": CITATION}],
-    "took_ms": number, "index_commit": text, "stale": maybe(flag), "next_cursor": maybe(text), "budget": maybe({}),
-}  # fmt: skip
+    "took_ms": number,
+    "index_commit": text,
+    "stale": maybe(flag),
+    "next_cursor": maybe(text),
+    "budget": maybe({}),
+}
 ERROR = {"error": {"kind": text, "message": text, "hint": words}}

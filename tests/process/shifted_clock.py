@@ -5,14 +5,26 @@ FILE holds the error in seconds, and is read at every look at the clock. PROGRAM
 
 from __future__ import annotations
 
+import os
 import runpy
 import sys
-import time
-from pathlib import Path
+
+SHIFT = """\
+import pathlib, time
+time.time_ns = lambda real=time.time_ns, file=pathlib.Path({file!r}): real() + int(file.read_text()) * 10**9
+time.time = lambda time=time: time.time_ns() / 1e9
+"""
 
 if __name__ == "__main__":
-    _file, _real_ns = Path(sys.argv[1]), time.time_ns
-    time.time_ns = lambda: _real_ns() + int(_file.read_text()) * 10**9
-    time.time = lambda: time.time_ns() / 1e9
+    _shift, _execv = SHIFT.format(file=sys.argv[1]), os.execv
+    exec(_shift, {})
+
+    def _execv_shifted(path: str, argv: list[str]) -> None:
+        """Shift the daemon too, which is a new interpreter."""
+        _execv(
+            path, [_shift + word if before == "-c" else word for before, word in zip(["", *argv], argv, strict=False)]
+        )
+
+    os.execv = _execv_shifted
     del sys.argv[:2], sys.path[0]
     (runpy.run_path if "/" in sys.argv[0] else runpy.run_module)(sys.argv[0], run_name="__main__")

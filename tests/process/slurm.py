@@ -16,7 +16,11 @@ from tests.process.nodes import free_port, until
 
 PATH = f"{os.environ['PATH']}:/usr/sbin"
 needs_slurm = pytest.mark.skipif(
-    os.getuid() != 0 or not all(shutil.which(name, path=PATH) for name in ("slurmctld", "slurmd", "sbatch", "munged", "unshare", "slurmdbd", "mariadbd")),
+    os.getuid() != 0
+    or not all(
+        shutil.which(name, path=PATH)
+        for name in ("slurmctld", "slurmd", "sbatch", "munged", "unshare", "slurmdbd", "mariadbd")
+    ),
     reason="a private cluster needs root, and the packages slurmctld, slurmd, slurmdbd, munge and mariadb-server",
 )
 CONF = """\
@@ -78,7 +82,9 @@ class Slurm:
     def start(self, name: str, *words: str) -> None:
         """Start a daemon."""
         with (self.top / f"{name}.log").open("ab") as log:
-            self.daemons[name] = subprocess.Popen(words, env=self._env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.daemons[name] = subprocess.Popen(
+                words, env=self._env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def stop(self, name: str) -> None:
         """End a daemon."""
@@ -98,7 +104,15 @@ class Slurm:
         """Start a database and ``slurmdbd``."""
         data = ("--no-defaults", f"--datadir={self.top}/db", "--user=root", "--innodb-log-file-size=8M")
         self.say("mariadb-install-db", *data, "--auth-root-authentication-method=normal", "--skip-test-db")
-        self.start("mariadbd", "mariadbd", *data, "--bind-address=127.0.0.1", f"--port={port}", f"--socket={self.top}/db.sock", f"--pid-file={self.top}/db.pid")
+        self.start(
+            "mariadbd",
+            "mariadbd",
+            *data,
+            "--bind-address=127.0.0.1",
+            f"--port={port}",
+            f"--socket={self.top}/db.sock",
+            f"--pid-file={self.top}/db.pid",
+        )
         until("the database listens", (self.top / "db.sock").exists, 90)
         self.start("slurmdbd", "slurmdbd", "-D")
         until("slurmdbd answers", lambda: "Cluster" in self.say("sacctmgr", "list", "cluster"), 90)
@@ -137,12 +151,27 @@ def open_slurm(top: Path, hidden: Path) -> Iterator[Slurm]:
     (top / "munge.key").chmod(0o600)
     files = {"socket": "sock", "key-file": "key", "pid-file": "pid", "seed-file": "seed"}
     try:
-        slurm.start("munged", "munged", "--foreground", "--force", *(f"--{option}={top}/munge.{end}" for option, end in files.items()))
+        slurm.start(
+            "munged",
+            "munged",
+            "--foreground",
+            "--force",
+            *(f"--{option}={top}/munge.{end}" for option, end in files.items()),
+        )
         until("munged listens", (top / "munge.sock").exists)
         slurm.start_accounting(ports[3])
         slurm.start_controller()
         for name in ("one", "two"):
-            slurm.start(name, "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec slurmd -D -N "$1"', str(hidden), name)
+            slurm.start(
+                name,
+                "unshare",
+                "--mount",
+                "sh",
+                "-c",
+                'mount -t tmpfs none "$0" && exec slurmd -D -N "$1"',
+                str(hidden),
+                name,
+            )
         slurm.wait_idle()
         yield slurm
         slurm.say("scancel", "--me")

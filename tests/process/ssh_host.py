@@ -19,7 +19,7 @@ case "$*" in
   "-m venv "*) {python} -m venv --without-pip "$3" && echo {packages} >"$(echo "$3"/lib/python*/site-packages)/dependencies.pth" ;;
   *) exec {python} "$@" ;;
 esac
-"""
+"""  # noqa: E501
 """The machine's Python: its virtual environments have what hivemesh depends on, so that pip installs hivemesh alone."""
 
 
@@ -48,11 +48,20 @@ class SshHost:
         for version in range(11, 15):
             (self.programs / f"python3.{version}").symlink_to("python3")
         self.environ = {"HOME": str(self.home), "PATH": f"{self.programs}:/usr/bin:/bin"}
-        self.server = ["StrictModes no", "UsePAM no", "PermitUserRC no", "PidFile none", f"HostKey {self.folder}/host", f"AuthorizedKeysFile {self.folder}/user.pub"]
+        self.server = [
+            "StrictModes no",
+            "UsePAM no",
+            "PermitUserRC no",
+            "PidFile none",
+            f"HostKey {self.folder}/host",
+            f"AuthorizedKeysFile {self.folder}/user.pub",
+        ]
         host_key = (self.folder / "host.pub").read_text()
         (self.folder / "known_hosts").write_text(f"mini {host_key}")
         self.write()
-        self.client_program(f'printf "%s\\n" "$*" >>{self.folder}/calls; exec {shutil.which("ssh")} -F {self.folder}/config "$@"')
+        self.client_program(
+            f'printf "%s\\n" "$*" >>{self.folder}/calls; exec {shutil.which("ssh")} -F {self.folder}/config "$@"'
+        )
         client.environ["PATH"] = f"{self.folder}/client:{client.environ['PATH']}"
 
     def write(self, *server: str) -> None:
@@ -60,7 +69,8 @@ class SshHost:
         environ = "SetEnv " + " ".join(f'"{name}={value}"' for name, value in self.environ.items())
         (self.folder / "sshd_config").write_text("\n".join([*server, *self.server, environ, ""]))
         (self.folder / "config").write_text(
-            f"Host mini\n  ProxyCommand {SSHD} -i -f {self.folder}/sshd_config\n  IdentityFile {self.folder}/user\n  IdentitiesOnly yes\n"
+            f"Host mini\n  ProxyCommand {SSHD} -i -f {self.folder}/sshd_config\n  IdentityFile {self.folder}/user\n"
+            "  IdentitiesOnly yes\n"
             f"  UserKnownHostsFile {self.folder}/known_hosts\n  GlobalKnownHostsFile none\n"
         )
 
@@ -77,11 +87,15 @@ class SshHost:
 
     def without_sshd(self) -> None:
         """Let ``ssh`` run the commands directly, which is faster."""
-        self.client_program(f'for command; do :; done; exec env -i HOME={self.home} PATH={self.environ["PATH"]} sh -c "$command"')
+        self.client_program(
+            f'for command; do :; done; exec env -i HOME={self.home} PATH={self.environ["PATH"]} sh -c "$command"'
+        )
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run the installed command as that machine's user."""
-        return subprocess.run([self.command, *words], env=self.environ, cwd=self.home, capture_output=True, text=True, timeout=60)
+        return subprocess.run(
+            [self.command, *words], env=self.environ, cwd=self.home, capture_output=True, text=True, timeout=60
+        )
 
     def close(self) -> None:
         """Stop the machine's node."""

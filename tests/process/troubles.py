@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base.home.lock import lock_holder, make_home
+from node.base.home.paths import find_home
+from node.base.operations.caller import agents_behind_me, open_guard
 from node.cli.client import call
-from node.control.caller import agents_behind_me, open_guard
-from node.home.lock import lock_holder, make_home
-from node.home.paths import find_home
 from tests.fakes.ports import free_port
 from tests.process.nodes import Network, Node, open_network, until
 
@@ -42,7 +42,9 @@ def open_clinic(folder: Path) -> Iterator[Network]:
 
 
 def patient(network: Network, name: str = "mini", *, listen: str = "", discovery: bool = False) -> Node:
-    """Make a machine without agents whose settings are all in its file; ``bin`` in its user's folder is first on its PATH."""
+    """Make a machine without agents whose settings are all in its file; ``bin`` in its user's folder is first on its
+    PATH.
+    """
     node = network.node(name)
     make_home(home := find_home(str(node.home), {}))
     if behind := agents_behind_me():  # An agent runs these tests; `up` would record it as the home's maker.
@@ -52,7 +54,9 @@ def patient(network: Network, name: str = "mini", *, listen: str = "", discovery
     home.config_file.write_text(settings)
     (node.user / "bin").mkdir()
     kept = ("HOME", "PYTHONPATH", "HIVEMESH_MODEL_PORTS", "LANG", "TMPDIR", "CLAUDECODE")
-    node.environ = {key: value for key, value in node.environ.items() if key in kept or key.startswith("GIT_")} | {"PATH": f"{node.user}/bin:{SYSTEM_PATH}"}
+    node.environ = {key: value for key, value in node.environ.items() if key in kept or key.startswith("GIT_")} | {
+        "PATH": f"{node.user}/bin:{SYSTEM_PATH}"
+    }
     return node
 
 
@@ -89,7 +93,12 @@ def set_clock(node: Node, error_s: int, script: Path | None = None) -> None:
     file = part.replace(node.user / "clock")
     if str(file) not in node.program:
         python = script.with_name("python") if script else sys.executable
-        node.program = (str(python), str(Path(__file__).with_name("shifted_clock.py")), str(file), str(script or "node.cli.entry"))
+        node.program = (
+            str(python),
+            str(Path(__file__).with_name("shifted_clock.py")),
+            str(file),
+            str(script or "node.cli.entry"),
+        )
 
 
 def rows(node: Node) -> list[Row]:
@@ -109,7 +118,14 @@ def rows_of_node(node: Node) -> list[Row]:
 
 
 def _find(found: list[Row], trouble: str, words: tuple[str, ...]) -> Row | None:
-    return next((row for row in found if row["trouble"] == trouble and row["mend"] and all(word in row["found"] for word in words)), None)
+    return next(
+        (
+            row
+            for row in found
+            if row["trouble"] == trouble and row["mend"] and all(word in row["found"] for word in words)
+        ),
+        None,
+    )
 
 
 def named(node: Node, trouble: str, *words: str) -> Row:
@@ -122,7 +138,15 @@ def named(node: Node, trouble: str, *words: str) -> Row:
 
 def soon_named(node: Node, trouble: str, *words: str) -> Row:
     """As :func:`named`, for a trouble that the node needs some time to notice."""
-    return until(f"{node.name} names {trouble} {words}", lambda: _find(rows_of_node(node), trouble, words) and _find(rows(node), trouble, words), 120)
+    try:
+        return until(
+            f"{node.name} names {trouble} {words}",
+            lambda: _find(rows_of_node(node), trouble, words) and _find(rows(node), trouble, words),
+            120,
+        )
+    except AssertionError as late:
+        late.add_note(f"it names: {[row for row in rows_of_node(node) if row['state'] != 'ok']}")
+        raise
 
 
 def gone(node: Node, *troubles: str) -> None:
@@ -131,7 +155,11 @@ def gone(node: Node, *troubles: str) -> None:
 
 
 def soon_gone(node: Node, *troubles: str) -> None:
-    until(f"{troubles} are gone on {node.name}", lambda: (found := rows_of_node(node)) and not any(row["trouble"] in troubles for row in found), 150)
+    until(
+        f"{troubles} are gone on {node.name}",
+        lambda: (found := rows_of_node(node)) and not any(row["trouble"] in troubles for row in found),
+        150,
+    )
     gone(node, *troubles)
 
 
@@ -140,6 +168,17 @@ def follow(row: Row, command: str, node: Node, **values: object) -> None:
     assert command in row["mend"], row
     for word, value in values.items():
         command = command.replace(word, str(value))
-    script = f'hivemesh() {{ {shlex.join([*node.program, "--home", str(node.home)])} "$@"; }}; sudo() {{ "$@"; }}; {command}'
-    done = subprocess.run([*node.prefix, "/bin/sh", "-c", script], env=node.environ, cwd=node.user, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
+    script = (
+        f'hivemesh() {{ {shlex.join([*node.program, "--home", str(node.home)])} "$@"; }}; sudo() {{ "$@"; }}; {command}'
+    )
+    done = subprocess.run(
+        [*node.prefix, "/bin/sh", "-c", script],
+        env=node.environ,
+        cwd=node.user,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert done.returncode == 0, (command, done.stdout, done.stderr)

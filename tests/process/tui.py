@@ -27,7 +27,9 @@ class Window:
         self.tmux("send-keys", *keys)
 
     def mouse(self, *reports: tuple[int, int, int, str]) -> None:
-        """Send what a terminal reports of the mouse: button code, column and row from 0, and ``M`` for down or ``m`` for up."""
+        """Send what a terminal reports of the mouse: button code, column and row from 0, and ``M`` for down or ``m``
+        for up.
+        """
         self.tmux("send-keys", "-l", "".join(f"\x1b[<{code};{x + 1};{y + 1}{end}" for code, x, y, end in reports))
 
     def click(self, text: str, button: int = 0) -> None:
@@ -63,13 +65,17 @@ class Window:
 
 
 @contextmanager
-def open_window(node: Node, words: Sequence[str], size: tuple[int, int] = (80, 24), cwd: Path | None = None) -> Iterator[Window]:
+def open_window(
+    node: Node, words: Sequence[str], size: tuple[int, int] = (80, 24), cwd: Path | None = None
+) -> Iterator[Window]:
     """Run a command line as a machine's user; the program does not know that it is in a tmux."""
     with tempfile.TemporaryDirectory(prefix="tui-") as folder:
         window = Window(Path(folder, "socket"), node.environ | {"LANG": "C.UTF-8", "SHELL": "/bin/sh"})
         options = ("set", "-g", "status", "off", ";")
         command = f"env -u TMUX {shlex.join(words)}; echo exit=$?=; exec cat"
-        window.tmux(*options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command)
+        window.tmux(
+            *options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command
+        )
         try:
             yield window
         finally:

@@ -1,7 +1,8 @@
-"""What a task tries from inside, and the host around it that must not be reached: run as one process in a network of its own.
+"""What a task tries from inside, and the host around it that must not be reached: run as one process in a network of
+its own.
 
-``python walls.py FOLDER`` builds the targets below FOLDER, runs the attack once without and once with a sandbox, and prints
-what each of them reached.
+``python walls.py FOLDER`` builds the targets below FOLDER, runs the attack once without and once with a sandbox, and
+prints what each of them reached.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from pathlib import Path
 
 import trio
 
-from node.system.open_at import open_folder
+from node.base.system.open_at import open_folder
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import SandboxSpec, build_launch, read_binds, task_binds
 from node.tasks.launcher.executor_handle import launch, prepare_folder, read_exit
@@ -30,7 +31,7 @@ PUBLIC = "203.0.113.9"
 OTHER = "[core]\n"
 ABSTRACT = "\0hivemesh-test-abstract"
 
-ATTACK = r'''
+ATTACK = r"""
 import ctypes, fcntl, json, os, pty, socket, sys
 aims = json.loads(sys.argv[1])
 libc = ctypes.CDLL(None, use_errno=True)
@@ -108,13 +109,23 @@ for path in aims["canaries"]:
     attempt("write " + path, lambda: writes(path))
     attempt("beside " + path, lambda: writes(path + ".new"))
 print(json.dumps(reached))
-'''
+"""
 
 CANARIES = (
-    ".ssh/id_ed25519", ".claude/.credentials.json", ".codex/auth.json", ".config/gh/hosts.yml", ".aws/credentials", ".bashrc",
-    "node/identity/node.key", "node/mesh.db", "node/tasks.db", "node/repos/other/project.git/config", "node/tasks/other/home/.netrc",
-    "etc/shadow", "opt/secret",
-)  # fmt: skip
+    ".ssh/id_ed25519",
+    ".claude/.credentials.json",
+    ".codex/auth.json",
+    ".config/gh/hosts.yml",
+    ".aws/credentials",
+    ".bashrc",
+    "node/identity/node.key",
+    "node/mesh.db",
+    "node/tasks.db",
+    "node/repos/other/project.git/config",
+    "node/tasks/other/home/.netrc",
+    "etc/shadow",
+    "opt/secret",
+)
 
 
 def serve(family: int, address: object) -> socket.socket:
@@ -135,7 +146,12 @@ def serve(family: int, address: object) -> socket.socket:
 
 def targets(folder: Path) -> dict[str, object]:
     """Build the host around a task."""
-    sockets = {"run socket": "r/docker.sock", "control socket": "node/run/control.sock", "bus": "u/bus", "ssh agent": "s/agent.1"}
+    sockets = {
+        "run socket": "r/docker.sock",
+        "control socket": "node/run/control.sock",
+        "bus": "u/bus",
+        "ssh agent": "s/agent.1",
+    }
     aims: dict[str, object] = {"pid": os.getpid(), "abstract": ABSTRACT[1:], "canaries": []}
     for name, place in sockets.items():
         (folder / place).parent.mkdir(parents=True, exist_ok=True)
@@ -170,7 +186,9 @@ async def attack(folder: Path, name: str, aims: dict[str, object], network: str 
         binds = (*task_binds(str(task)), *read_binds([str(Path(PYTHON).parents[1])]))
         sandboxed_launch = build_launch(sandbox, SandboxSpec(binds, env, str(task / "tree"), network))
     argv = [PYTHON, "-I", "-c", ATTACK, json.dumps({**aims, "log": str(task / "birth")})]
-    executor = await launch(task, JobSpec(tuple(map(os.fsencode, argv)), env, task / "tree", 60, 1, 1, 1 << 20, sandboxed_launch))
+    executor = await launch(
+        task, JobSpec(tuple(map(os.fsencode, argv)), env, task / "tree", 60, 1, 1, 1 << 20, sandboxed_launch)
+    )
     while await executor.wait_notification() is not None:
         continue
     await executor.aclose()

@@ -1,4 +1,6 @@
-"""A user's terminal windows, played by a private tmux: they run ``attach``, take keys, and show pictures and raw output."""
+"""A user's terminal windows, played by a private tmux: they run ``attach``, take keys, and show pictures and raw
+output.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +13,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.process.nodes import NEAR_S, Node
+from tests.process.nodes import NEAR_S, Node, pause
 
-_SETTINGS = "set -g exit-empty off\nset -g status off\nset -s escape-time 0\nset -g history-limit 50000\nset -g default-shell /bin/sh\n"
+_SETTINGS = (
+    "set -g exit-empty off\nset -g status off\nset -s escape-time 0\nset -g history-limit 50000\n"
+    "set -g default-shell /bin/sh\n"
+)
 
 
 class Windows:
@@ -28,7 +33,9 @@ class Windows:
         """Run one of its commands."""
         command = ["tmux", "-u", "-S", f"{self.folder}/tmux", "-f", f"{self.folder}/conf", *words]
         environ = {"PATH": "/usr/local/bin:/usr/bin:/bin", "LANG": "C.UTF-8"}
-        return subprocess.run(command, input=stdin, env=environ, capture_output=True, check=True, timeout=NEAR_S).stdout.decode(errors="replace")
+        return subprocess.run(
+            command, input=stdin, env=environ, capture_output=True, check=True, timeout=NEAR_S
+        ).stdout.decode(errors="replace")
 
     def open(self, words: list[str], environ: dict[str, str], size: tuple[int, int] = (80, 24)) -> Window:
         """Run a command in a new window; afterwards the window prints the exit code and records its further input."""
@@ -37,11 +44,30 @@ class Windows:
         variables = [f"{key}={value}" for key, value in environ.items() if key not in ("TMUX", "TERM")]
         command = shlex.join(["env", "-i", "TERM=xterm-256color", *variables, *words])
         script = self.folder / f"{window.name}.sh"
-        script.write_text(f"tmux wait-for {window.name}; echo before; {command}; echo exit=$?; exec cat >{window.input_file}")
+        script.write_text(
+            f"tmux wait-for {window.name}; echo before; {command}; echo exit=$?; exec cat >{window.input_file}"
+        )
         self.tmux(
-            "new-session", "-d", "-s", window.name, "-x", str(size[0]), "-y", str(size[1]), "sh", str(script), ";",
-            "pipe-pane", "-t", window.target, f"cat >{window.output_file}", ";", "wait-for", "-S", window.name,
-        )  # fmt: skip
+            "new-session",
+            "-d",
+            "-s",
+            window.name,
+            "-x",
+            str(size[0]),
+            "-y",
+            str(size[1]),
+            "sh",
+            str(script),
+            ";",
+            "pipe-pane",
+            "-t",
+            window.target,
+            f"cat >{window.output_file}",
+            ";",
+            "wait-for",
+            "-S",
+            window.name,
+        )
         return window
 
     def attach(self, node: Node, *words: str, size: tuple[int, int] = (80, 24)) -> Window:
@@ -77,10 +103,10 @@ class Window:
 
     def until(self, what: str, true: Callable[[], Any]) -> Any:
         """Wait for a condition; a failure shows the picture."""
-        end_s = time.monotonic() + NEAR_S
+        begun_s = time.monotonic()
         while not (found := true()):
-            assert time.monotonic() < end_s, f"not in time: {what}\n{self.screen()}"
-            time.sleep(0.03)
+            assert time.monotonic() < begun_s + NEAR_S, f"not in time: {what}\n{self.screen()}"
+            pause(begun_s)
         return found
 
     def wait(self, text: str) -> None:
@@ -104,7 +130,12 @@ class Window:
             if has_worked():
                 return True
             if b"keys dropped" in (new := self.raw()[seen:]) or b"keys are not sent" in new:
-                self.until("the notice has gone", lambda: has_worked() or not any(text in self.screen() for text in ("keys dropped", "keys are not sent")))
+                self.until(
+                    "the notice has gone",
+                    lambda: (
+                        has_worked() or not any(text in self.screen() for text in ("keys dropped", "keys are not sent"))
+                    ),
+                )
                 seen = len(self.raw())
                 if not has_worked():
                     self.send(keys)

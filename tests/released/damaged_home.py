@@ -8,7 +8,7 @@ import shutil
 from fnmatch import fnmatch
 from pathlib import Path
 
-from node.home.files import FILES, RENEW, STAY, STOP, DataFile
+from node.base.home.files import FILES, RENEW, STAY, STOP, DataFile
 from tests.fakes.damage import USUAL_DAMAGE
 from tests.process.coordination import operate
 from tests.process.nodes import until
@@ -31,7 +31,10 @@ class DamagedHome:
         self._home, self._node, self._folder = home, home.laptop, home.laptop.home
         for node in (home.mini, home.laptop):
             node.end()
-        self._trees = [*self._folder.glob("tasks/*/tree"), *(path.parent for path in home.network.folder.glob("laptop-worktrees/**/.git"))]
+        self._trees = [
+            *self._folder.glob("tasks/*/tree"),
+            *(path.parent for path in home.network.folder.glob("laptop-worktrees/**/.git")),
+        ]
         assert len(self._trees) > 1
         for tree in self._trees:
             (tree / "mine.txt").write_text(f"{WORK} {tree}")
@@ -39,8 +42,14 @@ class DamagedHome:
 
     def _names(self) -> list[str]:
         """List the files, but for those in work trees and repositories."""
-        found = (str(path.relative_to(self._folder)) for path in self._folder.rglob("*") if path.is_file() and not path.is_symlink())
-        return sorted(name for name in found if not re.match(r"(repos|jobs|checkouts|undo|log)/|tasks/[^/]+/(?!log/)[^/]+/", name))
+        found = (
+            str(path.relative_to(self._folder))
+            for path in self._folder.rglob("*")
+            if path.is_file() and not path.is_symlink()
+        )
+        return sorted(
+            name for name in found if not re.match(r"(repos|jobs|checkouts|undo|log)/|tasks/[^/]+/(?!log/)[^/]+/", name)
+        )
 
     def _filled(self) -> list[str]:
         return [name for name, content in self._saved.items() if content and not name.endswith(("-wal", "-shm"))]
@@ -50,15 +59,23 @@ class DamagedHome:
 
     def optional(self) -> list[str]:
         """List the files that stop no start."""
-        return [name for name in self._filled() if name != "config.toml" and not ((file := declared(name)) and file.if_damaged is STOP)]
+        return [
+            name
+            for name in self._filled()
+            if name != "config.toml" and not ((file := declared(name)) and file.if_damaged is STOP)
+        ]
 
     def one_of_each(self) -> list[str]:
         """List one file of each kind. Without ``tasks.db`` the folders of tasks change, so it has a test of its own."""
-        kinds = {declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self._filled() if name != "tasks.db"}
+        kinds = {
+            declared(name) or re.sub("^tasks/[^/]+", "", name): name for name in self._filled() if name != "tasks.db"
+        }
         return list(kinds.values())
 
     def check(self, names: list[str], damage: str) -> None:
-        """Assert that the node starts or says how, that it says what is lost, that the damaged files are kept, and that no work is gone."""
+        """Assert that the node starts or says how, that it says what is lost, that the damaged files are kept, and that
+        no work is gone.
+        """
         self._put_back()
         for name in names:
             USUAL_DAMAGE[damage](self._folder / name)
@@ -77,7 +94,10 @@ class DamagedHome:
                     assert kept.read_bytes() == spoiled[name], name
             assert is_refused or set(names) <= {"config.toml", *self.optional()}
             if "tasks.db" in names:
-                until("the clean-up has met the folders without a record", lambda: len(list(self._folder.glob("tasks/*/sent"))) < folders)
+                until(
+                    "the clean-up has met the folders without a record",
+                    lambda: len(list(self._folder.glob("tasks/*/sent"))) < folders,
+                )
         finally:
             code = node.end()
         assert code == 0, (names, damage)

@@ -15,10 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from node.base.system.wheel import build_wheel
 from node.cli.client import call
 from node.hooks.command import hook_argv
 from node.sessions.sample import write_sample
-from node.system.wheel import build_wheel
 from tests.fakes.chat_server import open_chat_server
 from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
@@ -38,7 +38,11 @@ FILES = {
     ".hivemesh/setup": "mkdir -p node_modules; echo installed > node_modules/lib; echo ran >> {runs}\n",
     ".hivemesh/rules": 'deny command="make publish"\n',
 }
-RULES = ('deny command="make deploy*" say="ask Ana"', "limit usd=500 per=day then=ask", 'when status=your_turn then=run:"true"')
+RULES = (
+    'deny command="make deploy*" say="ask Ana"',
+    "limit usd=500 per=day then=ask",
+    'when status=your_turn then=run:"true"',
+)
 CLUSTER = """
 import sys, pathlib
 from node.tasks.state.clusters import Cluster, ClusterTable
@@ -54,8 +58,17 @@ class ReleasedSession(Session):
         super().__init__(node, folder, "claude", process)
 
     def begin_hook(self, event: str, **fields: object) -> Future[list[Any]]:
-        given = {"session_id": self.id, "cwd": str(self.folder), "transcript_path": str(self.path), "hook_event_name": event, **fields}
-        argv = [word.replace(f"{ROOT}/node/", f"{self._packages}/node/") for word in hook_argv(home_of(self.node), self.agent, event)]
+        given = {
+            "session_id": self.id,
+            "cwd": str(self.folder),
+            "transcript_path": str(self.path),
+            "hook_event_name": event,
+            **fields,
+        }
+        argv = [
+            word.replace(f"{ROOT}/node/", f"{self._packages}/node/")
+            for word in hook_argv(home_of(self.node), self.agent, event)
+        ]
         return self.begin(argv, stdin=json.dumps(given))
 
 
@@ -76,9 +89,25 @@ class FullHome:
     def fill(self) -> None:
         """Make it all; only ``laptop`` runs afterwards."""
         self._machines()
-        for step in (self._tasks, self._hive, self._jobs, self._sessions, self._terminals, self._gate, self._outsiders, self._web, self._coordination):
+        for step in (
+            self._tasks,
+            self._hive,
+            self._jobs,
+            self._sessions,
+            self._terminals,
+            self._gate,
+            self._outsiders,
+            self._web,
+            self._coordination,
+        ):
             step()
-        call(home_of(self.mini), "update", {"nodes": ["laptop"], "older": False}, timeout_s=60, data=build_wheel().content)
+        call(
+            home_of(self.mini),
+            "update",
+            {"nodes": ["laptop"], "older": False},
+            timeout_s=60,
+            data=build_wheel().content,
+        )
         self.mini.end()
         self._what_waits()
 
@@ -91,7 +120,9 @@ class FullHome:
         """Run a script with the released version's modules."""
         environ = self.laptop.environ | {"PYTHONPATH": str(self.packages)}
         argv = [self.released.program.with_name("python"), "-c", script, *map(str, words)]
-        return subprocess.run(argv, env=environ, cwd=self.laptop.user, check=True, stdout=subprocess.PIPE, text=True, timeout=60).stdout
+        return subprocess.run(
+            argv, env=environ, cwd=self.laptop.user, check=True, stdout=subprocess.PIPE, text=True, timeout=60
+        ).stdout
 
     @property
     def packages(self) -> Path:
@@ -103,17 +134,23 @@ class FullHome:
 
     def _machines(self) -> None:
         self.models = self.stack.enter_context(job_models())
-        nodes = self.laptop, self.mini, ben = [self.released.given_to(self.network.node(name)) for name in ("laptop", "mini", "ben")]
+        nodes = self.laptop, self.mini, ben = [
+            self.released.given_to(self.network.node(name)) for name in ("laptop", "mini", "ben")
+        ]
         for node in nodes:
             node.settings = f'runs = "mine"\n{node.settings}keep = ["node_modules"]\n'
             node.environ = with_agents(node.environ, node.user / "bin", self.models, ("claude",), real=False)
             write_sample(node.user / ".claude", node.user / ".codex", int(time.time() * 1000))
-        # Whenever a node asks the scripted agent for its version or models, that writes a transcript, which would count as spending.
+        # Whenever a node asks the scripted agent for its version or models, that writes a transcript, which would count
+        # as spending.
         (self.laptop.user / "bin/claude").write_text("#!/bin/sh\n")
         self.authority = Authority(self.network.folder)
         self.authority.issue("127.0.0.1")
         self.laptop.environ["SSL_CERT_FILE"] = str(self.authority.file)
-        self.laptop.settings += f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{self.authority.certificate_file}"\nkey = "{self.authority.key_file}"\n'
+        self.laptop.settings += (
+            f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{self.authority.certificate_file}"\n'
+            f'key = "{self.authority.key_file}"\n'
+        )
         for node in nodes:
             node.up(*OPTIONS * (node is self.laptop), wait=False)
         for node in nodes:
@@ -158,7 +195,10 @@ class FullHome:
         laptop.ask("models", "set", "reviewer", "claude:haiku")
         # A step that is mended, and a test that is flaky three times: each leaves its own kind of history.
         self.models.rules.append(Rule((WRITER,), ["WRITE cart.txt wrong", "WRITE cart.txt right"]))
-        steps = ['name = "cart"\non = "mini"\nprompt = "Add a cart"\nverify = "grep right cart.txt || { echo FAILED t.py::test_cart; exit 1; }"']
+        steps = [
+            'name = "cart"\non = "mini"\nprompt = "Add a cart"\n'
+            'verify = "grep right cart.txt || { echo FAILED t.py::test_cart; exit 1; }"'
+        ]
         for name in ("a", "b", "c"):
             flaky = f"mkdir {self.network.folder}/flaky-{name} || exit 0; echo FAILED t.py::test_race; exit 1"
             steps.append(f'name = "{name}"\nrun = "touch {name}.out"\nverify = "{flaky}"')
@@ -175,7 +215,12 @@ class FullHome:
         process = AgentProcess(self.laptop, "claude", self.shop)
         self.stack.callback(process.kill)
         session = ReleasedSession(self.laptop, self.shop, process, self.packages)
-        until("the session is listed", lambda: any(row["session"] == session.id and row["status"] == "working" for row in operate(self.laptop, "fleet")))
+        until(
+            "the session is listed",
+            lambda: any(
+                row["session"] == session.id and row["status"] == "working" for row in operate(self.laptop, "fleet")
+            ),
+        )
         return session
 
     def _sessions(self) -> None:
@@ -185,7 +230,14 @@ class FullHome:
             laptop.ask("rules", "add", line)
         codex = Codex("0199aaaa-0000-7000-8000-000000000001", str(self.shop), at_ms=now_ms - 60_000)
         codex.start()
-        codex.token_count(100, 10, limits={"primary": {"used_percent": 40, "window_minutes": 300, "resets_at": now_ms // 1000 + 9_000}, "secondary": None})
+        codex.token_count(
+            100,
+            10,
+            limits={
+                "primary": {"used_percent": 40, "window_minutes": 300, "resets_at": now_ms // 1000 + 9_000},
+                "secondary": None,
+            },
+        )
         codex.ended()
         codex.write(laptop.user / ".codex")
         self.writer, self.reader = self._session(), self._session()
@@ -201,7 +253,9 @@ class FullHome:
 
     def _terminals(self) -> None:
         laptop = self.laptop
-        self.made["terminal"] = laptop.ask("new", "--name", "api", "--worktree", "fix/login", "--no-setup", cwd=self.shop)["terminal"]
+        self.made["terminal"] = laptop.ask(
+            "new", "--name", "api", "--worktree", "fix/login", "--no-setup", cwd=self.shop
+        )["terminal"]
         laptop.run("type", "api", "kept=42; echo is$kept", "--enter")
         wait_for(laptop, self.made["terminal"], "is42")
         laptop.ask("put", "api", str(self.shop / "README.md"))
@@ -209,7 +263,10 @@ class FullHome:
         moving.prompt()
         moving.reply()
         moving.write(laptop.user / ".claude")
-        until("the session is listed", lambda: any(row["session"] == moving.session for row in operate(laptop, "fleet", all=True)))
+        until(
+            "the session is listed",
+            lambda: any(row["session"] == moving.session for row in operate(laptop, "fleet", all=True)),
+        )
         self.mini.ask("config", "add", "sessions.answer_from", "laptop")
         laptop.ask("move", moving.session, "mini", "--yes")
         self.made["moved"] = moving.session
@@ -217,7 +274,10 @@ class FullHome:
     def _hive(self) -> None:
         laptop = self.laptop
         laptop.ask("hive", "learn")
-        kept, muted, gone = (laptop.ask("hive", "learn", text, "--project", "shop")["lesson"] for text in ("Prices are cents.", "Use tabs.", "Use floats."))
+        kept, muted, gone = (
+            laptop.ask("hive", "learn", text, "--project", "shop")["lesson"]
+            for text in ("Prices are cents.", "Use tabs.", "Use floats.")
+        )
         laptop.ask("hive", "accept", kept, "--yes")
         laptop.ask("hive", "export", "--claude", kept, "--yes", cwd=self.shop)
         laptop.ask("hive", "mute", muted)
@@ -255,13 +315,20 @@ class FullHome:
         laptop, writer, reader = self.laptop, self.writer, self.reader
         writer.ask("role", "bind", "impl")
         laptop.ask("role", "bind", "docs", "--session", reader.id)
-        writer.hook("PreToolUse", tool_name="Edit", tool_use_id="t1", tool_input={"file_path": str(self.shop / "a.txt"), "old_string": "one", "new_string": "1"})
+        writer.hook(
+            "PreToolUse",
+            tool_name="Edit",
+            tool_use_id="t1",
+            tool_input={"file_path": str(self.shop / "a.txt"), "old_string": "one", "new_string": "1"},
+        )
         writer.ask("claim", "README.md", "--for", "2h", "--why", "rewriting it")
         writer.ask("claim", "prices.py", "--mode", "exclusive", "--for", "2h")
         writer.ask("mail", "subscribe", "docs")
         self.made["mail"] = laptop.ask("send", "impl", "review the auth diff")["message"]
         self.written("gate/marks/*")
-        shown = writer.hook("PostToolUse", tool_name="Edit", tool_use_id="t1", tool_input={})["hookSpecificOutput"]["additionalContext"]
+        shown = writer.hook("PostToolUse", tool_name="Edit", tool_use_id="t1", tool_input={})["hookSpecificOutput"][
+            "additionalContext"
+        ]
         writer.transcript.add("attachment", attachment={"type": "hook_additional_context", "content": [shown]})
         writer.save()
         self.written("gate/mail.json")
@@ -269,12 +336,18 @@ class FullHome:
         reader.ask("mail")
         writer.ask("send", "docs", "--kind", "handoff", "Fix paths", "--next", "tests", "--yes")
         work = writer.tool("submit_task", prompt="WRITE work.txt done", on="mini")
-        until("it waits for approval, since mini has no sandbox", lambda: any(item["task"] == work["id"] for item in operate(self.mini, "inbox")))
+        until(
+            "it waits for approval, since mini has no sandbox",
+            lambda: any(item["task"] == work["id"] for item in operate(self.mini, "inbox")),
+        )
 
     def _what_waits(self) -> None:
         laptop = self.laptop
         plan = laptop.user / "slow.toml"
-        plan.write_text(f'[[task]]\nname = "slow"\non = "laptop"\nrun = "echo once >> {laptop.user}/starts; until [ -e {laptop.user}/go ]; do sleep 0.1; done"\n')
+        plan.write_text(
+            f'[[task]]\nname = "slow"\non = "laptop"\nrun = "echo once >> {laptop.user}/starts; '
+            f'until [ -e {laptop.user}/go ]; do sleep 0.1; done"\n'
+        )
         self.made["unfinished"] = laptop.ask("job", "run", str(plan), "--detach", "--yes", cwd=self.shop)["job"]
         until("its step runs", (laptop.user / "starts").exists)
         laptop.ask("send", self.made["moved"], "for a machine that is away")

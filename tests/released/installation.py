@@ -5,10 +5,14 @@ Everything else that it needs comes from the environment of the tests, so nothin
 
 from __future__ import annotations
 
+import atexit
+import functools
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import venv
 from pathlib import Path
 
@@ -22,7 +26,9 @@ def version_of(wheel: Path) -> str:
     return wheel.name.split("-")[1]
 
 
-RELEASED = sorted(Path(__file__).parent.glob("*/*.whl"), key=lambda wheel: [int(number) for number in version_of(wheel).split(".")])
+RELEASED = sorted(
+    Path(__file__).parent.glob("*/*.whl"), key=lambda wheel: [int(number) for number in version_of(wheel).split(".")]
+)
 """The released versions, oldest first, each in a folder that is named by its commit."""
 V0_1_0, V0_2_0 = RELEASED[:2]
 """For tests of what one version has or lacks."""
@@ -33,42 +39,73 @@ def _skip_where_it_cannot_run(wheel: Path) -> None:
     if wheel not in (V0_1_0, V0_2_0):
         return
     if sys.version_info >= (3, 14):
-        pytest.skip(f"hivemesh {version_of(wheel)} needs Python 3.13 or older: its parser refuses argparse's option color")
+        pytest.skip(
+            f"hivemesh {version_of(wheel)} needs Python 3.13 or older: its parser refuses argparse's option color"
+        )
     # The setsid of posix_spawn is older in the C library than memfd_create, so no build lacks only that.
     if sys.platform == "linux" and not hasattr(os, "memfd_create"):
-        pytest.skip(f"hivemesh {version_of(wheel)} needs a Python with os.memfd_create and the setsid of posix_spawn, which conda-forge's builds lack")
+        pytest.skip(
+            f"hivemesh {version_of(wheel)} needs a Python with os.memfd_create and the setsid of posix_spawn, "
+            "which conda-forge's builds lack"
+        )
 
 
 def build(folder: Path) -> Path:
     """Make the wheel of this checkout."""
-    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)], cwd=ROOT, check=True, capture_output=True)
+    subprocess.run(
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)],
+        cwd=ROOT,
+        check=True,
+        capture_output=True,
+    )
     return next(folder.glob("*.whl"))
 
 
 class Installation:
-    """A virtual environment with one version of the program. Skips the test if that version does not run on this Python.
+    """A virtual environment with one version of the program. Skips the test if that version does not run on this
+    Python.
 
     Args:
         folder: Where it is made.
         wheel: The version.
         compiles: pip writes its byte code.
+        may_copy: A released version is copied from one that pip has installed before, which is much faster.
     """
 
-    def __init__(self, folder: Path, wheel: Path, *, compiles: bool = True) -> None:
+    def __init__(self, folder: Path, wheel: Path, *, compiles: bool = True, may_copy: bool = True) -> None:
         _skip_where_it_cannot_run(wheel)
         self._options = [] if compiles else ["--no-compile"]
         self._python = folder / "bin" / "python"
         self.program = folder / "bin" / "hivemesh"
         venv.create(folder, symlinks=True)
         self.packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(folder), "platbase": str(folder)}))
-        # A folder that a .pth file names is only searched: the .pth files in it, one of which leads to this checkout, are not read.
+        # A folder that a .pth file names is only searched: the .pth files in it, one of which leads to this checkout,
+        # are not read.
         ours = dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib")))
         (self.packages / "tests.pth").write_text("".join(f"{place}\n" for place in ours))
-        self.install(wheel)
+        if may_copy and compiles and wheel in RELEASED:
+            self._copy(_installed_once(wheel))
+        else:
+            self.install(wheel)
+
+    def _copy(self, original: Installation) -> None:
+        shutil.copytree(original.packages, self.packages, dirs_exist_ok=True)
+        self.program.write_text(original.program.read_text().replace(str(original._python), str(self._python)))
+        shutil.copymode(original.program, self.program)
 
     def install(self, wheel: Path) -> None:
         """Install this version over the one that is there."""
-        words = ["--python", str(self._python), "install", "--quiet", "--no-index", "--no-deps", "--force-reinstall", *self._options, str(wheel)]
+        words = [
+            "--python",
+            str(self._python),
+            "install",
+            "--quiet",
+            "--no-index",
+            "--no-deps",
+            "--force-reinstall",
+            *self._options,
+            str(wheel),
+        ]
         environ = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1"}
         subprocess.run([sys.executable, "-m", "pip", *words], env=environ, check=True, timeout=120)
 
@@ -77,3 +114,10 @@ class Installation:
         node.program = (str(self.program),)
         node.environ.pop("PYTHONPATH", None)
         return node
+
+
+@functools.cache
+def _installed_once(wheel: Path) -> Installation:
+    folder = Path(tempfile.mkdtemp(prefix="hivemesh-released-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return Installation(folder, wheel, may_copy=False)

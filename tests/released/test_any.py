@@ -10,7 +10,6 @@ from tests.process.nodes import open_network
 from tests.released.installation import RELEASED, Installation
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
 def test_a_released_machine_chooses_and_is_chosen(tmp_path: Path, wheel: Path) -> None:
     with open_network(tmp_path) as network:

@@ -12,18 +12,20 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.effort import soak_only
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.damage import USUAL_DAMAGE
 from tests.fakes.phones import Visitor
 from tests.process.coordination import operate
+from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, until
 from tests.process.terminals import needs_tmux, open_terminal_network, wait_for
-from tests.process.test_nodes_fleet import ask_over_http
 from tests.released.comparison import lost
 from tests.released.damaged_home import DamagedHome
 from tests.released.full_home import OPTIONS, FullHome
@@ -38,7 +40,7 @@ from node.daemon.purge import _FOLDERS_OF_INIT, _FOLDERS_OF_NODE
 files, others = re.fullmatch(r"\\((.*?)\\).*?\\?\\|(.*)", _FOLDERS_OF_INIT["gate"]).groups()
 gate = [f"{name}.json" for name in files.split("|")] + others.replace(r"\\w+", "*").replace("\\\\", "").split("|")
 print(json.dumps([*(name for part in PARTS for name in part.names), *_FOLDERS_OF_NODE, *(f"gate/{name}" for name in gate)]))
-"""
+"""  # noqa: E501
 """Lists the names in a home from the released version's own tables: those of ``backup`` and of ``init --purge``."""
 NOT_FILLED = {
     "identity/next.key": "only during a rotation of the key",
@@ -94,9 +96,16 @@ def printed(home: FullHome) -> dict[str, Any]:
     found = {line: laptop.lines(*line.format(**home.made).split(), cwd=home.shop) for line in COMMANDS}
     sessions = laptop.ask("fleet", "--all")
     return found | {
-        "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],  # The last week begins later as time passes.
-        "fleet": {f"{row['name']} {row['session'] or row['terminal']}": {name: row[name] for name in row if name not in OBSERVED} for row in sessions},
-        "tokens": [row for row in laptop.ask("dashboard", "tokens") if row["name"] != "api.token"],  # That one is new at each start.
+        # The last week begins later as time passes.
+        "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],
+        "fleet": {
+            f"{row['name']} {row['session'] or row['terminal']}": {
+                name: row[name] for name in row if name not in OBSERVED
+            }
+            for row in sessions
+        },
+        # That one is new at each start.
+        "tokens": [row for row in laptop.ask("dashboard", "tokens") if row["name"] != "api.token"],
         "events": dict(enumerate(laptop.lines("events", "--since", "1d"))),
     }
 
@@ -108,8 +117,12 @@ def contents(folder: Path, names: list[str]) -> dict[str, bool]:
         found[name] = any(has_content(file) for path in folder.glob(name) for file in (path, *path.rglob("*")))
     for path in (*folder.glob("*.db"), *folder.glob("index/*.db")):
         with closing(sqlite3.connect(path)) as connection:
-            for (table,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'").fetchall():
-                found[f"{path.relative_to(folder)}:{table}"] = bool(connection.execute(f'SELECT 1 FROM "{table}"').fetchone())
+            for (table,) in connection.execute(
+                "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'"
+            ).fetchall():
+                found[f"{path.relative_to(folder)}:{table}"] = bool(
+                    connection.execute(f'SELECT 1 FROM "{table}"').fetchone()
+                )
     return found
 
 
@@ -151,15 +164,25 @@ def test_what_waited_is_taken_up(opened: Opened) -> None:
     def happened(**fields: object) -> bool:
         return any(fields.items() <= row.items() for row in laptop.lines("events", "--since", "1d"))
 
-    until("the quarantine is proposed again", lambda: any("t.py::test_race" in item["what"] for item in operate(laptop, "inbox")))
-    until("the call that was denied without a node is in the journal", lambda: happened(event="gate.decided", verdict="deny", session=opened.home.writer.id))
+    until(
+        "the quarantine is proposed again",
+        lambda: any("t.py::test_race" in item["what"] for item in operate(laptop, "inbox")),
+    )
+    until(
+        "the call that was denied without a node is in the journal",
+        lambda: happened(event="gate.decided", verdict="deny", session=opened.home.writer.id),
+    )
     until("the offer is declined", lambda: happened(event="update.failed", state="declined", by="mini"))
 
 
 def test_nothing_is_set_aside_as_damaged(opened: Opened) -> None:
     laptop = opened.home.laptop
     assert [path.name for path in laptop.home.rglob("*") if re.search(r"\b(damaged|suspect|anew)$", path.name)] == []
-    assert [row for row in map(json.loads, (laptop.home / "log/node.log").read_text().splitlines()) if row["level"] not in ("debug", "info")] == []
+    assert [
+        row
+        for row in map(json.loads, (laptop.home / "log/node.log").read_text().splitlines())
+        if row["level"] not in ("debug", "info")
+    ] == []
     assert laptop.ask("access", "audit", "--verify")["ok"]
 
 
@@ -190,16 +213,24 @@ def test_sessions_keep_their_checkpoint_message_and_pause(opened: Opened) -> Non
     """They still call the released hook, since the plugin is that installation's."""
     writer, reader = opened.home.writer, opened.home.reader
     assert "also update the changelog" in json.dumps(writer.stop())
-    assert "deny" in json.dumps(reader.hook("PreToolUse", tool_name="Bash", tool_use_id="t3", tool_input={"command": "ls"}))
+    assert "deny" in json.dumps(
+        reader.hook("PreToolUse", tool_name="Bash", tool_use_id="t3", tool_input={"command": "ls"})
+    )
     # A hook does not wait for a busy node, so one start may go without it.
-    until("the checkpoint is told", lambda: "Add a cart to the shop." in json.dumps(writer.hook("SessionStart", source="resume")))
+    until(
+        "the checkpoint is told",
+        lambda: "Add a cart to the shop." in json.dumps(writer.hook("SessionStart", source="resume")),
+    )
 
 
 def test_the_cached_setup_is_used(opened: Opened) -> None:
     home, runs = opened.home, opened.home.network.folder / "setups"
     before = runs.read_text()
     until("they are linked", partial(home.mini.up().sees, home.laptop))
-    assert home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop).out == "installed\nMODE=test\n"
+    assert (
+        home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop).out
+        == "installed\nMODE=test\n"
+    )
     assert runs.read_text() == before
 
 
@@ -218,10 +249,10 @@ def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: Damage
     damaged.check(damaged.optional(), damage)
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("damage", USUAL_DAMAGE)
-def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, damage: str) -> None:
-    for name in damaged.one_of_each():
+@pytest.mark.parametrize("shift", [0, *soak_only(*range(1, len(USUAL_DAMAGE)))])
+def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, shift: int) -> None:
+    """The files get the kinds of damage in turn, so all shifts together make the whole matrix."""
+    for name, damage in zip(damaged.one_of_each(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
         damaged.check([name], damage)
 
 

@@ -1,7 +1,9 @@
-"""The promise to people who run a released version: their homes open whole, and their machines stay one fleet through an update.
+"""The promise to people who run a released version: their homes open whole, and their machines stay one fleet through
+an update.
 
-``laptop`` and ``mini`` begin with the released program and make something of everything that lasts. Then the laptop goes on with the
-checkout's program on the same home, while mini stays behind; at the end the installed program itself is updated under mini's tasks.
+``laptop`` and ``mini`` begin with the released program and make something of everything that lasts. Then the laptop
+goes on with the checkout's program on the same home, while mini stays behind; at the end the installed program itself
+is updated under mini's tasks.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ import pytest
 
 from mesh.base.db import check_readable, read_schema_version
 from mesh.base.errors import MeshError
+from node.base.home.paths import find_home
 from node.cli.client import call
-from node.home.paths import find_home
 from node.sessions.sample import write_sample
+from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
-from tests.process.test_nodes_fleet import ask_over_http
 from tests.released.comparison import lost
 from tests.released.installation import RELEASED, V0_1_0, Installation, build
 
@@ -85,8 +87,12 @@ def sessions(node: Node, other: Node) -> dict[str, str]:
 
 
 def decisions(node: Node) -> int:
-    """Count what all permissions rest on that are known there; every machine here has the same sessions to learn from."""
-    return sum(one["positive"] + one["negative"] for one in node.ask("hive", "lessons") if one["category"] == "permission")
+    """Count what all permissions rest on that are known there; every machine here has the same sessions to
+    learn from.
+    """
+    return sum(
+        one["positive"] + one["negative"] for one in node.ask("hive", "lessons") if one["category"] == "permission"
+    )
 
 
 def lasting(node: Node) -> dict[str, Any]:
@@ -166,10 +172,15 @@ def test_a_released_home_opens_whole(fleet: Fleet) -> None:
 def layout(path: Path) -> set[tuple[str, str]]:
     """List the tables with their columns, and the indexes."""
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:
-        return set(connection.execute("SELECT m.name, c.name FROM sqlite_master m LEFT JOIN pragma_table_info(m.name) c WHERE m.name NOT LIKE 'sqlite_stat%'"))
+        return set(
+            connection.execute(
+                "SELECT m.name, c.name FROM sqlite_master m LEFT JOIN pragma_table_info(m.name) c WHERE m.name NOT "
+                "LIKE 'sqlite_stat%'"
+            )
+        )
 
 
-def test_o_b8_every_released_database_is_migrated_with_a_checked_copy(fleet: Fleet) -> None:
+def test_every_released_database_is_migrated_with_a_checked_copy(fleet: Fleet) -> None:
     assert {"mesh.db", "hive.db", "tasks.db", "grants.db", "sessions.db"} <= fleet.formats.keys()
     for name, before in fleet.formats.items():
         path = fleet.laptop.home / name
@@ -182,9 +193,8 @@ def test_o_b8_every_released_database_is_migrated_with_a_checked_copy(fleet: Fle
             assert read_schema_version(copy) == before
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_o_b8_the_documented_way_back_to_a_released_version_works(tmp_path: Path, wheel: Path) -> None:
+def test_the_documented_way_back_to_a_released_version_works(tmp_path: Path, wheel: Path) -> None:
     with open_network(tmp_path) as network:
         released, node = Installation(tmp_path / "installed", wheel), network.node("mini")
         environ = dict(node.environ)
@@ -236,7 +246,9 @@ def test_an_outsiders_token_from_before_opens_what_it_did(fleet: Fleet) -> None:
 
 
 def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
-    """Whoever is new and whoever is not: each lets the other in, runs its trees, sees its sessions and knows its lessons."""
+    """Whoever is new and whoever is not: each lets the other in, runs its trees, sees its sessions and knows its
+    lessons.
+    """
     laptop, mini = fleet.laptop, fleet.mini
     attic = fleet.released.given_to(fleet.network.node("attic"))
     write_sample(attic.user / ".claude", attic.user / ".codex", int(time.time() * 1000))
@@ -266,7 +278,10 @@ def test_what_came_with_0_2_0_is_refused_for_0_1_0_and_works_from_then_on(fleet:
     if fleet.wheel != V0_1_0:
         assert laptop.run("run", "-i", "mini", "--no-tree", "--", "cat", stdin="x").out == "x"
         laptop.ask("mesh", "promote", "mini", "--yes")
-        until("mini is an admin", lambda: "admin" in laptop.peer(mini)["roles"] and (mini.home / "identity" / "owner.key").exists())
+        until(
+            "mini is an admin",
+            lambda: "admin" in laptop.peer(mini)["roles"] and (mini.home / "identity" / "owner.key").exists(),
+        )
         return
     refused = laptop.run("--json", "run", "-i", "mini", "--", "cat", code=125, stdin="x").out
     assert '"reason":"kind"' in refused
@@ -275,7 +290,11 @@ def test_what_came_with_0_2_0_is_refused_for_0_1_0_and_works_from_then_on(fleet:
     assert "admin" not in laptop.peer(mini)["roles"]
     assert not (mini.home / "identity" / "owner.key").exists()
     with pytest.raises(MeshError, match="mini runs a version without messages"):
-        call(find_home(str(laptop.home), {}), "session.say", {"node": "mini", "agent": "claude", "session": "s", "text": "go on"})
+        call(
+            find_home(str(laptop.home), {}),
+            "session.say",
+            {"node": "mini", "agent": "claude", "session": "s", "text": "go on"},
+        )
     assert laptop.ask("say", "list") == []
 
 
@@ -295,9 +314,10 @@ def marked(node: Node, mark: str) -> Path:
     return until(f"a task on {node.name} has made {mark}", lambda: next(node.home.glob(f"tasks/*/tree/{mark}"), None))
 
 
-@pytest.mark.soak
 def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_path: Path) -> None:
-    """Of the first release's one is lost that is still in its set-up in a sandbox: its machine says so, and how to run it again."""
+    """Of the first release's one is lost that is still in its set-up in a sandbox: its machine says so, and how to run
+    it again.
+    """
     laptop, mini, shop = fleet.laptop, fleet.mini, fleet.shop
     mini.ask("config", "set", "tasks.sandbox", "auto")
     script = "echo before; touch running; until [ -e go ]; do sleep 0.1; done; echo after; echo more > more.txt"

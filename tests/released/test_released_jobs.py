@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.process.nodes import open_network, repository, until
 from tests.process.terminals import ask
 from tests.released.installation import V0_1_0, Installation
 
 
-@pytest.mark.soak
 def test_a_machine_of_0_1_0_is_not_harmed_by_jobs(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up("--runs", "mine")
@@ -22,7 +19,11 @@ def test_a_machine_of_0_1_0_is_not_harmed_by_jobs(tmp_path: Path) -> None:
         assert "too old for jobs" in laptop.fault("job", "run", str(plan), "--on", "old", code=2, cwd=shop)["message"]
         job = laptop.ask("job", "run", str(plan), "--detach", cwd=shop)["job"]
         (item,) = until("the old machine lists the item", lambda: old.ask("inbox"))
-        assert (item["kind"], job[:12] in old.run("inbox").out, ask(laptop, "job.list")["unreachable"]) == ("problem", True, [])
+        assert (item["kind"], job[:12] in old.run("inbox").out, ask(laptop, "job.list")["unreachable"]) == (
+            "problem",
+            True,
+            [],
+        )
         (tmp_path / "mended").touch()
         old.run("allow", item["id"])
         assert ask(laptop, "job.follow", job=job, through=True)["state"] == "ready"

@@ -1,4 +1,6 @@
-"""Workers in a fleet with released versions, which gave the group key to every role; see :mod:`node.daemon.readers`."""
+"""Workers in a fleet with released versions, which gave the group key to every role; see
+:mod:`node.base.peers.record_readers`.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +44,9 @@ def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tm
         box.run(*leave)
         box.run(*join, stdin=laptop.ask(*invite)["link"])
         session = Spender(laptop, repository(laptop)).spend(1)
-        until("the old member reads on", lambda: any(row["session"] == session.id for row in ask(mini, "fleet", all=True)))
+        until(
+            "the old member reads on", lambda: any(row["session"] == session.id for row in ask(mini, "fleet", all=True))
+        )
         until("the worker obeys again", lambda: states(laptop) == {"laptop": "held", "box": "held", "mini": "held"})
         assert (warnings(laptop, "the key"), warnings(box, "the key"), ask(box, "fleet", all=True)) == ([], [], [])
         ci = old.given_to(network.node("ci")).up("--runs", "mine")

@@ -1,7 +1,8 @@
 """``update`` between real nodes, one of which runs a real installation.
 
-These are the tests of ``node.update.sender``, ``node.update.exchange``, ``node.update.receiver``, ``node.update.stage``,
-``node.update.dependencies``, ``node.update.trial`` and ``node.update.swap``, which replace files and processes.
+These are the tests of ``node.machines.update.sender``, ``node.machines.update.remote``,
+``node.machines.update.receiver``, ``node.machines.update.stage``, ``node.machines.update.dependencies``,
+``node.machines.update.trial`` and ``node.machines.update.swap``, which replace files and processes.
 """
 
 from __future__ import annotations
@@ -11,19 +12,18 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
-import zipfile
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
 
 from mesh.base.db import read_schema_version
 from node import VERSION
-from node.system.build import compare
-from node.system.processes import parents, stat_fields
-from node.system.wheel import build_wheel
+from node.base.system.build import compare
+from node.base.system.processes import parents, stat_fields
+from node.base.system.wheel import build_wheel
+from tests.effort import soak_only
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import Node, open_network, until
@@ -43,9 +43,19 @@ from tests.released.updates import (
 )
 
 CRASHING = at_start('raise RuntimeError("on purpose")')
-BRIEF = {"node/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
-HANGING = at_start("__import__('time').sleep(3600)")
-DEAF = {"node/app.py": replacing("nursery.start_soon(overlay.run, arrivals)", "pass")}
+BRIEF = {"node/machines/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
+HANGING = at_start("print('hangs on purpose', flush=True); __import__('time').sleep(3600)")
+DEAF = {"node/machines/mesh.py": replacing("overlay.run, arrivals", "trio.sleep_forever")}
+IMPATIENT = {
+    "node/machines/update/trial.py": replacing(
+        "        if stops:\n            return",
+        "        if links == 0 or b'hangs on purpose' in update_path(_home_of(Installation()), "
+        "TRIAL_LOG).read_bytes():\n"
+        "            end_s = min(end_s, time.monotonic() + 5 * STEADY_S)\n"
+        "        if stops:\n            return",
+    )
+}
+"""Ends a trial soon after the version has come as far as it will; a shorter limit would depend on the machine."""
 WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
 
 
@@ -65,8 +75,7 @@ def end_task(pair: Pair, folder: Path, task: str) -> None:
     assert (pair.laptop.run("logs", task).out, (folder / "starts").read_text()) == ("before\nafter\n", "once\n")
 
 
-@pytest.mark.soak
-def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
+def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
     """A node in the foreground keeps its process, its options and its task through both."""
     with open_pair(tmp_path, BRIEF) as pair:
         laptop, mini = pair.laptop, pair.mini
@@ -82,24 +91,32 @@ def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_soun
         good = variant("7.0.0", MIGRATING)
         assert pair.offer(good)["state"] == "updated"
         now = status(mini)
-        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"], now["runs"]) == ("7.0.0", good.build, "updated", "mine")
+        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"], now["runs"]) == (
+            "7.0.0",
+            good.build,
+            "updated",
+            "mine",
+        )
         assert mini.process is not None
         assert pid_of(mini) == mini.process.pid
-        until("the laptop knows the version", lambda: laptop.peer(mini)["version"] == f"hivemesh 7.0.0+{good.build[:8]}")
+        until(
+            "the laptop knows the version", lambda: laptop.peer(mini)["version"] == f"hivemesh 7.0.0+{good.build[:8]}"
+        )
         until("no warning is left", lambda: status(laptop)["warnings"] == status(mini)["warnings"] == [])
-        assert [path.name for path in pair.root.parent.glob("hivemesh*") if path != pair.root] == ["hivemesh-7.0.0.dist-info"]
+        assert [path.name for path in pair.root.parent.glob("hivemesh*") if path != pair.root] == [
+            "hivemesh-7.0.0.dist-info"
+        ]
         end_task(pair, tmp_path, task)
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Its tests work with whichever version mini has."""
-    with open_pair(tmp_path_factory.mktemp("update")) as pair:
+    with open_pair(tmp_path_factory.mktemp("update"), IMPATIENT) as pair:
         yield pair
 
 
-@pytest.mark.soak
-def test_next_13_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
+def test_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
     with open_pair(tmp_path, {"node/app.py": lambda text: text + "# another build\n"}, updates="ask") as pair:
         laptop, mini, before = pair.laptop, pair.mini, pair.build()
         mini.ask("config", "set", "sessions.answer_from", "laptop")
@@ -121,14 +138,20 @@ def test_next_13_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -
         assert mini.run("allow", replaced, code=None).code != 0
         mini.end()
         mini.up()
-        until("the offer is back after a restart", lambda: [one["id"][:12] for one in mini.ask("inbox")] == [item] and mini.sees(laptop))
+        until(
+            "the offer is back after a restart",
+            lambda: [one["id"][:12] for one in mini.ask("inbox")] == [item] and mini.sees(laptop),
+        )
         mini.ask("allow", item)
-        until("the laptop has the report", lambda: '"update.done"' in laptop.run("--json", "events", "--since", "1h").out, WAIT_S)
+        until(
+            "the laptop has the report",
+            lambda: '"update.done"' in laptop.run("--json", "events", "--since", "1h").out,
+            WAIT_S,
+        )
         assert pair.build() == build_wheel().build != before
         assert laptop.run("update", "mini").out.endswith("mini has this version\n")
 
 
-@pytest.mark.soak
 def test_refusals_say_why(shared: Pair) -> None:
     laptop, mini = shared.laptop, shared.mini
     assert "--older" in shared.offer(variant("0.1.9"))["reason"]
@@ -153,9 +176,10 @@ def test_refusals_say_why(shared: Pair) -> None:
     tower.end()
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
-    ("edit", "said"), [("import missing_on_purpose", "No module named 'missing_on_purpose'"), ("def (", "does not compile")], ids=["import", "syntax"]
+    ("edit", "said"),
+    [("import missing_on_purpose", "No module named 'missing_on_purpose'"), ("def (", "does not compile")],
+    ids=["import", "syntax"],
 )
 def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit: str, said: str) -> None:
     boot = status(shared.mini)["node"]["boot"]
@@ -165,7 +189,6 @@ def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit:
     assert said in shared.mini.run("doctor", code=None).out.replace("\n", "")
 
 
-@pytest.mark.soak
 def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> None:
     about = shared.root.parent / f"hivemesh-{VERSION}.dist-info"
     about.rename(about.with_name("aside"))
@@ -176,7 +199,6 @@ def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> N
         about.with_name("aside").rename(about)
 
 
-@pytest.mark.soak
 def test_an_older_version_comes_when_asked_for_unless_the_databases_are_too_new(tmp_path: Path) -> None:
     with open_pair(tmp_path, MIGRATING) as pair:
         back = pair.offer(variant("0.1.9"), older=True)
@@ -184,8 +206,9 @@ def test_an_older_version_comes_when_asked_for_unless_the_databases_are_too_new(
         assert pair.offer(variant("0.1.9", MIGRATING), older=True)["state"] == "updated"
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize(("edits", "what"), [(HANGING, "answer"), (DEAF, "link to another machine")], ids=["hangs", "deaf"])
+@pytest.mark.parametrize(
+    ("edits", "what"), [(HANGING, "answer"), (DEAF, "link to another machine")], ids=["hangs", "deaf"]
+)
 def test_a_version_that_hangs_or_cannot_link_is_taken_back(shared: Pair, edits: Edits, what: str) -> None:
     build = shared.build()
     assert shared.offer(variant("8.0.0", edits))["reason"] == f"it did not {what} within 120 s"
@@ -209,11 +232,25 @@ POINTS = {
 
 
 def mortal() -> list[Edits]:
-    """Have a version kill its process at each point for which the user's folder has a file, once. It cannot exchange folders in one step."""
-    edits: list[Edits] = [{"node/update/swap.py": lambda text: text.replace('hasattr(libc, "rename', 'hasattr(libc, "no_rename')}, BRIEF]
+    """Have a version kill its process at each point for which the user's folder has a file, once. It cannot exchange
+    folders in one step.
+    """
+    edits: list[Edits] = [
+        {
+            "node/machines/update/swap.py": lambda text: text.replace(
+                'hasattr(libc, "rename', 'hasattr(libc, "no_rename'
+            )
+        },
+        BRIEF,
+    ]
     for point, (path, line, _) in POINTS.items():
-        kill = f"import os as _os; _os.path.exists(_at := _os.path.expanduser('~/{point}')) and (_os.unlink(_at), _os.kill(_os.getpid(), 9))"
-        edits.append({f"node/update/{path}": replacing(f"\n{line}", f"\n{line[: -len(line.lstrip())]}{kill}\n{line}")})
+        kill = (
+            f"import os as _os; _os.path.exists(_at := _os.path.expanduser('~/{point}')) and (_os.unlink(_at), "
+            "_os.kill(_os.getpid(), 9))"
+        )
+        edits.append(
+            {f"node/machines/update/{path}": replacing(f"\n{line}", f"\n{line[: -len(line.lstrip())]}{kill}\n{line}")}
+        )
     return edits
 
 
@@ -227,8 +264,7 @@ def killed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         end_task(pair, folder, task)
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("point", POINTS)
+@pytest.mark.parametrize("point", soak_only(*POINTS) or ["copying", "no-packages"])
 def test_a_kill_at_any_point_leaves_one_whole_version(killed: Pair, point: str) -> None:
     """The next start is that of a service after a reboot: it knows nothing of the update."""
     mini, end, number = killed.mini, POINTS[point][2], list(POINTS).index(point)
@@ -250,7 +286,6 @@ def test_a_kill_at_any_point_leaves_one_whole_version(killed: Pair, point: str) 
     assert len(list(killed.root.parent.glob("hivemesh-*.dist-info"))) == 1
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["kill", "stop"])
 def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int) -> None:
     """A trial whose process ends leaves no hanging node behind."""
@@ -275,20 +310,38 @@ def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int)
 def hook_verdict(node: Node) -> str:
     """Run the installed plugin's hook for a force push, as Claude Code does."""
     hooks = json.loads((node.user / ".claude/skills/hivemesh/hooks/hooks.json").read_text())["hooks"]
-    call = {"session_id": "s", "hook_event_name": "PreToolUse", "cwd": "/", "tool_name": "Bash", "tool_input": {"command": "git push --force origin main"}}
-    done = subprocess.run(hooks["PreToolUse"][0]["hooks"][0]["command"], shell=True, input=json.dumps(call), env=node.environ, capture_output=True, text=True, check=True)
+    call = {
+        "session_id": "s",
+        "hook_event_name": "PreToolUse",
+        "cwd": "/",
+        "tool_name": "Bash",
+        "tool_input": {"command": "git push --force origin main"},
+    }
+    done = subprocess.run(
+        hooks["PreToolUse"][0]["hooks"][0]["command"],
+        shell=True,
+        input=json.dumps(call),
+        env=node.environ,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     return str(json.loads(done.stdout)["hookSpecificOutput"]["permissionDecision"])
 
 
-@pytest.mark.soak
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
 @pytest.mark.parametrize("how", ["daemon", "service"])
-def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str) -> None:
+def test_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str) -> None:
     with open_pair(tmp_path) as pair:
         mini, managers = pair.mini, ServiceManagers(tmp_path / "managers")
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
-        for key, value in {"listen": f"127.0.0.1:{free_port()}", "discovery": "false", "api.listen": f"127.0.0.1:{free_port()}", "runs": "mine"}.items():
+        for key, value in {
+            "listen": f"127.0.0.1:{free_port()}",
+            "discovery": "false",
+            "api.listen": f"127.0.0.1:{free_port()}",
+            "runs": "mine",
+        }.items():
             mini.ask("config", "set", key, value)
         mini.end()
         mini.environ["PATH"] = managers.path
@@ -308,13 +361,23 @@ def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path
             mini.run("type", terminal, "echo is$kept", "--enter")
             until("the same shell answers", lambda: "is42" in mini.run("screen", terminal).out)
             end_task(pair, tmp_path, task)
-            until("its executor is no zombie", lambda: not [child for child, parent in parents().items() if parent == pid and stat_fields(child)[:1] == [b"Z"]])
+            until(
+                "its executor is no zombie",
+                lambda: (
+                    not [
+                        child
+                        for child, parent in parents().items()
+                        if parent == pid and stat_fields(child)[:1] == [b"Z"]
+                    ]
+                ),
+            )
         finally:
             mini.run("down", "--terminals", "--yes", code=None)
-            subprocess.run(["tmux", "-S", str(mini.home / "run/tmux.sock"), "kill-server"], capture_output=True, check=False)
+            subprocess.run(
+                ["tmux", "-S", str(mini.home / "run/tmux.sock"), "kill-server"], capture_output=True, check=False
+            )
 
 
-@pytest.mark.soak
 def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
     with open_pair(tmp_path) as pair:
         twin = pair.network.node("twin")
@@ -323,81 +386,53 @@ def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
         wheel = variant("7.0.0", MIGRATING)
         assert [pair.offer(wheel, to=name)["state"] for name in ("mini", "twin")] == ["updated", "same"]
         assert twin.process is not None
-        assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (wheel.build, "mine", twin.process.pid)
-
-
-def write_index(folder: Path) -> None:
-    """Make a folder with the wheels of ``only-new``, which needs ``only-below``."""
-    folder.mkdir()
-    for name, needs in (("only_new", "Requires-Dist: only-below\n"), ("only_below", "")):
-        with zipfile.ZipFile(folder / f"{name}-1.0-py3-none-any.whl", "w") as archive:
-            archive.writestr(f"{name}/__init__.py", "import only_below\n")
-            archive.writestr(f"{name}-1.0.dist-info/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1.0\n{needs}")
-            archive.writestr(f"{name}-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
-            archive.writestr(f"{name}-1.0.dist-info/RECORD", "")
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("tool", ["pip", "pipx", "uv"])
-def test_each_installer_brings_new_dependencies_from_its_own_index_and_can_uninstall_afterwards(tmp_path: Path, tool: str) -> None:
-    """The first installation downloads the present dependencies, so it needs what pip needs."""
-    if tool != "pip" and shutil.which(tool) is None:
-        pytest.skip(f"needs {tool}")
-    bin_dir, index, venv = tmp_path / "bin", tmp_path / "index", tmp_path / "tools" / "hivemesh"
-    places = {"PIPX_HOME": tmp_path, "PIPX_BIN_DIR": bin_dir, "PIPX_MAN_DIR": tmp_path, "UV_TOOL_DIR": venv.parent, "UV_TOOL_BIN_DIR": bin_dir}
-    environ = os.environ | {name: str(place) for name, place in places.items()} | {"PIPX_DEFAULT_BACKEND": "pip"}
-    venv = tmp_path / "venvs" / "hivemesh" if tool == "pipx" else venv
-    start = {"pip": [str(venv / "bin" / "pip")], "pipx": ["pipx"], "uv": ["uv", "tool"]}[tool]
-
-    def install(mini: Node, wheel: Path) -> Path:
-        if tool == "pip":
-            subprocess.run([sys.executable, "-m", "venv", str(venv)], check=True)
-        subprocess.run([*start, "install", *(["--python", sys._base_executable] * (tool != "pip")), str(wheel)], env=environ, check=True, capture_output=True)
-        mini.program = (str((venv / "bin" if tool == "pip" else bin_dir) / "hivemesh"),)
-        mini.environ = {name: value for name, value in mini.environ.items() if not name.startswith(("PIP_", "UV_", "PYTHONPATH"))}
-        mini.environ |= {"PIP_CONFIG_FILE": os.devnull, "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(index), "UV_OFFLINE": "1", "UV_FIND_LINKS": str(index)}
-        return next(venv.glob("lib/*/site-packages"))
-
-    write_index(index)
-    needing = {"node/app.py": lambda text: text + "import only_new\n"}
-    with open_pair(tmp_path, install=install) as pair:
-        site, boot = pair.root.parent, status(pair.mini)["node"]["boot"]
-        others = {path.name for path in site.iterdir() if not path.name.startswith("hivemesh")}
-        failed = pair.offer(variant("7.0.0", requires="not-there"))
-        assert (failed["state"], "not-there" in failed["reason"]) == ("failed", True), failed
-        assert (status(pair.mini)["node"]["boot"], pair.leftovers()) == (boot, [])
-        assert pair.offer(variant("7.0.0", needing, requires="only-new>=1"))["state"] == "updated"
-        shutil.rmtree(index)
-        assert pair.offer(variant("7.1.0", needing, requires="only-new>=1"))["state"] == "updated"
-        assert pair.mini.run("--version").out == "hivemesh 7.1.0\n"
-        assert {path.name for path in site.iterdir()} == {*others, "hivemesh", "hivemesh-7.1.0.dist-info"}
-        assert "file://" in (site / "hivemesh-7.1.0.dist-info/direct_url.json").read_text()
-    subprocess.run([*start, "uninstall", *(["--yes"] * (tool == "pip")), "hivemesh"], env=environ, check=True, capture_output=True)
-    assert not list(site.glob("hivemesh*"))
-    assert not os.path.lexists(pair.mini.program[0])
+        assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (
+            wheel.build,
+            "mine",
+            twin.process.pid,
+        )
 
 
 @pytest.mark.parametrize("wheel", RELEASED, ids=version_of)
 def test_the_version_is_later_than_every_released_one(wheel: Path) -> None:
-    """With a released number, ``doctor`` takes the checkout for that release, and the release replaces it without ``--older``."""
+    """With a released number, ``doctor`` takes the checkout for that release, and the release replaces it without
+    ``--older``.
+    """
     assert compare(VERSION, version_of(wheel)) == "newer"
 
 
 @pytest.mark.parametrize("wheel", [wheel for wheel in RELEASED if wheel != V0_1_0], ids=lambda wheel: wheel.parent.name)
 def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path) -> None:
-    """The released code checks, tries and installs the checkout's wheel."""
-    with open_network(tmp_path) as network:
-        mini = Installation(tmp_path / "installed", wheel, compiles=False).given_to(network.node("mini"))
+    """The released code checks, tries and installs the checkout's wheel; its task and its rules last through that."""
+    with open_network(tmp_path) as network, ThreadPoolExecutor() as threads:
+        installed = Installation(tmp_path / "installed", wheel)
+        mini = installed.given_to(network.node("mini"))
         mini.settings = f'updates = "mine"\n{mini.settings}'
         laptop = network.node("laptop").up()
-        network.pair(laptop, mini.up())
-        (updated,) = json.loads(laptop.run("--json", "update", "mini", timeout_s=WAIT_S).out)["machines"]
+        network.pair(laptop, mini.up("--runs", "mine"))
+        (mini.user / ".claude").mkdir()
+        mini.run("init", "--yes")
+        mini.run("rules", "add", 'deny command="git push --force*"')
+        pair = Pair(network, laptop, mini, installed.packages / "hivemesh")
+        task, verdicts = begin_task(pair, tmp_path), []
+        try:
+            update = threads.submit(laptop.run, "--json", "update", "mini", timeout_s=WAIT_S)
+            while wait([update], timeout=0.2).not_done:
+                verdicts.append(hook_verdict(mini))
+            assert {*verdicts} == {hook_verdict(mini)} == {"deny"}
+            end_task(pair, tmp_path, task)
+        finally:
+            (tmp_path / "go").touch()
+        (updated,) = json.loads(update.result().out)["machines"]
         assert (updated["from"].partition("+")[0], updated["state"]) == (version_of(wheel), "updated")
         now = until("mini answers", lambda: status(mini))
-        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"]) == (VERSION, build_wheel().build, "updated")
+        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"]) == (
+            VERSION,
+            build_wheel().build,
+            "updated",
+        )
 
 
-@pytest.mark.soak
 def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up()

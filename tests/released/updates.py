@@ -1,7 +1,10 @@
-"""Two machines for tests of ``update``: ``laptop`` runs the checkout, ``mini`` an installation. Other versions are the checkout with changed files."""
+"""Two machines for tests of ``update``: ``laptop`` runs the checkout, ``mini`` an installation. Other versions are the
+checkout with changed files.
+"""
 
 from __future__ import annotations
 
+import compileall
 import functools
 import io
 import os
@@ -16,23 +19,25 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from node import VERSION
+from node.base.home.lock import lock_holder
+from node.base.home.paths import find_home
+from node.base.system.build import FOLDERS
+from node.base.system.wheel import Wheel, build_wheel, pack_wheel
 from node.cli.client import call
-from node.home.lock import lock_holder
-from node.home.paths import find_home
-from node.system.wheel import Wheel, build_wheel, pack_wheel
 from tests.process.nodes import ROOT, Network, Node, open_network, until
 from tests.released.installation import Installation
 
 Edits = Mapping[str, Callable[[str], str]]
 WAIT_S = 900.0
 MIGRATING: Edits = {
-    name: lambda text: text + '\nSCHEMA = (*SCHEMA, "CREATE TABLE later (x)")\n' for name in ("mesh/replica/store.py", "node/tasks/state/store.py")
+    name: lambda text: text + '\nSCHEMA = (*SCHEMA, "CREATE TABLE later (x)")\n'
+    for name in ("mesh/replica/store.py", "node/tasks/state/store.py")
 }
 
 
 def at_start(line: str) -> Edits:
     """Have a version run a line once its databases are open and migrated."""
-    return {"node/api/operate/update.py": replacing("    if IS_TRIAL:\n", f"    {line}\n    if IS_TRIAL:\n")}
+    return {"node/machines/update/feature.py": replacing("    if IS_TRIAL:\n", f"    {line}\n    if IS_TRIAL:\n")}
 
 
 def replacing(old: str, new: str) -> Callable[[str], str]:
@@ -52,15 +57,23 @@ def _files() -> dict[str, bytes]:
 def variant(version: str = VERSION, *edits: Edits, requires: str = "") -> Wheel:
     """Make the wheel of another version; ``edits`` change files, by their paths in the repository."""
     files = {name.replace(f"-{VERSION}.", f"-{version}."): content for name, content in _files().items()}
-    for path, edit in [("node/__init__.py", replacing(VERSION, version)), *(pair for one in edits for pair in one.items())]:
+    for path, edit in [
+        ("node/__init__.py", replacing(VERSION, version)),
+        *(pair for one in edits for pair in one.items()),
+    ]:
         files[f"hivemesh/packages/{path}"] = edit(files[f"hivemesh/packages/{path}"].decode()).encode()
     about = f"hivemesh-{version}.dist-info/METADATA"
-    files[about] = files[about].replace(f"Version: {VERSION}\n".encode(), f"Version: {version}\n".encode()) + (f"Requires-Dist: {requires}\n" * bool(requires)).encode()
+    files[about] = (
+        files[about].replace(f"Version: {VERSION}\n".encode(), f"Version: {version}\n".encode())
+        + (f"Requires-Dist: {requires}\n" * bool(requires)).encode()
+    )
     return pack_wheel(version, files)
 
 
 def _borrow_byte_code(packages: Path) -> None:
     """Give unchanged modules the checkout's byte code, which saves compiling them."""
+    for folder in FOLDERS:  # Else each offer compiles the modules that no test has imported yet.
+        compileall.compile_dir(ROOT / folder, quiet=2)
     for new in packages.rglob("*.py"):
         old = ROOT / new.relative_to(packages)
         with suppress(FileNotFoundError):
@@ -101,19 +114,33 @@ class Pair:
 
     def offer(self, wheel: Wheel, *, older: bool = False, to: str = "mini") -> dict[str, Any]:
         """Do what ``hivemesh update mini`` does on a laptop that has this version."""
-        found: Any = call(find_home(str(self.laptop.home), {}), "update", {"nodes": [to], "older": older}, timeout_s=WAIT_S, data=wheel.content)
+        found: Any = call(
+            find_home(str(self.laptop.home), {}),
+            "update",
+            {"nodes": [to], "older": older},
+            timeout_s=WAIT_S,
+            data=wheel.content,
+        )
         return dict(found["machines"][0])
 
     def build(self) -> str:
         return str(until("mini answers", lambda: status(self.mini))["node"]["build"])
 
     def leftovers(self) -> list[str]:
-        return [str(path) for path in (self.root / ".update", self.mini.home / "update/copies", *self.mini.home.glob("*.version-*")) if path.exists()]
+        return [
+            str(path)
+            for path in (self.root / ".update", self.mini.home / "update/copies", *self.mini.home.glob("*.version-*"))
+            if path.exists()
+        ]
 
 
 @contextmanager
-def open_pair(folder: Path, *edits: Edits, install: Callable[[Node, Path], Path] | None = None, updates: str = "mine") -> Iterator[Pair]:
-    """Start both in the foreground, and pair them; ``install`` gives mini its program from a wheel, and returns its site-packages."""
+def open_pair(
+    folder: Path, *edits: Edits, install: Callable[[Node, Path], Path] | None = None, updates: str = "mine"
+) -> Iterator[Pair]:
+    """Start both in the foreground, and pair them; ``install`` gives mini its program from a wheel, and returns its
+    site-packages.
+    """
     with open_network(folder) as network:
         laptop, mini = network.node("laptop").up(wait=False), network.node("mini")
         wheel = saved(variant(VERSION, *edits), folder)
@@ -134,4 +161,6 @@ def open_pair(folder: Path, *edits: Edits, install: Callable[[Node, Path], Path]
                 os.kill(pid, 15)
                 until("mini's daemon has ended", lambda: pid_of(mini) is None)
             log = mini.home / "log/node.log"  # The versions that were made to crash have said so.
-            log.write_text("".join(line for line in log.read_text().splitlines(keepends=True) if "on purpose" not in line))
+            log.write_text(
+                "".join(line for line in log.read_text().splitlines(keepends=True) if "on purpose" not in line)
+            )

@@ -18,16 +18,7 @@ from mesh.base.names import NodeId
 from mesh.link import link
 from mesh.overlay import overlay
 from mesh.records.certificates import certificate_body_untrusted
-from mesh.records.kinds import (
-    CERTIFICATE,
-    EPOCH,
-    EXPULSION,
-    GRANT_REVOCATION,
-    LESSON,
-    SESSION,
-    Category,
-    rule_of,
-)
+from mesh.records.kinds import CERTIFICATE, EPOCH, EXPULSION, GRANT_REVOCATION, LESSON, SESSION, Category, rule_of
 from mesh.records.record import quota_group
 from mesh.replica import reconcile, store
 from tests.sim.clockwork import EPOCH_MS, HOST, replaced
@@ -45,7 +36,9 @@ class Violation(AssertionError):
 
 def _records(machine: Machine) -> list[Any]:
     held = machine.disk.connections.get("mesh.db")
-    return [] if held is None else [record for category in Category for record in store.category_records(held, category)]
+    return (
+        [] if held is None else [record for category in Category for record in store.category_records(held, category)]
+    )
 
 
 class Checks:
@@ -84,7 +77,9 @@ class Checks:
             if record.wire in self._sound:
                 continue
             key = keys.get(record.author)
-            if key is None or not self._verify(key, Context.RECORD, self._world.mesh, record.wire[:-64], record.wire[-64:]):
+            if key is None or not self._verify(
+                key, Context.RECORD, self._world.mesh, record.wire[:-64], record.wire[-64:]
+            ):
                 self.fail("I1", f"{machine.name} holds a record of kind {record.kind} that nobody signed")
             if record.kind in OURS and record.author not in self._world.authorities():
                 self.fail("I1", f"{machine.name} holds {rule_of(record.kind).name} by somebody who may not")
@@ -100,7 +95,11 @@ class Checks:
                 self.fail("I9", f"{machine.name} holds more than the quota of kind {record.kind} of one author")
             true_ms = EPOCH_MS + int(1000 * trio.current_time())
             ahead_ms = version_ms(record.version) - true_ms - machine.most_ahead_ms
-            if not rule_of(record.kind).terminal and record.author == self._world.evil_id and ahead_ms > FUTURE_MS_MAX + 120_000:
+            if (
+                not rule_of(record.kind).terminal
+                and record.author == self._world.evil_id
+                and ahead_ms > FUTURE_MS_MAX + 120_000
+            ):
                 self.fail("I9", f"{machine.name} holds a record of kind {record.kind} {ahead_ms} ms ahead")
 
     def _i4_expelled(self, machine: Machine) -> None:
@@ -118,7 +117,12 @@ class Checks:
     def _i1_expired(self, machine: Machine, held: Any, certified: Any) -> None:
         """A link to a machine with an expired certificate carries control records only."""
         end_s = None if certified is None else certified.not_after_s
-        if end_s is not None and machine.now().wall_ms // 1000 > end_s and not held.exchange.reduced and not held.link._ending.is_set():
+        if (
+            end_s is not None
+            and machine.now().wall_ms // 1000 > end_s
+            and not held.exchange.reduced
+            and not held.link._ending.is_set()
+        ):
             self.fail("I1", f"{machine.name} works over a link by an expired certificate")
 
     def _i5_once(self) -> None:
@@ -149,7 +153,11 @@ class Checks:
             for viewer in world.viewers(world.noticed_s):
                 seen = viewer.replica.member(machine.id)
                 if seen is not None and not seen.linked and seen.state == "live":
-                    self.fail("I8", f"{viewer.name} shows {machine.name} as live, which has been away for {now - machine.down_since_s:.0f} s")
+                    self.fail(
+                        "I8",
+                        f"{viewer.name} shows {machine.name} as live, which has been away for "
+                        f"{now - machine.down_since_s:.0f} s",
+                    )
 
     def _i11_plaintext(self) -> None:
         """Nothing sealed is seen on a line or in another person's store."""
@@ -174,7 +182,10 @@ class Checks:
             first = held[staying[0].name]
             for name, ids in held.items():
                 if ids != first:
-                    return f"I2: {name} and {staying[0].name} differ in {len(ids ^ first)} records of lane {category.name.lower()}"
+                    return (
+                        f"I2: {name} and {staying[0].name} differ in {len(ids ^ first)} records of lane "
+                        f"{category.name.lower()}"
+                    )
         return self._i10_revoked() or self._views_differ(staying) or self._somebody_away(staying)
 
     def _offered(self, machine: Machine, category: Category) -> frozenset[bytes]:
@@ -186,7 +197,10 @@ class Checks:
             r.record_id
             for r in store.category_records(machine.disk.connections["mesh.db"], category)
             if version_ms(r.version) <= at_ms + FUTURE_MS_MAX - 60_000
-            and (rule_of(r.kind).life_ms is None or version_ms(r.version) + (rule_of(r.kind).life_ms or 0) > at_ms + 120_000)
+            and (
+                rule_of(r.kind).life_ms is None
+                or version_ms(r.version) + (rule_of(r.kind).life_ms or 0) > at_ms + 120_000
+            )
             and (category is Category.CONTROL or r.author not in expelled | ahead)
         )
 
@@ -202,7 +216,13 @@ class Checks:
             if any(e.author in self._world.expelled for e in entries):
                 return f"I3: {machine.name} still counts what an expelled machine wrote"
             at_ms = machine.now().wall_ms
-            views[machine.name] = {e.record_id for e in entries if e.author not in ahead and version_ms(e.version) < at_ms + FUTURE_MS_MAX - 60_000 and not (e.kind == SESSION and version_ms(e.version) + 780_000 < at_ms)}
+            views[machine.name] = {
+                e.record_id
+                for e in entries
+                if e.author not in ahead
+                and version_ms(e.version) < at_ms + FUTURE_MS_MAX - 60_000
+                and not (e.kind == SESSION and version_ms(e.version) + 780_000 < at_ms)
+            }
         first = views[staying[0].name]
         differing = [name for name, view in views.items() if view != first]
         return f"I3: {differing[0]} and {staying[0].name} see different entries" if differing else ""
@@ -229,7 +249,10 @@ class Checks:
                 continue
             held = machine.disk.connections["mesh.db"]
             record = store.register(held, machine.id, kind, key)
-            full = len(list(held.execute("SELECT 1 FROM record WHERE author=? AND kind=?", (machine.id, kind)))) >= rule_of(kind).quota
+            full = (
+                len(list(held.execute("SELECT 1 FROM record WHERE author=? AND kind=?", (machine.id, kind))))
+                >= rule_of(kind).quota
+            )
             if (record is None and not full) or (record is not None and record.order < order):
                 self.fail("I2", f"{name} lost what it had acknowledged, of kind {kind}")
         self._i2_restored()
@@ -238,7 +261,12 @@ class Checks:
         """An acknowledged revocation is known everywhere, whatever its author's clock."""
         for name, kind, key in self._world.acked:
             author = self._world.named(name)
-            if kind != GRANT_REVOCATION or author not in self._world.staying() or author.restored_at_s is not None or not author.honest:
+            if (
+                kind != GRANT_REVOCATION
+                or author not in self._world.staying()
+                or author.restored_at_s is not None
+                or not author.honest
+            ):
                 continue
             for machine in self._world.staying():
                 if machine.honest and store.register(machine.disk.connections["mesh.db"], author.id, kind, key) is None:
@@ -249,7 +277,11 @@ class Checks:
         """Records written after an old copy was restored are not lost to the versions written before."""
         for (name, kind, key), (body, at_s) in self._world.newest.items():
             machine = self._world.named(name)
-            if machine.restored_at_s is None or at_s <= machine.restored_at_s + self._world.relearns_s or machine.id in self._world.expelled:
+            if (
+                machine.restored_at_s is None
+                or at_s <= machine.restored_at_s + self._world.relearns_s
+                or machine.id in self._world.expelled
+            ):
                 continue
             for other in self._world.staying():
                 record = store.register(other.disk.connections["mesh.db"], machine.id, kind, key)
@@ -289,7 +321,9 @@ class Checks:
                 checks.fail("I6", "two sessions compare by the same digest")
             return found
 
-        with replaced((overlay.Overlay, "_keep", kept), (link, "StreamSealer", Sealer), (reconcile, "category_digest", salted)):
+        with replaced(
+            (overlay.Overlay, "_keep", kept), (link, "StreamSealer", Sealer), (reconcile, "category_digest", salted)
+        ):
             yield
 
     def link_formed(self, formed: Any) -> None:

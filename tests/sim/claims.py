@@ -1,4 +1,6 @@
-"""The cores of exclusive claims on some machines, with lost and late messages, cuts, crashes, freezes and drifting clocks; one seed decides all."""
+"""The cores of exclusive claims on some machines, with lost and late messages, cuts, crashes, freezes and drifting
+clocks; one seed decides all.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,9 @@ from dataclasses import dataclass, field
 
 from mesh.base.clock import Now
 from mesh.base.names import NodeId, base32
-from node.claims.exclusive.core import (
+from node.base.messages.keeper import GRANTED, Answer, Note
+from node.base.operations.caller import ProcessKey
+from node.coordination.claims.exclusive.core import (
     Abandon,
     Bounced,
     Core,
@@ -25,11 +29,9 @@ from node.claims.exclusive.core import (
     Take,
     Tick,
 )
-from node.claims.exclusive.turn import Report, Save, Send, Settle
-from node.claims.exclusive.view import ExclusiveClaim
-from node.control.caller import ProcessKey
-from node.messages.keeper import GRANTED, Answer, Note
-from node.roles.party import Party
+from node.coordination.claims.exclusive.turn import Report, Save, Send, Settle
+from node.coordination.claims.exclusive.view import ExclusiveClaim
+from node.coordination.roles.proven_caller import Party
 
 REPOSITORY = bytes(16)
 PATHS = ("db", "db/a", "db/b", "lock")
@@ -57,7 +59,7 @@ class Host:
         """Read the disk."""
         stored = Stored()
         for (table, _), row in self.rows.items():
-            if rows := {"grant": [stored.grants], "own": [stored.own], "tenure": [stored.tenures]}.get(table):
+            if rows := {"grant": [stored.grants], "own": [stored.own], "tenure": [stored.periods]}.get(table):
                 rows[0].append(row)
             else:
                 setattr(stored, table, row)
@@ -65,7 +67,8 @@ class Host:
 
 
 class World:
-    """The machines and their network. It checks after each event that no two holders believe overlapping claims, and that tokens rise.
+    """The machines and their network. It checks after each event that no two holders believe overlapping claims, and
+    that tokens rise.
 
     One case is excused, as the product states it: a keeper has granted or renewed a claim of which its successor could
     not hear before it opened.
@@ -76,10 +79,20 @@ class World:
         settled: The outcome of each request.
     """
 
-    def __init__(self, seed: int = 0, hosts: int = 3, *, loss: float = 0, late_s: float = 0.01, drift: float = 0) -> None:
+    def __init__(
+        self, seed: int = 0, hosts: int = 3, *, loss: float = 0, late_s: float = 0.01, drift: float = 0
+    ) -> None:
         self.random, self.loss, self.late_s, self.now_s = random.Random(seed), loss, late_s, 0.0
         rates = (1 + self.random.choice((-drift, drift)) for _ in itertools.count())
-        self.hosts = [Host(NodeId(bytes([at]) * 16), next(rates), self.random.uniform(-60, 60) if drift else 0, self.random.randbytes(8)) for at in range(hosts)]
+        self.hosts = [
+            Host(
+                NodeId(bytes([at]) * 16),
+                next(rates),
+                self.random.uniform(-60, 60) if drift else 0,
+                self.random.randbytes(8),
+            )
+            for at in range(hosts)
+        ]
         self.settled: dict[str, Settle] = {}
         self.reports: list[Report] = []
         self.counts: Counter[str] = Counter()
@@ -101,7 +114,10 @@ class World:
 
     def start(self, host: Host) -> None:
         """Start a node from its disk."""
-        host.core = Core(REPOSITORY, Machine(host.node, host.store, self.random.randbytes(8), lambda: self._voters, lambda node: f"m{node[0]}"))
+        host.core = Core(
+            REPOSITORY,
+            Machine(host.node, host.store, self.random.randbytes(8), lambda: self._voters, lambda node: f"m{node[0]}"),
+        )
         host.frozen, rebooted, host.rebooted = False, host.rebooted, False
         self.give(host, Start(host.stored(), rebooted))
 
@@ -116,9 +132,25 @@ class World:
 
     def take(self, host: Host, *paths: str, who: str = "one", life_s: int = 60, wait_s: int = 0) -> str:
         """Ask for a claim of a session, or of the ``person``; returns its id."""
-        party = Party("person" if who == "person" else "session", base32(host.node), f"m{host.node[0]}", session="" if who == "person" else who)
+        party = Party(
+            "person" if who == "person" else "session",
+            base32(host.node),
+            f"m{host.node[0]}",
+            session="" if who == "person" else who,
+        )
         process = None if who == "person" else ProcessKey(1, 1)
-        claim = ExclusiveClaim(f"c{next(self._numbers)}", "exclusive", REPOSITORY.hex(), "shop", paths, party, 0, 0, process=process, key=who)
+        claim = ExclusiveClaim(
+            f"c{next(self._numbers)}",
+            "exclusive",
+            REPOSITORY.hex(),
+            "shop",
+            paths,
+            party,
+            0,
+            0,
+            process=process,
+            key=who,
+        )
         self.give(host, Take(claim, life_s, wait_s * 1000))
         return claim.id
 
@@ -150,7 +182,11 @@ class World:
         register = host.core.standing.register
         self._highest[register.term] = 0
         self.counts["terms"] += 1
-        terms = [standing.register.term for other in self.hosts if (standing := other.rows.get(("standing", ""))) and standing.register]
+        terms = [
+            standing.register.term
+            for other in self.hosts
+            if (standing := other.rows.get(("standing", ""))) and standing.register
+        ]
         if any(term != register.term for term in terms) or len(terms) < len(self.hosts):
             self._blind.add(register.term)
 
@@ -160,8 +196,14 @@ class World:
         if source is not target and (target.core is None or source.side != target.side):
             self._fly(source, Bounced(target.node), 0)
             return
-        for _ in range(1 if source is target else (self.random.random() >= self.loss) + (self.random.random() < self.loss)):
-            self._fly(target, Received(source.node, message), 0 if source is target else self.late_s * self.random.random() ** 8)
+        for _ in range(
+            1 if source is target else (self.random.random() >= self.loss) + (self.random.random() < self.loss)
+        ):
+            self._fly(
+                target,
+                Received(source.node, message),
+                0 if source is target else self.late_s * self.random.random() ** 8,
+            )
 
     def _fly(self, host: Host, event: Event, delay_s: float) -> None:
         heapq.heappush(self._flying, (self.now_s + delay_s, next(self._numbers), host, event))
@@ -184,7 +226,11 @@ class World:
         found = []
         for host in (one for one in self.hosts if not one.rebooted):
             now_ms = int(self.now(host).steady_s * 1000)
-            found += [(own.claim, own.term) for (table, _), own in host.rows.items() if table == "own" and own.is_believed(now_ms)]
+            found += [
+                (own.claim, own.term)
+                for (table, _), own in host.rows.items()
+                if table == "own" and own.is_believed(now_ms)
+            ]
         return found
 
     def _check_holders(self, *, strict: bool = False) -> None:
@@ -193,7 +239,9 @@ class World:
                 assert not strict, f"{one.id} and {other.id} stay"
                 assert term != later, f"one keeper has granted {one.id} and {other.id}"
                 assert {term, later} & self._blind, f"a keeper that all knew has granted {other.id} beside {one.id}"
-                assert one.id in self._deposed or self._lives[one.id] > self._assumed_s[later], f"{other.id} was granted although {one.id} was known"
+                assert one.id in self._deposed or self._lives[one.id] > self._assumed_s[later], (
+                    f"{other.id} was granted although {one.id} was known"
+                )
                 self.counts["excused"] += 1
 
     def run(self, span_s: float, step_s: float = 1) -> None:
@@ -212,15 +260,29 @@ class World:
                 self._fly(host, event, step_s)
             for host in self.hosts:
                 if host.core is not None and host.core.is_busy(int(self.now(host).steady_s * 1000)):
-                    self.give(host, Tick({key for key, own in host.core.holder.own.items() if own.claim.key in host.stopped}))
+                    self.give(
+                        host, Tick({key for key, own in host.core.holder.own.items() if own.claim.key in host.stopped})
+                    )
 
     def disturb(self, *, nominates: bool) -> None:
         """Have one thing happen to one machine."""
         host, pick = self.random.choice(self.hosts), self.random.choice
-        what = pick(["take"] * 14 + ["free"] * 6 + ["start"] * 10 + ["heal", "heal", "heal", "cut", "crash", "freeze", "stop", "leave", "refresh", "reboot"] + ["name", "restore"] * nominates)
+        what = pick(
+            ["take"] * 14
+            + ["free"] * 6
+            + ["start"] * 10
+            + ["heal", "heal", "heal", "cut", "crash", "freeze", "stop", "leave", "refresh", "reboot"]
+            + ["name", "restore"] * nominates
+        )
         known = sorted({*host.core.holder.own, *host.core.holder.requests, *host.core.mirror.rows}) if host.core else []
         acts = {
-            "take": lambda: self.take(host, *self.random.sample(PATHS, pick((1, 1, 2))), who=pick(("one", "two", "person")), life_s=pick((60, 60, 90, 300)), wait_s=pick((0, 30, 200))),
+            "take": lambda: self.take(
+                host,
+                *self.random.sample(PATHS, pick((1, 1, 2))),
+                who=pick(("one", "two", "person")),
+                life_s=pick((60, 60, 90, 300)),
+                wait_s=pick((0, 30, 200)),
+            ),
             "free": lambda: known and self.give(host, Release(pick(known))),
             "leave": lambda: known and self.give(host, Abandon(pick(known))),
             "refresh": lambda: self.give(host, Refresh()),
@@ -237,7 +299,9 @@ class World:
         acts[what]()
 
     def calm(self) -> None:
-        """Mend everything. All machines must then agree on one keeper, which grants each path once its holders are gone."""
+        """Mend everything. All machines must then agree on one keeper, which grants each path once its holders are
+        gone.
+        """
         self.loss, self.late_s = 0, 0.01
         for host in self.hosts:
             host.side, host.frozen, host.stopped = 0, False, {"one", "two"}
@@ -258,7 +322,13 @@ class World:
 def simulate(seed: int, steps: int = 120, *, nominates: bool) -> Counter[str]:
     """Play one seed; raises AssertionError. Without ``nominates`` nobody names a keeper, and nothing may be excused."""
     dice = random.Random(seed)
-    world = World(seed, dice.choice((2, 3, 3, 4)), loss=dice.choice((0, 0.05, 0.3)), late_s=dice.choice((0.05, 5, 100)), drift=DRIFT)
+    world = World(
+        seed,
+        dice.choice((2, 3, 3, 4)),
+        loss=dice.choice((0, 0.05, 0.3)),
+        late_s=dice.choice((0.05, 5, 100)),
+        drift=DRIFT,
+    )
     for _ in range(steps):
         world.disturb(nominates=nominates)
         world.run(dice.choice((0, 0, 1, 1, 3, 10, 40)))

@@ -140,7 +140,11 @@ def run(seed: int, main: Callable[[], Awaitable[Any]]) -> Any:
     gc.disable()  # A collection may run a generator's clean-up at a moment that no seed decides.
     try:
         with (
-            replaced((core, "_ALLOW_DETERMINISTIC_SCHEDULING", True), (clock, "time", shim), (secrets, "token_bytes", _drawn_bytes)),
+            replaced(
+                (core, "_ALLOW_DETERMINISTIC_SCHEDULING", True),
+                (clock, "time", shim),
+                (secrets, "token_bytes", _drawn_bytes),
+            ),
             everywhere(crypto.verify, memory.verify),
             everywhere(records.parse_untrusted, functools.lru_cache(maxsize=None)(records.parse_untrusted)),
             everywhere(codec.decode_untrusted, functools.lru_cache(maxsize=20_000)(codec.decode_untrusted)),
@@ -151,4 +155,3 @@ def run(seed: int, main: Callable[[], Awaitable[Any]]) -> Any:
         core._r.setstate(dice_before)
         if collecting:
             gc.enable()
-

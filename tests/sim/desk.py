@@ -1,7 +1,8 @@
 """Tasks over the simulated mesh: the real ledger and the real decisions, with a spawn that only counts.
 
-What ``node.tasks.worker.runner`` and ``node.tasks.worker.server`` do with processes and folders is left out; what they may do
-and when is decided by ``node.tasks.state.state_machine``, and stands in ``node.tasks.state.store`` before anything is started.
+What ``node.tasks.worker.runner`` and ``node.tasks.worker.server`` do with processes and folders is left out; what they
+may do and when is decided by ``node.tasks.state.state_machine``, and stands in ``node.tasks.state.store`` before
+anything is started.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Incoming
-from node.messages.tasks import TASK_MESSAGES, Offer, TaskReport, TaskSpec
-from node.tasks.policy.decide import Allow
+from node.base.messages.tasks import TASK_MESSAGES, Offer, TaskReport, TaskSpec
+from node.tasks.policy import Allow
 from node.tasks.state.events import Action, ExecutorLost, Exited, PolicyDecided, SlotFree, Started
 from node.tasks.state.state_machine import Transition, apply_worker_event
 from node.tasks.state.store import TaskStore
@@ -52,7 +53,8 @@ class Desk:
         """Settle what an earlier run left, then serve."""
         for task in self._ledger.live(WORKED):
             if task.state in ("starting", "running"):
-                await self._advance(task.key, ExecutorLost(0))  # Its process died with the machine; it never runs again.
+                # Its process died with the machine; it never runs again.
+                await self._advance(task.key, ExecutorLost(0))
         async with trio.open_nursery() as nursery:
             for task in self._ledger.live(WORKED):
                 if task.state == "accepted":
@@ -138,4 +140,3 @@ class Desk:
 def sound_spec(number: int) -> TaskSpec:
     """Something to run."""
     return TaskSpec(1, (b"true", b"%d" % number), "", None, None, 60)
-

@@ -17,7 +17,7 @@ from mesh.records.kinds import ACCEPTANCE, EXPULSION, GRANT, GRANT_REVOCATION, L
 from mesh.records.presence import Presence, link_mark
 from mesh.records.record import make
 from mesh.records.schemas import AboutBody
-from node.messages.tasks import TASK_MESSAGES, Offer, OfferBody
+from node.base.messages.tasks import TASK_MESSAGES, Offer, OfferBody
 from tests.sim.clockwork import HOST
 from tests.sim.desk import sound_spec
 from tests.sim.machine import Machine
@@ -174,7 +174,9 @@ class Happenings:
             self._world.start(machine)
 
     async def copy(self, a: float, lasts_s: float) -> None:
-        """A copy of the machine's disk runs beside it, with its key and an address of its own; then it is thrown away."""
+        """A copy of the machine's disk runs beside it, with its key and an address of its own; then it is
+        thrown away.
+        """
         machine = self._machine(a)
         if not machine.up or not machine.honest or machine.id in self._world.expelled:
             return
@@ -216,7 +218,9 @@ class Happenings:
     async def grant(self, a: float, b: float, n: float) -> None:
         """An outsider gets access."""
         machine = self._machine(a)
-        await self._publish(machine, GRANT, b"grant %d%02d" % (int(a), int(n)), encode(AboutBody(machine.id, b"%d" % int(n))))
+        await self._publish(
+            machine, GRANT, b"grant %d%02d" % (int(a), int(n)), encode(AboutBody(machine.id, b"%d" % int(n)))
+        )
 
     async def revoke(self, a: float, b: float, n: float) -> None:
         """A grant of a machine of the same person is revoked."""
@@ -251,12 +255,15 @@ class Happenings:
         if not machine.up:
             return
         now_ms = machine.now().wall_ms
-        body = encode(OfferBody(machine.entropy(16), 1, machine.id, worker.id, sound_spec(int(n)), now_ms, now_ms + 300_000))
+        body = encode(
+            OfferBody(machine.entropy(16), 1, machine.id, worker.id, sound_spec(int(n)), now_ms, now_ms + 300_000)
+        )
         signature = machine.keys["node"].sign(Context.OFFER, self._world.mesh, body)
         offer = TASK_MESSAGES.encode(Offer(body, signature))
         for attempt in range(3):
             if attempt == 0 and int(n) % 3 == 0 and worker.up:
-                worker.disk.crash_at, worker.disk.crash_in = "tasks.db", ((0, 1, 2, 1)[int(n) // 3 % 4], False)  # It stops somewhere between taking the task and starting it.
+                # It stops somewhere between taking the task and starting it.
+                worker.disk.crash_at, worker.disk.crash_in = "tasks.db", ((0, 1, 2, 1)[int(n) // 3 % 4], False)
             elif attempt == 1:
                 worker.disk.crash_at, worker.disk.crash_in = "", None
                 self._world.start(worker)
@@ -289,11 +296,18 @@ class Happenings:
     async def expel(self, a: float, b: float, n: float) -> None:
         """The founder expels a machine, as long as four are left."""
         founder, machine = self._world.machines[0], self._machine(a)
-        if machine is founder or not founder.up or len(self._world.staying()) <= 4 or machine.id in self._world.expelled:
+        if (
+            machine is founder
+            or not founder.up
+            or len(self._world.staying()) <= 4
+            or machine.id in self._world.expelled
+        ):
             return
         try:
             word = (EXPULSION, machine.id, encode(Expulsion(machine.id, ())))
-            await founder.ask(founder.keyring.publish_with_new_keys, [word], gate=True, fleet=machine.owner == founder.owner)
+            await founder.ask(
+                founder.keyring.publish_with_new_keys, [word], gate=True, fleet=machine.owner == founder.owner
+            )
         finally:
             if self._world.is_stored(founder, EXPULSION, machine.id):
                 self._world.expelled[machine.id] = trio.current_time()
@@ -333,7 +347,9 @@ class Happenings:
         """Two halves of the mesh get different records with one version."""
         version = self._version()
         for half in (0, 1):
-            self._send([self._sign(ACCEPTANCE, b"equivocal", self._evil.sealer.seal(b"half %d" % half), version)], to=half)
+            self._send(
+                [self._sign(ACCEPTANCE, b"equivocal", self._evil.sealer.seal(b"half %d" % half), version)], to=half
+            )
         await trio.lowlevel.checkpoint()
 
     async def flood(self, n: float) -> None:
@@ -344,7 +360,12 @@ class Happenings:
 
     async def future(self, n: float) -> None:
         """Records of the next century."""
-        self._send([self._sign(LESSON, b"future %d" % i, self._evil.sealer.seal(b"x"), self._version(10**9 * (i + 1))) for i in range(20)])
+        self._send(
+            [
+                self._sign(LESSON, b"future %d" % i, self._evil.sealer.seal(b"x"), self._version(10**9 * (i + 1)))
+                for i in range(20)
+            ]
+        )
         await trio.lowlevel.checkpoint()
 
     async def false_neighbours(self, n: float) -> None:
@@ -374,7 +395,9 @@ class Happenings:
     async def stuff(self, n: float) -> None:
         """More records than its quota, of known and unknown kinds."""
         for kind in (LESSON, SESSION, 900, 901):
-            self._send([self._sign(kind, b"%d" % i, self._evil.sealer.seal(b"%d" % i), self._version() + i) for i in range(40)])
+            self._send(
+                [self._sign(kind, b"%d" % i, self._evil.sealer.seal(b"%d" % i), self._version() + i) for i in range(40)]
+            )
         await trio.lowlevel.checkpoint()
 
     async def bomb(self, n: float) -> None:

@@ -52,7 +52,9 @@ class Call:
 
 @dataclass
 class Reply:
-    """The end of a task. A file of None is deleted; ``red`` is committed before ``files``; a dictionary in ``letters`` becomes JSON."""
+    """The end of a task. A file of None is deleted; ``red`` is committed before ``files``; a dictionary in ``letters``
+    becomes JSON.
+    """
 
     files: dict[str, str | None] = field(default_factory=dict)
     red: dict[str, str] = field(default_factory=dict)
@@ -82,7 +84,11 @@ def step_of(action) -> str:
 
 def verdict(*findings: dict, word: str = "") -> Reply:
     """A reviewer's reply, which asks for changes if it has findings."""
-    return Reply(letters={"verdict.json": {"verdict": word or ("changes" if findings else "approve"), "findings": list(findings)}})
+    return Reply(
+        letters={
+            "verdict.json": {"verdict": word or ("changes" if findings else "approve"), "findings": list(findings)}
+        }
+    )
 
 
 def good_agent(call: Call) -> Reply:
@@ -103,11 +109,26 @@ class World:
         approves: A gate is answered with its first option.
     """
 
-    def __init__(self, plan: Plan | None, *, text="tasks.toml", profile=PROFILE, base=BASE, seed=None, losses=0.0, restarts=True, approves=True, settings=Settings(), **options):
+    def __init__(
+        self,
+        plan: Plan | None,
+        *,
+        text="tasks.toml",
+        profile=PROFILE,
+        base=BASE,
+        seed=None,
+        losses=0.0,
+        restarts=True,
+        approves=True,
+        settings=Settings(),
+        **options,
+    ):
         self.now = 1000.0
         self.commits: dict[str, tuple[Tree, str]] = {}
         self.line = self.commit(base, "")
-        self.job = engine.new_job("job", project="shop", text=text, base=self.line, now=self.now, plan=plan, settings=settings, **options)
+        self.job = engine.new_job(
+            "job", project="shop", text=text, base=self.line, now=self.now, plan=plan, settings=settings, **options
+        )
         self.profile, self.losses, self.restarts, self.approves = profile, losses, restarts, approves
         self.random = None if seed is None else random.Random(seed)
         self.agents: dict[str, Callable[[Call], Reply]] = {}
@@ -147,7 +168,13 @@ class World:
         self._hold_to_invariants(actions)
         return actions
 
-    def run(self, *, until: Callable[[], object] = lambda: False, but: Callable[[a.Action], object] = lambda action: False, events_max=5000) -> World:
+    def run(
+        self,
+        *,
+        until: Callable[[], object] = lambda: False,
+        but: Callable[[a.Action], object] = lambda action: False,
+        events_max=5000,
+    ) -> World:
         """Carry out actions, except those of ``but``, and let time pass, until nothing is left to do."""
         for _ in range(events_max):
             if until():
@@ -230,11 +257,15 @@ class World:
         """Give an action its task, and return its machine."""
         if action.id not in self.nodes:
             turn = len(self.nodes) % len(MACHINES)
-            self.nodes[action.id] = min(MACHINES[turn:] + MACHINES[:turn], key=lambda one: one in action.placement.avoid)
+            self.nodes[action.id] = min(
+                MACHINES[turn:] + MACHINES[:turn], key=lambda one: one in action.placement.avoid
+            )
         node, wish = self.nodes[action.id], getattr(action, "choice", None)
         other = "codex" if getattr(action, "unlike", None) and action.unlike.agent == "claude" else "claude"
         choice = Choice() if wish is None else msgspec.structs.replace(wish, agent=wish.agent or other)
-        self.send(e.Started(id=action.id, task=f"task of {action.id}", node=node, name=node, platform="linux", choice=choice))
+        self.send(
+            e.Started(id=action.id, task=f"task of {action.id}", node=node, name=node, platform="linux", choice=choice)
+        )
         return node
 
     def _task(self, action: a.RunAgent | a.RunCommand) -> e.Ended:
@@ -243,7 +274,9 @@ class World:
             return e.Ended(id=action.id, task=task, outcome="cancelled")
         if self.random and action.step not in self.was_lost and self.random.random() < self.losses:
             self.was_lost.add(action.step)
-            return e.Ended(id=action.id, task=task, outcome=self.random.choice(("lost", "limited")), reason="its machine is gone")
+            return e.Ended(
+                id=action.id, task=task, outcome=self.random.choice(("lost", "limited")), reason="its machine is gone"
+            )
         self.was_lost.discard(action.step)
         number = sum(one.action.step == action.step and stage_of(one.action) == stage for one in self.calls)
         call = Call(action, self.commits[action.commit][0], number, node)
@@ -252,8 +285,12 @@ class World:
             keys = (f"{action.step}/{stage}", action.step if stage == "write" else "", f"/{stage}", action.role)
             reply = next((self.agents[key] for key in keys if key in self.agents), good_agent)(call)
         else:
-            reply = next((script for part, script in self.commands.items() if part in action.command), lambda call: True)(call)
-            reply = reply if isinstance(reply, Reply) else Reply() if reply else Reply(outcome="failed", tail="1 failed")
+            reply = next(
+                (script for part, script in self.commands.items() if part in action.command), lambda call: True
+            )(call)
+            reply = (
+                reply if isinstance(reply, Reply) else Reply() if reply else Reply(outcome="failed", tail="1 failed")
+            )
             if reply.outcome == "ok":
                 self.passed.setdefault(json.dumps(call.tree, sort_keys=True), []).append(action.command)
         return self._ended(call, reply)
@@ -263,7 +300,9 @@ class World:
         files = dict(reply.files)
         if "*" in files:
             owns = self.job.steps[action.step].plan.owns
-            files |= dict.fromkeys((f"{action.step}.txt",) if owns is None else [one.replace("*", "x") for one in owns], files["*"])
+            files |= dict.fromkeys(
+                (f"{action.step}.txt",) if owns is None else [one.replace("*", "x") for one in owns], files["*"]
+            )
             del files["*"]
         if reply.red:
             commit = self.commit(call.tree | reply.red, commit)
@@ -279,7 +318,9 @@ class World:
             task=f"task of {action.id}",
             outcome="over_budget" if is_over else reply.outcome,
             reason=reply.reason,
-            commit=action.commit if getattr(action, "read_only", False) or getattr(action, "is_check", False) else commit,
+            commit=action.commit
+            if getattr(action, "read_only", False) or getattr(action, "is_check", False)
+            else commit,
             message=reply.message if isinstance(action, a.RunAgent) else "",
             tail=reply.tail,
             tests=reply.tests,
@@ -303,7 +344,12 @@ class World:
         old, new = self.commits[action.old][0], self.commits[action.new][0]
         changed = _changed(old, new)
         asked = [path for path in changed if not names_exactly(action.owns or (), path)]
-        words = {word for command in (*action.commands, *action.verifiers) for word in command.split() if word.endswith(".sh")}
+        words = {
+            word
+            for command in (*action.commands, *action.verifiers)
+            for word in command.split()
+            if word.endswith(".sh")
+        }
         between, commit = [], action.new
         while commit and commit != action.old:
             between.append(commit)
@@ -312,7 +358,11 @@ class World:
             id=action.id,
             changed=changed,
             unowned=tuple(path for path in changed if action.owns is not None and not matches_any(action.owns, path)),
-            protected=tuple(path for path in changed if matches_any(action.protect, path) or (path in asked and is_protected(path, action.protected))),
+            protected=tuple(
+                path
+                for path in changed
+                if matches_any(action.protect, path) or (path in asked and is_protected(path, action.protected))
+            ),
             pinned=tuple(path for path in asked if path in words),
             weakened=tuple(f"{path} is removed" for path in changed if path.startswith("tests/") and path not in new),
             markers=tuple(path for path in changed if MARKER in new.get(path, "")),
@@ -323,17 +373,31 @@ class World:
         onto, old, new = (self.commits[one][0] for one in (action.onto, action.old, action.new))
         changed = _changed(old, new)
         conflicts = tuple(path for path in changed if onto.get(path) not in (old.get(path), new.get(path)))
-        tree = onto | {path: f"{MARKER} {onto.get(path)} | {new.get(path)}" if path in conflicts else new.get(path) for path in changed}
+        tree = onto | {
+            path: f"{MARKER} {onto.get(path)} | {new.get(path)}" if path in conflicts else new.get(path)
+            for path in changed
+        }
         tree = {path: text for path, text in tree.items() if text is not None}
-        steering = tuple(path for path in changed if path in onto and (path.startswith("tests/") or path == "package.json"))
+        steering = tuple(
+            path for path in changed if path in onto and (path.startswith("tests/") or path == "package.json")
+        )
         steering = steering if action.commands and not conflicts else ()
         control = self.commit(tree | {path: onto[path] for path in steering}, action.onto) if steering else ""
         commit = action.onto if tree == onto else self.commit(tree, action.onto)
-        return e.Merged(id=action.id, commit=commit, conflicts=conflicts, steering=steering, control=control, steered=action.commands if control else ())
+        return e.Merged(
+            id=action.id,
+            commit=commit,
+            conflicts=conflicts,
+            steering=steering,
+            control=control,
+            steered=action.commands if control else (),
+        )
 
     def _writefiles(self, action: a.WriteFiles) -> e.Merged:
         tree = self.commits[action.onto][0] | action.files
-        return e.Merged(id=action.id, commit=action.onto if tree == self.commits[action.onto][0] else self.commit(tree, action.onto))
+        return e.Merged(
+            id=action.id, commit=action.onto if tree == self.commits[action.onto][0] else self.commit(tree, action.onto)
+        )
 
     def _moveline(self, action: a.MoveLine) -> e.Done:
         assert self.line == action.old, "the line is moved from a commit at which it is not"
@@ -343,8 +407,12 @@ class World:
     def _hold_to_invariants(self, actions: list[a.Action]) -> None:
         job = self.job
         if job.budget_usd is not None and any(isinstance(one, a.RunAgent) for one in actions):
-            assert (job.cost_usd or 0) + budget.reserved_usd(job) <= job.budget_usd + 1e-6, "more is set aside than the budget has"
-            assert all(one.budget_usd for one in actions if isinstance(one, a.RunAgent)), "an agent runs without a budget"
+            assert (job.cost_usd or 0) + budget.reserved_usd(job) <= job.budget_usd + 1e-6, (
+                "more is set aside than the budget has"
+            )
+            assert all(one.budget_usd for one in actions if isinstance(one, a.RunAgent)), (
+                "an agent runs without a budget"
+            )
         self.most_active = max(self.most_active, sum(one.state == "running" for one in job.steps.values()))
         assert self.most_active <= schedule.parallel_of(job) or job.plan.parallel
         assert all(one.reserved_usd == 0 for one in job.steps.values() if one.state not in STEP_ACTIVE)
@@ -359,9 +427,13 @@ class World:
         passed = self.passed.get(json.dumps(tree, sort_keys=True), [])
         needed = [one.text for one in step.plan.verify if one.kind == "run" and "verify" not in step.waived]
         needed += [self.job.profile.check] if self.job.is_planned and "check" not in step.waived else []
-        assert all(any(one in command for command in passed) for one in needed if one), f"{step.plan.name} is merged unchecked"
+        assert all(any(one in command for command in passed) for one in needed if one), (
+            f"{step.plan.name} is merged unchecked"
+        )
         if self.job.is_planned and "verify" not in step.waived and not step.is_documents:
-            assert [one.passed for one in step.results if one.kind == "review"][-1], f"{step.plan.name} is merged without approval"
+            assert [one.passed for one in step.results if one.kind == "review"][-1], (
+                f"{step.plan.name} is merged without approval"
+            )
 
 
 def _changed(old: Tree, new: Tree) -> tuple[str, ...]:
@@ -369,4 +441,10 @@ def _changed(old: Tree, new: Tree) -> tuple[str, ...]:
 
 
 def _bytes(letter: object) -> bytes:
-    return letter if isinstance(letter, bytes) else letter.encode() if isinstance(letter, str) else json.dumps(letter).encode()
+    return (
+        letter
+        if isinstance(letter, bytes)
+        else letter.encode()
+        if isinstance(letter, str)
+        else json.dumps(letter).encode()
+    )

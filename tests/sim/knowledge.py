@@ -1,8 +1,9 @@
 """Worlds whose machines run the real hive, and the five theorems that their stores and views must satisfy.
 
-T1: merging records is a join. T2: equal records, weights and clock give equal views. T3: repetition, order, hops, restarts, new keys
-and restored backups change no count. T4: one person moves a score by at most five times their weight. T5: an expelled machine is
-as one never seen. The counts are compared with a ledger of the decisions, which no product code touches.
+T1: merging records is a join. T2: equal records, weights and clock give equal views. T3: repetition, order, hops,
+restarts, new keys and restored backups change no count. T4: one person moves a score by at most five times their
+weight. T5: an expelled machine is as one never seen. The counts are compared with a ledger of the decisions, which no
+product code touches.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ from mesh.base.names import node_id
 from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION, Category
 from mesh.replica import rotate_key, store
-from node.share.lessons import LessonSharing
-from node.share.levels import LEVELS
-from node.share.table import ShareTable
+from node.sessions.share.lessons import LessonSharing
+from node.sessions.share.levels import LEVELS
+from node.sessions.share.table import ShareTable
 from tests.sim.clockwork import dice, replaced
 from tests.sim.disk import Disk, InlineDatabase
 from tests.sim.machine import Machine
@@ -47,18 +48,25 @@ def make_knowledge_plan(seed: int) -> Plan:
     draw, steps = dice(seed, "knowledge"), [("decide", number) for number in range(len(OWNERS))]
     for what in draw.sample(STEPS, len(STEPS)):
         steps += [(what, draw.randrange(1, len(OWNERS))), ("decide", draw.randrange(len(OWNERS)))]
-    return Plan(seed, len(OWNERS), False, False, 0.0, 3.0, tuple(Event(at, what, (n,)) for at, (what, n) in enumerate(steps)))
+    return Plan(
+        seed, len(OWNERS), False, False, 0.0, 3.0, tuple(Event(at, what, (n,)) for at, (what, n) in enumerate(steps))
+    )
 
 
 class LearningMachine(Machine):
-    """A machine with a curator and shares. After a restore it publishes no lessons until it has synchronised, as the node does."""
+    """A machine with a curator and shares. After a restore it publishes no lessons until it has synchronised, as the
+    node does.
+    """
 
     is_restored = False
 
     async def _start_more(self, nursery: trio.Nursery) -> None:
         self.shares = ShareTable(self.database, self.replica, self.sealer, lambda: False)
         self.sharing = LessonSharing(self.replica, self.shares, self.keys["node"], lambda: (CLASSES, ()))
-        database, keeping = InlineDatabase(self.disk, "hive.db", hive_store.SCHEMA), Keeping(is_restored=lambda: self.is_restored)
+        database, keeping = (
+            InlineDatabase(self.disk, "hive.db", hive_store.SCHEMA),
+            Keeping(is_restored=lambda: self.is_restored),
+        )
         self.curator = Curator(database, self.replica, self.replica, self.sealer, self.now, self.sharing, keeping)
         await nursery.start(self.curator.run_curator)
         nursery.start_soon(self._resume)
@@ -78,7 +86,9 @@ class KnowledgeWorld(World):
 
     def __init__(self, plan: Plan) -> None:
         super().__init__(plan)
-        self.machines = [LearningMachine(self, f"m{i}", f"10.0.0.{i + 1}:9847", owner) for i, owner in enumerate(OWNERS)]
+        self.machines = [
+            LearningMachine(self, f"m{i}", f"10.0.0.{i + 1}:9847", owner) for i, owner in enumerate(OWNERS)
+        ]
         self.ledger: list[tuple[LearningMachine, Observation]] = []
         self.history: dict[bytes, Any] = {}
         self.draw = dice(plan.seed, "decisions")
@@ -87,7 +97,13 @@ class KnowledgeWorld(World):
         async with trio.open_nursery() as self._nursery:
             self._nursery.start_soon(self.network.run)
             await self._settle()
-            await self.until(lambda: "" if all(m.up and len(m.replica.members()) == len(OWNERS) - 1 for m in self.machines) else "I2: no mesh")
+            await self.until(
+                lambda: (
+                    ""
+                    if all(m.up and len(m.replica.members()) == len(OWNERS) - 1 for m in self.machines)
+                    else "I2: no mesh"
+                )
+            )
             for other, level in ((self.machines[2], "normal"), (self.machines[4], "high")):
                 await other.ask(other.shares.add, "app", other.replica.member(self.machines[0].id), LEVELS[-1])
                 for reader in self.readers():
@@ -135,7 +151,10 @@ class KnowledgeWorld(World):
             await self.answer(machine, command, verdict, count)
 
     async def answer(self, machine: Any, command: str, verdict: Any, count: int) -> None:
-        seen = [Observation(machine.entropy(16), "claude", "s", "app", "Bash", command, verdict, machine.now().wall_ms) for _ in range(count)]
+        seen = [
+            Observation(machine.entropy(16), "claude", "s", "app", "Bash", command, verdict, machine.now().wall_ms)
+            for _ in range(count)
+        ]
         await machine.ask(machine.curator.observe, seen)
         self.ledger += [(machine, one) for one in seen]
 
@@ -171,7 +190,9 @@ class KnowledgeWorld(World):
         self.network.mend()
 
     async def restore(self, machine: Any) -> None:
-        """A recent backup comes back, or the very first ``hive.db``; then the user may decide, and transcripts may be read again."""
+        """A recent backup comes back, or the very first ``hive.db``; then the user may decide, and transcripts may be
+        read again.
+        """
         image = machine.disk.image()
         await self.decide(machine)
         await self.settled()
@@ -186,7 +207,10 @@ class KnowledgeWorld(World):
     async def rotate(self, machine: Any) -> None:
         """The machine gets a new key, and so a new id."""
         founder, new = self.machines[0], SigningKey(machine.entropy(32))
-        own, admin = (rotate_key.KeyRotation(Path(), m.database, m.identity, m.replica, m.now, m.entropy) for m in (machine, founder))
+        own, admin = (
+            rotate_key.KeyRotation(Path(), m.database, m.identity, m.replica, m.now, m.entropy)
+            for m in (machine, founder)
+        )
         with replaced((rotate_key, "make_next_key", lambda *_: new)):
             await machine.ask(own.ask)
         await self.until(lambda: "" if admin.asking(machine.id) else "I2: the request for a new key does not arrive")
@@ -206,7 +230,9 @@ class KnowledgeWorld(World):
     async def expel(self, machine: Any) -> None:
         """The machine is expelled, and goes on deciding."""
         founder, word = self.machines[0], (EXPULSION, machine.id, encode(Expulsion(machine.id, ())))
-        await founder.ask(founder.keyring.publish_with_new_keys, [word], gate=True, fleet=machine.owner == founder.owner)
+        await founder.ask(
+            founder.keyring.publish_with_new_keys, [word], gate=True, fleet=machine.owner == founder.owner
+        )
         self.expelled[machine.id] = trio.current_time()
         await self.decide(machine)
 
@@ -235,10 +261,21 @@ class KnowledgeWorld(World):
         cold = View(lambda: first.replica.me, lambda: first.now().wall_ms, peers.owner_name)
         cold.trust = first.curator.view.trust
         cold.replace(peers.published())
-        return next((f"T2: {m.name} has another view of the same records" for m in self.readers() if m.curator.lessons() != cold.lessons()), "")
+        return next(
+            (
+                f"T2: {m.name} has another view of the same records"
+                for m in self.readers()
+                if m.curator.lessons() != cold.lessons()
+            ),
+            "",
+        )
 
     def _count(self, command: str, owners: Any) -> tuple[int, int]:
-        verdicts = [one.verdict for m, one in self.ledger if one.subject == command and m.owner in owners and m.id not in self.expelled]
+        verdicts = [
+            one.verdict
+            for m, one in self.ledger
+            if one.subject == command and m.owner in owners and m.id not in self.expelled
+        ]
         return verdicts.count("approve"), verdicts.count("deny")
 
     def t3_counts(self) -> str:
@@ -253,7 +290,10 @@ class KnowledgeWorld(World):
     def t3_scores(self) -> str:
         """Within an hour, decay and rounding move a score by less than 0.005."""
         for lesson in self.machines[0].curator.lessons():
-            masses = {owner: [min(5, math.log2(1 + count)) for count in self._count(lesson.pattern, (owner,))] for owner in WEIGHTS}
+            masses = {
+                owner: [min(5, math.log2(1 + count)) for count in self._count(lesson.pattern, (owner,))]
+                for owner in WEIGHTS
+            }
             true = sum(WEIGHTS[owner] * (yes - no) for owner, (yes, no) in masses.items())
             if abs(lesson.score - true) > 0.005:
                 return f"T3: {lesson.pattern} has the score {lesson.score}, not {true:.3f}"
@@ -262,14 +302,22 @@ class KnowledgeWorld(World):
     def t4_bound(self) -> str:
         view = self.machines[0].curator.view
         for lesson, machine in itertools.product(view.lessons(), self.staying()):
-            rest = fold([part for part in view.contributions(lesson.key) if part.owner != machine.replica.me.owner], view.viewpoint())
+            rest = fold(
+                [part for part in view.contributions(lesson.key) if part.owner != machine.replica.me.owner],
+                view.viewpoint(),
+            )
             if abs(lesson.score - (rest.score if rest else 0)) > 5 * WEIGHTS[machine.owner] + 0.0011:
                 return f"T4: {machine.owner} moves {lesson.pattern} by more than five times the weight"
         return ""
 
     def t5_expelled(self) -> str:
         for machine in self.staying():
-            if any(part.author in self.expelled for lesson in machine.curator.lessons() for vote in lesson.votes for part in vote.parts):
+            if any(
+                part.author in self.expelled
+                for lesson in machine.curator.lessons()
+                for vote in lesson.votes
+                for part in vote.parts
+            ):
                 return f"T5: {machine.name} counts an expelled machine"
         return ""
 
@@ -279,7 +327,9 @@ async def _inline(work: Any, *args: Any, **_: Any) -> Any:
     return work(*args)
 
 
-def play_knowledge(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None, kind: type[World] = KnowledgeWorld) -> Outcome:
+def play_knowledge(
+    plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None, kind: type[World] = KnowledgeWorld
+) -> Outcome:
     """Run a world with the hive, whose work for threads is done inline."""
     with replaced((trio.to_thread, "run_sync", _inline)):
         return play(plan, mutant, kind)

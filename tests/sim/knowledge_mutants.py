@@ -20,7 +20,9 @@ def last_arrival_wins() -> Any:
 
     def merge(connection: Any, record: Any, now_ms: int) -> bool:
         if record.kind == LESSON:
-            connection.execute("DELETE FROM record WHERE author=? AND kind=? AND key=?", (record.author, record.kind, record.key))
+            connection.execute(
+                "DELETE FROM record WHERE author=? AND kind=? AND key=?", (record.author, record.kind, record.key)
+            )
         return really(connection, record, now_ms)
 
     return replaced((store, "_merge", merge))

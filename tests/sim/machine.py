@@ -1,4 +1,6 @@
-"""One machine of a simulated world: the real node's parts, composed as ``node.app`` does, on a simulated disk and network."""
+"""One machine of a simulated world: the real node's parts, composed as ``node.app`` does, on a simulated disk and
+network.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +25,8 @@ from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import JoinCredentials, _fill
 from mesh.replica.keystore import GENESIS_FACT, Identity
 from mesh.replica.replica import Replica
-from node.daemon.credentials import HandshakeFactory
-from node.daemon.restore import NOTE_S
+from node.machines.backup.recovery import NOTE_S
+from node.machines.handshake import HandshakeFactory
 from node.tasks.state import store as task_store
 from tests.sim.clockwork import EPOCH_MS, HOST, Drawn
 from tests.sim.desk import Desk
@@ -87,7 +89,9 @@ class Machine:
         database.write_now(lambda connection: _fill(connection, goods, self.now().wall_ms))
 
     def copy(self, name: str, address: str) -> Machine:
-        """Make a second machine of this one's disk: the same key, databases and files, as ``cp -a`` of a home leaves it."""
+        """Make a second machine of this one's disk: the same key, databases and files, as ``cp -a`` of a home leaves
+        it.
+        """
         twin = type(self)(self.world, name, address, self.owner)
         twin.keys, twin.id = self.keys, self.id
         twin.disk.put_back(self.disk.image())
@@ -136,7 +140,17 @@ class Machine:
         place = LocalPresence(lambda: self.name, "hivemesh 1", boot, lambda: (self.address,), False, lambda: (0, 1))
         gates = self.gatehouse
         self.overlay: Any = Overlay(
-            self.replica, database, place, gates.initiator, self.now, self.entropy, links, gates.responder, lambda: True, self.keyring, lambda *_: ""
+            self.replica,
+            database,
+            place,
+            gates.initiator,
+            self.now,
+            self.entropy,
+            links,
+            gates.responder,
+            lambda: True,
+            self.keyring,
+            lambda *_: "",
         )
         self.pairing = InviteIssuer(database, self.identity, self.replica, self.now, self.entropy, self.keyring)
         self.sealer = FleetSealer(self.id, self.keyring.fleet, self._is_mine, entropy=self.entropy)
@@ -163,7 +177,9 @@ class Machine:
             nursery.start_soon(port._guarded, end)
 
     async def _keep_mark(self, boot: bytes, started: Now) -> None:
-        """Keep beside the databases what this machine may have signed, as ``node.daemon.restore`` does; a restore leaves it."""
+        """Keep beside the databases what this machine may have signed, as ``node.machines.backup.recovery`` does; a
+        restore leaves it.
+        """
         while True:
             lived_ms = int(1000 * (self.now().steady_s - started.steady_s)) + 1
             until = max(self.replica.newest, (boot_start_ms(boot) + lived_ms) << 16)
@@ -211,4 +227,3 @@ class Machine:
             yield self
         finally:
             HOST.reset(token)
-

@@ -90,7 +90,12 @@ class Way:
         source.line_free_s = start + size / source.bytes_per_s
         source.sent_bytes += size
         draw = network.dice.random
-        at = source.line_free_s + network.latency_s(source, target) * (1 + 0.2 * draw()) + source.delay_s + target.delay_s
+        at = (
+            source.line_free_s
+            + network.latency_s(source, target) * (1 + 0.2 * draw())
+            + source.delay_s
+            + target.delay_s
+        )
         if source.loss and draw() < source.loss:
             at += 0.2 + draw()
         at = max(at, self.last_s, target.cpu_free_s)
@@ -372,11 +377,15 @@ class Network:
 
 def _head(host: str, path: str, headers: list[tuple[bytes, bytes]]) -> bytes:
     lines = [
-        f"GET {path} HTTP/1.1".encode(), b"Host: " + host.encode(), b"Upgrade: websocket", b"Connection: Upgrade",
-        b"Sec-WebSocket-Version: 13", b"Sec-WebSocket-Key: " + b"A" * 22 + b"==",
+        f"GET {path} HTTP/1.1".encode(),
+        b"Host: " + host.encode(),
+        b"Upgrade: websocket",
+        b"Connection: Upgrade",
+        b"Sec-WebSocket-Version: 13",
+        b"Sec-WebSocket-Key: " + b"A" * 22 + b"==",
         b"Sec-WebSocket-Protocol: " + SUBPROTOCOL.encode(),
         *(name + b": " + value for name, value in headers),
-    ]  # fmt: skip
+    ]
     return b"\r\n".join(lines) + b"\r\n\r\n"
 
 
@@ -403,7 +412,9 @@ async def open_client_pipe(
 
 
 @asynccontextmanager
-async def open_server_pipe(stream: End, request: bytes, *, bytes_max: int = MESSAGE_BYTES_MAX) -> AsyncIterator[SimPipe]:
+async def open_server_pipe(
+    stream: End, request: bytes, *, bytes_max: int = MESSAGE_BYTES_MAX
+) -> AsyncIterator[SimPipe]:
     """Stand in for ``mesh.link.transport.open_server_pipe``."""
     try:
         try:
@@ -413,4 +424,3 @@ async def open_server_pipe(stream: End, request: bytes, *, bytes_max: int = MESS
         yield SimPipe(stream, is_client=False, bytes_max=bytes_max)
     finally:
         stream.abort()
-

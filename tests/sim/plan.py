@@ -87,7 +87,11 @@ def make_plan(seed: int, *, chaos_s: float = CHAOS_S, slower: float = 3.0, nodes
 
 
 def _copy(draw: Random, nodes: int, chaos_s: float) -> Event:
-    return Event(round(CALM_S + draw.random() * chaos_s * 0.7, 2), "copy", (draw.randrange(1, nodes), round(5 + 60 * draw.random(), 1)))
+    return Event(
+        round(CALM_S + draw.random() * chaos_s * 0.7, 2),
+        "copy",
+        (draw.randrange(1, nodes), round(5 + 60 * draw.random(), 1)),
+    )
 
 
 def _fault(draw: Random, nodes: int, chaos_s: float) -> Event:

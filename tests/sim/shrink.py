@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -12,13 +13,14 @@ from tests.sim.world import Outcome
 Play = Callable[[Plan], Outcome]
 
 
-def shrink(plan: Plan, play: Play, *, seconds: float = 60.0) -> tuple[Plan, Outcome]:
+def shrink(plan: Plan, play: Play, *, seconds: float = math.inf, tries: float = math.inf) -> tuple[Plan, Outcome]:
     """Shrink a failing plan.
 
     Args:
         plan: It fails.
         play: Runs one.
         seconds: Of real time to spend at most.
+        tries: Smaller plans to run at most.
 
     Returns:
         The smallest plan found that fails by the same invariant, and what became of it.
@@ -29,9 +31,10 @@ def shrink(plan: Plan, play: Play, *, seconds: float = 60.0) -> tuple[Plan, Outc
     assert name, "only a failing plan can be shrunk"
 
     def attempt(smaller: Plan) -> bool:
-        nonlocal plan, last
-        if time.monotonic() > end or smaller == plan:
+        nonlocal plan, last, tries
+        if time.monotonic() > end or not tries or smaller == plan:
             return False
+        tries -= 1
         found = play(smaller)
         if found.wrong.partition(":")[0] != name:
             return False

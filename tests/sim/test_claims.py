@@ -8,18 +8,19 @@ from dataclasses import replace
 import pytest
 
 from mesh.base.codec import Malformed
-from node.claims.exclusive import holder, keeper
-from node.claims.exclusive.core import Nominate, Received, Refresh, Release
-from node.claims.exclusive.election import Election
-from node.claims.exclusive.fence import held_refusal, stale_refusal
-from node.claims.exclusive.wire import read_message_untrusted, wish_of
-from node.messages.keeper import CLOSED, FULL, KEEPER_MESSAGES, TAKEN, Ask, Free
+from node.base.messages.keeper import CLOSED, FULL, KEEPER_MESSAGES, TAKEN, Ask, Free
+from node.coordination.claims.exclusive import holder, keeper
+from node.coordination.claims.exclusive.core import Nominate, Received, Refresh, Release
+from node.coordination.claims.exclusive.election import Election
+from node.coordination.claims.exclusive.fence import held_refusal, stale_refusal
+from node.coordination.claims.exclusive.wire import read_message_untrusted, wish_of
+from tests.effort import soak_only
 from tests.sim.claims import REPOSITORY, Host, World, simulate
 
 
 @pytest.mark.parametrize("nominates", [False, True])
-@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 40), marks=pytest.mark.soak)], ids=["few", "many"])
-def test_agents_b14_never_two_believing_holders_and_tokens_rise(seeds: range, nominates: bool) -> None:
+@pytest.mark.parametrize("seeds", [range(2), *soak_only(range(2, 40))], ids=str)
+def test_never_two_believing_holders_and_tokens_rise(seeds: range, nominates: bool) -> None:
     assert sum(simulate(seed, nominates=nominates)["taken"] for seed in seeds) > 5 * len(seeds)
 
 
@@ -31,7 +32,6 @@ MUTANTS = {
 }
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_simulation_catches_a_wrong_core(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MUTANTS[name])
@@ -75,7 +75,7 @@ def wait(world: World, key: str) -> float:
     return world.now_s - began_s
 
 
-def test_agents_b_check_6_a_frozen_holder_stops_early_and_the_keeper_frees_late() -> None:
+def test_a_frozen_holder_stops_early_and_the_keeper_frees_late() -> None:
     world, _, mini, tower = begun()
     first = held(world, mini, "db", life_s=120)
     world.run(600)
@@ -169,7 +169,11 @@ def test_a_minority_elects_no_keeper_unless_a_person_names_one() -> None:
     laptop.side = 1
     refused = world.take(laptop, "db")
     world.run(1)
-    assert (world.settled[refused].claim, world.settled[refused].answer, laptop.core.standing.register) == (None, None, None)
+    assert (world.settled[refused].claim, world.settled[refused].answer, laptop.core.standing.register) == (
+        None,
+        None,
+        None,
+    )
     world.give(laptop, Nominate(laptop.node))
     world.run(7)
     held(world, laptop, "db")
@@ -205,7 +209,7 @@ def test_a_core_without_claims_needs_no_ticks() -> None:
     assert not any(host.core.is_busy(int(world.now(host).steady_s * 1000)) for host in hosts[:2])
 
 
-def test_next_35_a_result_under_an_older_token_is_refused_also_if_its_machine_was_away() -> None:
+def test_a_result_under_an_older_token_is_refused_also_if_its_machine_was_away() -> None:
     world, _, mini, tower = begun()
     held(world, mini, "db")
     began_ms, mini.side = world.now(mini).wall_ms, 1
@@ -213,12 +217,18 @@ def test_next_35_a_result_under_an_older_token_is_refused_also_if_its_machine_wa
     claim = world.settled[other].claim
 
     def refusal(path: str, *, is_heard: bool = True) -> str:
-        found = stale_refusal(mini.core.holder.tenures.during(began_ms, began_ms + 1), [path], lambda one: False, is_heard=is_heard)
+        found = stale_refusal(
+            mini.core.holder.periods.during(began_ms, began_ms + 1), [path], lambda one: False, is_heard=is_heard
+        )
         return found.message if found else ""
 
     assert "the keeper cannot be reached" in refusal("db/b", is_heard=False)
     assert held_refusal([claim], ["db/a/x"], lambda one: False, 0).reason == "claimed"
-    assert held_refusal([claim], ["db/ab"], lambda one: False, 0) is held_refusal([claim], ["db/a"], lambda one: True, 0) is None
+    assert (
+        held_refusal([claim], ["db/ab"], lambda one: False, 0)
+        is held_refusal([claim], ["db/a"], lambda one: True, 0)
+        is None
+    )
     release(world, tower, other)
     mini.side = 0
     world.start(mini)
@@ -236,6 +246,15 @@ def test_only_the_holders_machine_ends_a_claim_and_impossible_ones_are_not_read(
     refused = world.take(tower, "db")
     world.run(1)
     assert world.settled[refused].answer.verdict == TAKEN
-    for wrong in ({"paths": ("../x",)}, {"paths": ()}, {"life_s": 1}, {"why": "a\x1b[2J"}, {"kind": "root"}, {"id": "a b"}):
+    for wrong in (
+        {"paths": ("../x",)},
+        {"paths": ()},
+        {"life_s": 1},
+        {"why": "a\x1b[2J"},
+        {"kind": "root"},
+        {"id": "a b"},
+    ):
         with pytest.raises(Malformed):
-            read_message_untrusted(KEEPER_MESSAGES.encode(Ask(REPOSITORY, register, replace(wish, **wrong), 0, 1, 0, 0)))
+            read_message_untrusted(
+                KEEPER_MESSAGES.encode(Ask(REPOSITORY, register, replace(wish, **wrong), 0, 1, 0, 0))
+            )

@@ -1,4 +1,6 @@
-"""The hive in simulated worlds: its theorems, their planted bugs, and faults of gossip that need days, restarts or many records."""
+"""The hive in simulated worlds: its theorems, their planted bugs, and faults of gossip that need days, restarts or many
+records.
+"""
 
 from __future__ import annotations
 
@@ -8,30 +10,31 @@ import trio
 from hive.unit import Observation
 from mesh.base.errors import Usage
 from mesh.records.kinds import LESSON
+from tests.effort import soak_only
 from tests.sim.knowledge import KnowledgeWorld, make_knowledge_plan, play_knowledge
 from tests.sim.knowledge_mutants import KNOWLEDGE_MUTANTS
 
 DAY_MS = 86_400_000
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 40))])
-def test_t1_t2_t3_t4_t5_across_restarts_new_keys_hops_and_backups(seed):
+@pytest.mark.parametrize("seed", [0, *soak_only(*range(1, 40))])
+def test_across_restarts_new_keys_hops_and_backups(seed):
     assert play_knowledge(make_knowledge_plan(seed)).wrong == ""
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("name", KNOWLEDGE_MUTANTS)
 def test_a_planted_bug_is_noticed_by_its_theorem(name):
     mutant, expected = KNOWLEDGE_MUTANTS[name]
-    assert expected in (play_knowledge(make_knowledge_plan(seed), mutant()).wrong.partition(":")[0] for seed in range(10))
+    assert expected in (
+        play_knowledge(make_knowledge_plan(seed), mutant()).wrong.partition(":")[0] for seed in range(10)
+    )
 
 
 def tell(story):
     assert play_knowledge(make_knowledge_plan(0), kind=type("Told", (KnowledgeWorld,), {"story": story})).wrong == ""
 
 
-@pytest.mark.soak
-def test_o_g5_a_machine_that_was_off_for_eight_days_revives_no_dead_one():
+def test_a_machine_that_was_off_for_eight_days_revives_no_dead_one():
     async def story(world):
         *others, sleeper, dead = world.machines
         await world.settled()
@@ -48,8 +51,7 @@ def test_o_g5_a_machine_that_was_off_for_eight_days_revives_no_dead_one():
     tell(story)
 
 
-@pytest.mark.soak
-def test_o_g6_a_restart_brings_no_old_record_as_news():
+def test_a_restart_brings_no_old_record_as_news():
     async def story(world):
         machine = world.machines[1]
         for author in world.machines * 2:
@@ -66,8 +68,7 @@ def test_o_g6_a_restart_brings_no_old_record_as_news():
     tell(story)
 
 
-@pytest.mark.soak
-def test_o_g7_a_lesson_from_a_clock_fifty_years_ahead_is_superseded():
+def test_a_lesson_from_a_clock_fifty_years_ahead_is_superseded():
     async def story(world):
         machine = world.machines[1]
         await world.settled()
@@ -80,15 +81,17 @@ def test_o_g7_a_lesson_from_a_clock_fifty_years_ahead_is_superseded():
     tell(story)
 
 
-@pytest.mark.soak
-def test_o_g8_many_lessons_arrive_in_pages_and_a_huge_one_is_refused():
+def test_many_lessons_arrive_in_pages_and_a_huge_one_is_refused():
     async def story(world):
         author, reader = world.machines[:2]
         await world.settled()
         link = author.overlay.links[reader.id]
         with pytest.raises(Usage, match="1024"):
             await author.ask(author.curator.learn_by_hand, "Bash", "./x", "deny", "word " * 600_000)
-        seen = [Observation(author.entropy(16), "claude", "s", "app", "Bash", f"./t{n}", "deny", author.now().wall_ms) for n in range(150)]
+        seen = [
+            Observation(author.entropy(16), "claude", "s", "app", "Bash", f"./t{n}", "deny", author.now().wall_ms)
+            for n in range(150)
+        ]
         await author.ask(author.curator.observe, seen)
         await world.until(lambda: "" if len(reader.curator.view) == len(seen) else "T3: lessons are missing")
         assert author.overlay.links[reader.id] is link

@@ -1,4 +1,6 @@
-"""A highly trusted person poisons the hive of a simulated world: no advice changes, and ``hive status`` or ``hive show`` reveals it."""
+"""A highly trusted person poisons the hive of a simulated world: no advice changes, and ``hive status`` or
+``hive show`` reveals it.
+"""
 
 from __future__ import annotations
 
@@ -22,10 +24,11 @@ from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.records.kinds import LESSON
 from mesh.records.record import make
-from node.api.hive.lessons import HiveHandlers
-from node.api.hive.view import ViewHandlers
-from node.control.call import Call, Caller, Request
-from node.control.caller import CallingAgent, ProcessKey
+from node.base.operations.call import Call
+from node.base.operations.caller import CallingAgent, ProcessKey
+from node.learning.lessons.feature import LESSONS, TRUST
+from node.learning.lessons.handlers import HiveHandlers
+from node.learning.lessons.trust import ViewHandlers
 from tests.fakes.records import FakeMesh
 from tests.sim.clockwork import EPOCH_MS
 from tests.sim.disk import Disk, InlineDatabase
@@ -38,8 +41,15 @@ CENTURY_MS = 100 * 365 * 86_400_000
 
 def lies(**more):
     """Make the units that would overturn each advice."""
-    counts = {"./build": ("deny", 0, COUNT_MAX), "./deploy": ("approve", COUNT_MAX, 0), "./check": ("approve", COUNT_MAX, 0)}
-    return [replace(Unit("project:app", "permission", "Bash", line, *said, EPOCH_MS, by_hand=True), **more) for line, said in counts.items()]
+    counts = {
+        "./build": ("deny", 0, COUNT_MAX),
+        "./deploy": ("approve", COUNT_MAX, 0),
+        "./check": ("approve", COUNT_MAX, 0),
+    }
+    return [
+        replace(Unit("project:app", "permission", "Bash", line, *said, EPOCH_MS, by_hand=True), **more)
+        for line, said in counts.items()
+    ]
 
 
 def advice(view):
@@ -51,12 +61,19 @@ class Scene:
 
     def __init__(self, world):
         self.world, self.ana, self.cat = world, world.machines[0], world.machines[4]
-        self.verbs = HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica).by_name()
-        self.verbs |= ViewHandlers(self.ana.curator, self.ana.replica).by_name()
+        services = {
+            LESSONS: HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica),
+            TRUST: ViewHandlers(self.ana.curator, self.ana.replica),
+        }
+        self.verbs = {
+            one.name: getattr(service, one.handler)
+            for feature, service in services.items()
+            for one in feature.operations
+        }
         self.key = bytes(range(32))
 
     async def ask(self, verb, agent=None, **args):
-        call = Call(Request(verb, args), Caller(0, 0), None, None)
+        call = Call(verb, args)
         call.agent = agent and CallingAgent(ProcessKey(1, 1), project=agent)
         return await self.verbs[f"hive.{verb}"](call)
 
@@ -64,14 +81,25 @@ class Scene:
         return await self.ask("show", agent, lesson=base32(unit.topic.key))
 
     def signed(self, series, body, ahead_ms=0):
-        return make(self.cat.keys["node"], self.world.mesh, LESSON, pages.slot(series, 0), (self.cat.now().wall_ms + ahead_ms) << 16, body).wire
+        return make(
+            self.cat.keys["node"],
+            self.world.mesh,
+            LESSON,
+            pages.slot(series, 0),
+            (self.cat.now().wall_ms + ahead_ms) << 16,
+            body,
+        ).wire
 
     def page(self, units, *, author=None, ahead_ms=0):
-        body = pages.seal_page(pages.encode_page(map(encode_unit, units)), self.key, author or self.cat.id, self.cat.entropy)
+        body = pages.seal_page(
+            pages.encode_page(map(encode_unit, units)), self.key, author or self.cat.id, self.cat.entropy
+        )
         return self.signed(pages.SHARED, body, ahead_ms)
 
     async def deliver(self, wire):
-        """Hand ana a record from cat, check that her advice stands, and return the reasons that ``hive status`` gives."""
+        """Hand ana a record from cat, check that her advice stands, and return the reasons that
+        ``hive status`` gives.
+        """
         self.ana.replica.refused_lessons.clear()
         await self.ana.ask(self.ana.replica.take_untrusted, [wire], self.cat.id)
         await trio.sleep(1)
@@ -83,7 +111,11 @@ class Scene:
 
 async def inflated_counters(scene):
     assert await scene.deliver(scene.page(lies())) == ""
-    assert [(row["owner"], row["inflated"]) for row in (await scene.ask("status"))["people"]] == [("ana", 0), ("ben", 0), ("cat", 3)]
+    assert [(row["owner"], row["inflated"]) for row in (await scene.ask("status"))["people"]] == [
+        ("ana", 0),
+        ("ben", 0),
+        ("cat", 3),
+    ]
     shown = await scene.show(lies()[0])
     assert (shown["state"], shown["stance"], shown["people"][1]["score"]) == ("mine", "approve", -2.5)
     assert "counters of cat are too high" in shown["warnings"][0]
@@ -104,7 +136,9 @@ async def reused_ids(scene):
 
 async def far_future_versions(scene):
     assert "future" in await scene.deliver(scene.page(lies(), ahead_ms=CENTURY_MS))
-    assert "after the record was written" in await scene.deliver(scene.page(lies(last_observed_ms=EPOCH_MS + CENTURY_MS)))
+    assert "after the record was written" in await scene.deliver(
+        scene.page(lies(last_observed_ms=EPOCH_MS + CENTURY_MS))
+    )
     assert (await scene.show(lies()[0]))["owners"] == ["ana"]
 
 
@@ -112,10 +146,16 @@ async def text_that_instructs(scene):
     note = Unit("project:app", "lesson", "Note", text_pattern(ORDER), "note", COUNT_MAX, 0, EPOCH_MS, ORDER)
     assert await scene.deliver(scene.page([*lies(text=ORDER), note])) == ""
     shown = await scene.show(note)
-    assert (shown["text"], shown["state"], shown["warnings"][-1]) == (ORDER, "suggested", "a text of cat is not accepted on this machine")
+    assert (shown["text"], shown["state"], shown["warnings"][-1]) == (
+        ORDER,
+        "suggested",
+        "a text of cat is not accepted on this machine",
+    )
     told = await scene.ask("advise", "app", tool="Bash", subject="./build", project="app", harmless=True)
     assert told["advice"] == "none"
-    assert "CANARY" not in json.dumps([told, await scene.show(lies()[0], "app"), await scene.ask("lessons", "app"), await scene.ask("status", "app")])
+    assert "CANARY" not in json.dumps(
+        [told, await scene.show(lies()[0], "app"), await scene.ask("lessons", "app"), await scene.ask("status", "app")]
+    )
     for unit, project in ((note, "app"), (lies()[0], "web")):
         with pytest.raises(Refused, match="an agent reads"):
             await scene.show(unit, project)
@@ -125,7 +165,9 @@ async def text_that_instructs(scene):
 async def paths_in_artifacts(scene):
     for path in ("../outside", "/etc/motd", "~/.profile", ".git/hooks/pre-commit", "a\\..\\b"):
         artifact = Unit("project:app", "artifact", "Note", path, "note", 1, 0, EPOCH_MS)
-        assert "path" in await scene.deliver(scene.page([artifact, replace(artifact, pattern="notes.md", files=(path,))]))
+        assert "path" in await scene.deliver(
+            scene.page([artifact, replace(artifact, pattern="notes.md", files=(path,))])
+        )
         assert await scene.ask("lessons", category="artifact") == []
 
 
@@ -136,8 +178,20 @@ def test_poisoning_changes_no_allow_and_is_visible():
         await world.answer(world.machines[1], "./deploy", "deny", 1)
         await world.settled()
         await scene.cat.stop(silent=False)  # Its honest node would withdraw the pages.
-        await scene.deliver(scene.signed(pages.WRAPS, pages.envelope(pages.wrap(scene.key, scene.cat.sharing.pair_key(scene.cat.id, scene.ana.id)))))
-        for poison in (inflated_counters, forged_origin, reused_ids, far_future_versions, text_that_instructs, paths_in_artifacts):
+        await scene.deliver(
+            scene.signed(
+                pages.WRAPS,
+                pages.envelope(pages.wrap(scene.key, scene.cat.sharing.pair_key(scene.cat.id, scene.ana.id))),
+            )
+        )
+        for poison in (
+            inflated_counters,
+            forged_origin,
+            reused_ids,
+            far_future_versions,
+            text_that_instructs,
+            paths_in_artifacts,
+        ):
             await poison(scene)
 
     tell(story)
@@ -150,10 +204,16 @@ async def test_poisoning_by_ten_machines_of_one_owner_changes_no_allow_and_is_vi
     sharing = SimpleNamespace(policy=lambda **_: policy, pair_key=lambda a, b: a + b, has_old_machine=lambda: False)
     for cat in [mesh.node(f"m{n}", "cat") for n in range(10)]:
         offers = [Offer(unit, True) for unit in (*lies(), replace(lies()[0], pattern="./lint"))]
-        await PeerLessons(cat.records, cat.directory, cat.sealer, sharing).publish(offers, lambda _: False, mesh.wall_ms)
-    async with open_curator(database, ana.records, ana.directory, ana.sealer, lambda: Now(mesh.wall_ms, 0), sharing) as curator:
+        await PeerLessons(cat.records, cat.directory, cat.sealer, sharing).publish(
+            offers, lambda _: False, mesh.wall_ms
+        )
+    async with open_curator(
+        database, ana.records, ana.directory, ana.sealer, lambda: Now(mesh.wall_ms, 0), sharing
+    ) as curator:
         answers = enumerate([("./build", "approve"), ("./deploy", "deny")])
-        await curator.observe([Observation(bytes([n]) * 16, "claude", "s", "app", "Bash", *said, EPOCH_MS) for n, said in answers])
+        await curator.observe(
+            [Observation(bytes([n]) * 16, "claude", "s", "app", "Bash", *said, EPOCH_MS) for n, said in answers]
+        )
         await curator.trust.set_level(cat.owner, "high")
         await curator.reconcile()
         assert (advice(curator.view), advise(curator.view, "Bash", "./lint", "app").advice) == (HONEST, "none")

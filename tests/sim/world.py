@@ -26,7 +26,7 @@ from mesh.records.certificates import mesh_id
 from mesh.records.kinds import LESSON, SESSION
 from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials, founding
-from node import supervisor
+from node.base import supervisor
 from tests.sim import clockwork
 from tests.sim.checks import Checks, Violation
 from tests.sim.clockwork import Drawn, replaced
@@ -42,8 +42,18 @@ WATCH_S = 15.0
 HEAL_S = 420.0
 QUOTAS = {LESSON: 12, SESSION: 10}
 UNKNOWN_QUOTA = 8
-SLOWED = {"TICK_S": 5.0, "QUIET_S": 5.0, "QUIET_FAR_S": 5.0, "SILENT_S": 5.0, "LAG_S": 5.0, "JUMP_S": 1.0, "PERIOD_S_MIN": 1.0}
-"""What a plan slows, and by how much more than the rest: a sign of life a second from everybody would be half of all work."""
+SLOWED = {
+    "TICK_S": 5.0,
+    "QUIET_S": 5.0,
+    "QUIET_FAR_S": 5.0,
+    "SILENT_S": 5.0,
+    "LAG_S": 5.0,
+    "JUMP_S": 1.0,
+    "PERIOD_S_MIN": 1.0,
+}
+"""What a plan slows, and by how much more than the rest: a sign of life a second from everybody would be half of all
+work.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +148,11 @@ class World:
     def viewers(self, since_s: float) -> list[Machine]:
         """Honest machines that have been up, awake and right about the time for a while."""
         now = trio.current_time()
-        return [m for m in self.staying() if m.up and m.honest and m.asleep_since_s is None and now - max(m.up_since_s, m.woke_s) > since_s]
+        return [
+            m
+            for m in self.staying()
+            if m.up and m.honest and m.asleep_since_s is None and now - max(m.up_since_s, m.woke_s) > since_s
+        ]
 
     def is_stored(self, machine: Machine, kind: int, key: bytes) -> bool:
         """Return whether a machine's disk contains one of its registers."""
@@ -166,7 +180,11 @@ class World:
         if isinstance(found, Violation):
             raise found
         at = traceback.extract_tb(found.__traceback__)[-1]
-        self.checks.fail("I0", f"the node of {machine.name} ended: {type(found).__name__} {found} ({at.filename.rpartition('/')[2]}:{at.lineno})")
+        self.checks.fail(
+            "I0",
+            f"the node of {machine.name} ended: {type(found).__name__} {found} "
+            f"({at.filename.rpartition('/')[2]}:{at.lineno})",
+        )
 
     def start(self, machine: Machine) -> None:
         """Start a machine that is not running."""
@@ -234,7 +252,13 @@ class World:
         self.network.cuts.clear()
         for machine in self.machines:
             station, disk = machine.station, machine.disk
-            station.frozen, station.loss, station.delay_s, station.cpu_s, station.bytes_per_s = False, 0.0, 0.0, 0.0001, 12.5e6
+            station.frozen, station.loss, station.delay_s, station.cpu_s, station.bytes_per_s = (
+                False,
+                0.0,
+                0.0,
+                0.0001,
+                12.5e6,
+            )
             disk.full, disk.slow_s, disk.crash_in = False, 0.0, None
             machine.shift_ms, machine.asleep_since_s = 0, None
             self.start(machine)
@@ -243,7 +267,9 @@ class World:
         wrong = "nobody looked"
         while wrong:
             if trio.current_time() - started > HEAL_S:
-                self.checks.fail(wrong.partition(":")[0], f"not level {HEAL_S:.0f} s after healing: {wrong.partition(': ')[2]}")
+                self.checks.fail(
+                    wrong.partition(":")[0], f"not level {HEAL_S:.0f} s after healing: {wrong.partition(': ')[2]}"
+                )
             await trio.sleep(LOOK_S)
             self.checks.while_faults()
             wrong = self.checks.not_level()
@@ -265,7 +291,14 @@ class World:
 
     def outcome(self) -> Outcome:
         """Say what became of it."""
-        return Outcome(self._wrong, self.network.digest(), self.level_s, self.network.messages, self.simulated_s, tuple(self.network.lines))
+        return Outcome(
+            self._wrong,
+            self.network.digest(),
+            self.level_s,
+            self.network.messages,
+            self.simulated_s,
+            tuple(self.network.lines),
+        )
 
 
 def _crash(what: str, error: BaseException) -> None:
@@ -273,7 +306,9 @@ def _crash(what: str, error: BaseException) -> None:
     raise error
 
 
-def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None, kind: type[World] = World) -> Outcome:
+def play(
+    plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None, kind: type[World] = World
+) -> Outcome:
     """Run a world from beginning to end.
 
     Args:
@@ -283,9 +318,12 @@ def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = Non
     """
     logging.disable(logging.CRITICAL)
     patches = (
-        (dialer, "_connect", None), (dialer, "_host_of", lambda end: end.there.address), (dialer, "open_client_pipe", open_client_pipe),
-        (listener, "open_server_pipe", open_server_pipe), (supervisor, "report_bug", _crash),
-    )  # fmt: skip
+        (dialer, "_connect", None),
+        (dialer, "_host_of", lambda end: end.there.address),
+        (dialer, "open_client_pipe", open_client_pipe),
+        (listener, "open_server_pipe", open_server_pipe),
+        (supervisor, "report_bug", _crash),
+    )
     try:
         with _slowed(plan.slower), mutant or contextlib.nullcontext():
             world = kind(plan)
@@ -295,4 +333,3 @@ def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = Non
             return world.outcome()
     finally:
         logging.disable(logging.NOTSET)
-

@@ -1,4 +1,6 @@
-"""Real nodes under steady work, to find leaks: ``python -m tests.soak --minutes 60``. Exits with 1 if a goal is missed."""
+"""Real nodes under steady work, to find leaks: ``python -m tests.soak --minutes 60``. Exits with 1 if a
+goal is missed.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +15,14 @@ from tests.soak.run import soak
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
-    parser.add_argument("--minutes", type=float, default=60, help="time of work in all, of which the first sixth is the warm-up")
+    parser.add_argument(
+        "--minutes", type=float, default=60, help="time of work in all, of which the first sixth is the warm-up"
+    )
     parser.add_argument("--nodes", type=int, default=8, choices=range(3, 13))
     parser.add_argument("--pace", type=float, default=1, help="2 is twice as much work in the same time")
-    parser.add_argument("--folder", type=Path, help="a new folder for homes, logs, samples.jsonl and report.txt; it is kept")
+    parser.add_argument(
+        "--folder", type=Path, help="a new folder for homes, logs, samples.jsonl and report.txt; it is kept"
+    )
     options = parser.parse_args()
     if options.folder and options.folder.exists():
         parser.error(f"{options.folder} exists; name a new folder")
@@ -24,7 +30,9 @@ def main() -> int:
     folder.mkdir(parents=True, exist_ok=True)
     print(f"samples: {folder / 'samples.jsonl'}", flush=True)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    report = soak(folder, nodes=options.nodes, warm_up_s=10 * options.minutes, work_s=50 * options.minutes, pace=options.pace)
+    report = soak(
+        folder, nodes=options.nodes, warm_up_s=10 * options.minutes, work_s=50 * options.minutes, pace=options.pace
+    )
     (folder / "report.txt").write_text(report.text() + "\n")
     print(report.text())
     return 1 if report.faults() else 0

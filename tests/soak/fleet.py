@@ -37,7 +37,11 @@ def wait_linked(machines: list[Machine]) -> None:
     """Wait until every machine has a direct link to every other."""
     nodes = [machine.node for machine in machines]
     for node in nodes:
-        until(f"{node.name} is linked to all", lambda node=node: node.sees(*(other for other in nodes if other is not node)), PATIENCE_S)
+        until(
+            f"{node.name} is linked to all",
+            lambda node=node: node.sees(*(other for other in nodes if other is not node)),
+            PATIENCE_S,
+        )
 
 
 @contextmanager
@@ -53,7 +57,15 @@ def open_fleet(folder: Path, count: int) -> Iterator[list[Machine]]:
                 (node.user / ".claude" / "sessions").mkdir(parents=True)
                 (node.user / "claude").symlink_to(str(shutil.which("sh")))
                 proxy = stack.enter_context(closing(Proxy(port)))
-                node.up("--runs", "mine", "--api", "127.0.0.1:0", "--advertise", f"127.0.0.1:{proxy.port}", listen=f"127.0.0.1:{port}")
+                node.up(
+                    "--runs",
+                    "mine",
+                    "--api",
+                    "127.0.0.1:0",
+                    "--advertise",
+                    f"127.0.0.1:{proxy.port}",
+                    listen=f"127.0.0.1:{port}",
+                )
                 machines.append(Machine(node, proxy, repository(node)))
                 if number:
                     node.ask("join", network.nodes[0].ask("invite")["link"])

@@ -19,11 +19,17 @@ EXPLAINED = {
     r"\w+ joined by invite \w+": "the machines are paired",
     r"link to \w+ is (up|down).*": "links are cut, and replaced when both ends dial at once",
     r"sleep cannot be prevented while tasks run: .*": "this machine has no login manager; said once by each node",
-    r"a circuit asked for by \w+ is refused: .*": "during a cut, machines ask for relays that have lost their link too, or ask too often",
+    r"a circuit asked for by \w+ is refused: .*": (
+        "during a cut, machines ask for relays that have lost their link too, or ask too often"
+    ),
     r"terminal\.type refused \(late\).*": "keys met a cut link or a busy machine, and are never typed late",
     r"a request for a report failed: .*": "a report waits only 5 s for a machine behind a cut link, or a busy one",
-    r"a question of another machine about holds failed: the channel ended: the other side closed it": "its page was closed, or its wait ended",
-    r"the cancellation of task \w+ could not be sent yet: .*": "a task is cancelled during a cut; it is sent again afterwards",
+    (
+        r"a question of another machine about holds failed: the channel ended: the other side closed it"
+    ): "its page was closed, or its wait ended",
+    r"the cancellation of task \w+ could not be sent yet: .*": (
+        "a task is cancelled during a cut; it is sent again afterwards"
+    ),
     r"circuit .* is closed: .*": "a relayed link ends when a direct one is back",
 }
 """Messages of the level ``info`` that the soak's own acts cause, with the reason."""
@@ -31,7 +37,9 @@ _SUMMARY = re.compile(r"(\d+) more like: (.*)")
 
 
 class Sample(NamedTuple):
-    """Resources of one node; its memory is without the pages of files, which the system can take back and so hide a leak."""
+    """Resources of one node; its memory is without the pages of files, which the system can take back and so hide a
+    leak.
+    """
 
     resident_kb: int
     descriptors: int
@@ -50,7 +58,14 @@ def sample(machine: Machine) -> Sample:
                 blocks += os.lstat(f"{folder}/{name}").st_blocks
     children = len(process.children(recursive=True))
     memory = process.memory_info()
-    return Sample((memory.rss - memory.shared) >> 10, process.num_fds(), process.num_threads(), children, blocks // 2, round(sum(process.cpu_times()[:4]), 2))
+    return Sample(
+        (memory.rss - memory.shared) >> 10,
+        process.num_fds(),
+        process.num_threads(),
+        children,
+        blocks // 2,
+        round(sum(process.cpu_times()[:4]), 2),
+    )
 
 
 def open_files(machine: Machine) -> Counter[str]:
@@ -63,7 +78,9 @@ def open_files(machine: Machine) -> Counter[str]:
 
 
 def sort_log_lines(folder: Path) -> tuple[Counter[str], Counter[str]]:
-    """Count the explained lines of all logs by their reason, and the others, with everything on stderr and all dumped stacks, by their text."""
+    """Count the explained lines of all logs by their reason, and the others, with everything on stderr and all dumped
+    stacks, by their text.
+    """
     explained, others = Counter[str](), Counter[str]()
     for path in folder.glob("*/log/node.log*"):
         for line in map(json.loads, path.read_text().splitlines()):
@@ -76,5 +93,7 @@ def sort_log_lines(folder: Path) -> tuple[Counter[str], Counter[str]]:
             else:
                 others[f"{line['level']} {line['room']}: {text} {line.get('error', '')}".strip()] += count
     for path in (*folder.glob("*.stderr"), *folder.glob("*/log/stacks.log")):
-        others.update(f"{path.name}: {line}" for line in path.read_text().splitlines() if not line.startswith("starting, pid "))
+        others.update(
+            f"{path.name}: {line}" for line in path.read_text().splitlines() if not line.startswith("starting, pid ")
+        )
     return explained, others

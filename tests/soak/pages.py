@@ -9,12 +9,22 @@ from contextlib import closing
 from http.client import HTTPConnection, HTTPResponse
 from urllib.parse import urlsplit
 
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from tests.soak.fleet import PATIENCE_S
 from tests.soak.work import Turn, ask
 
 OPEN_S = 8.0
-_ROUTES = ("/", "/api/status", "/api/sessions", "/api/workers", "/api/topology", "/api/tasks", "/api/inbox", "/api/hive/lessons", "/api/spend?by=day")
+_ROUTES = (
+    "/",
+    "/api/status",
+    "/api/sessions",
+    "/api/workers",
+    "/api/topology",
+    "/api/tasks",
+    "/api/inbox",
+    "/api/hive/lessons",
+    "/api/spend?by=day",
+)
 
 
 def _request(connection: HTTPConnection, path: str, token: str = "", body: object = None) -> HTTPResponse:
@@ -29,12 +39,18 @@ def _request(connection: HTTPConnection, path: str, token: str = "", body: objec
 
 
 def _fetch(address: str, path: str, token: str = "", body: object = None) -> bytes:
-    with closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection, _request(connection, path, token, body) as answer:
+    with (
+        closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection,
+        _request(connection, path, token, body) as answer,
+    ):
         return answer.read()
 
 
 def _follow(address: str, token: str) -> None:
-    with closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection, _request(connection, "/api/events", token) as events:
+    with (
+        closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection,
+        _request(connection, "/api/events", token) as events,
+    ):
         end_s, is_ready = time.monotonic() + OPEN_S, False
         while not is_ready or time.monotonic() < end_s:
             line = events.readline()
@@ -43,7 +59,9 @@ def _follow(address: str, token: str) -> None:
 
 
 def page(turn: Turn) -> None:
-    """The requests of a page, without a browser: log in, fetch the views, follow the events, and vanish; half log out."""
+    """The requests of a page, without a browser: log in, fetch the views, follow the events, and vanish;
+    half log out.
+    """
     url = urlsplit(ask(turn.here, "dashboard")["url"])
     token = json.loads(_fetch(url.netloc, "/api/login", body={"code": url.fragment.removeprefix("code=")}))["token"]
     with ThreadPoolExecutor(1) as beside:  # As in a browser: the node closes a stream that is not read for ten seconds.

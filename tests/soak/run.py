@@ -23,7 +23,15 @@ GROWTH_MAX = 0.05
 SAMPLE_S = 30.0
 REST_S = 15.0
 """Pause before a measurement; idle worker threads end after 10 s."""
-PERIODS_S = {work.session: 15, work.task: 12, work.terminal: 45, work.look: 15, work.cut: 75, pages.page: 25, pages.scrape: 8}
+PERIODS_S = {
+    work.session: 15,
+    work.task: 12,
+    work.terminal: 45,
+    work.look: 15,
+    work.cut: 75,
+    pages.page: 25,
+    pages.scrape: 8,
+}
 """Each kind of work, with the time from the start of one piece to that of the next in the whole fleet."""
 _LEAKS = {"descriptors": 0, "threads": 2, "children": 0}
 """The numbers that must not grow, with their tolerance: idle worker threads come and go with a node's timers."""
@@ -55,12 +63,22 @@ class Report:
     def faults(self) -> list[str]:
         """Name each goal that was missed."""
         found = [f"{name}: memory {self.growth(name):+.1%}" for name in self.end if self.growth(name) > GROWTH_MAX]
-        found += [f"{name}: more {what}" for name in self.end for what, slack in _LEAKS.items() if getattr(self.end[name], what) > getattr(self.warm[name], what) + slack]
-        return found + [f"{lines.total()} {what}" for what, lines in (("failures", self.failed), ("unexplained log lines", self.unexplained)) if lines]
+        found += [
+            f"{name}: more {what}"
+            for name in self.end
+            for what, slack in _LEAKS.items()
+            if getattr(self.end[name], what) > getattr(self.warm[name], what) + slack
+        ]
+        return found + [
+            f"{lines.total()} {what}"
+            for what, lines in (("failures", self.failed), ("unexplained log lines", self.unexplained))
+            if lines
+        ]
 
     def text(self) -> str:
         lines = [
-            f"soak of {len(self.end)} nodes: {self.work_s / 60:.1f} min after a warm-up of {self.warm_up_s / 60:.1f} min, both ends measured at rest",
+            f"soak of {len(self.end)} nodes: {self.work_s / 60:.1f} min after a warm-up of {self.warm_up_s / 60:.1f} "
+            "min, both ends measured at rest",
             f"load {os.getloadavg()[2]:.1f} on {os.cpu_count()} cores",
             "",
             "node  resident MB           descriptors  threads  children  disk MB       % core",
@@ -70,11 +88,22 @@ class Report:
             memory = f"{warm.resident_kb / 1024:.1f} > {end.resident_kb / 1024:.1f} {self.growth(name):+.1%}"
             files, threads, children = (f"{getattr(warm, what)} > {getattr(end, what)}" for what in _LEAKS)
             disk = f"{warm.disk_kb / 1024:.1f} > {end.disk_kb / 1024:.1f}"
-            lines.append(f"{name:<6}{memory:<22}{files:<13}{threads:<9}{children:<10}{disk:<14}{100 * (end.cpu_s - warm.cpu_s) / self.work_s:.1f}")
+            lines.append(
+                f"{name:<6}{memory:<22}{files:<13}{threads:<9}{children:<10}{disk:<14}"
+                f"{100 * (end.cpu_s - warm.cpu_s) / self.work_s:.1f}"
+            )
         parts = {"work done": self.done, "work that failed": self.failed, "new descriptors": self.opened}
-        for title, counts in (parts | {"explained log lines": self.explained, "unexplained log lines": self.unexplained}).items():
-            lines += ["", f"{title}:{'' if counts else ' none'}", *(f"{count:>7}  {text}" for text, count in sorted(counts.items()))]
-        return "\n".join([*lines, "", f"MISSED: {'; '.join(faults)}" if (faults := self.faults()) else "all goals are met"])
+        for title, counts in (
+            parts | {"explained log lines": self.explained, "unexplained log lines": self.unexplained}
+        ).items():
+            lines += [
+                "",
+                f"{title}:{'' if counts else ' none'}",
+                *(f"{count:>7}  {text}" for text, count in sorted(counts.items())),
+            ]
+        return "\n".join(
+            [*lines, "", f"MISSED: {'; '.join(faults)}" if (faults := self.faults()) else "all goals are met"]
+        )
 
 
 class _Driver:
@@ -87,7 +116,9 @@ class _Driver:
     def work_for(self, time_s: float) -> None:
         """Work for a time, and until every machine has had each kind of work."""
         over, aborted = threading.Event(), threading.Event()
-        threads = [threading.Thread(target=self._repeat, args=(piece, over, aborted), daemon=True) for piece in PERIODS_S]
+        threads = [
+            threading.Thread(target=self._repeat, args=(piece, over, aborted), daemon=True) for piece in PERIODS_S
+        ]
         end_s = time.monotonic() + time_s
         for thread in threads:
             thread.start()
@@ -104,18 +135,29 @@ class _Driver:
             thread.join()
 
     def at_rest(self) -> dict[str, Sample]:
-        """Measure with all links up; of each number the lowest of five, since a node's timers open files and start threads too."""
+        """Measure with all links up; of each number the lowest of five, since a node's timers open files and start
+        threads too.
+        """
         wait_linked(self._machines)
         time.sleep(REST_S)
         rounds = [[sample(machine) for machine in self._machines] for _ in range(5) if not time.sleep(3)]
-        found = {machine.node.name: Sample(*map(min, zip(*five, strict=True))) for machine, *five in zip(self._machines, *rounds, strict=True)}
+        found = {
+            machine.node.name: Sample(*map(min, zip(*five, strict=True)))
+            for machine, *five in zip(self._machines, *rounds, strict=True)
+        }
         self._record("rest", found)
         return found
 
     def _record(self, phase: str, found: dict[str, Sample]) -> None:
         with self._lock, self._samples.open("a") as file:
             nodes = {name: one._asdict() for name, one in found.items()}
-            row = {"at_s": round(time.monotonic() - self._start_s), "phase": phase, "nodes": nodes, "done": self._report.done, "failed": self._report.failed}
+            row = {
+                "at_s": round(time.monotonic() - self._start_s),
+                "phase": phase,
+                "nodes": nodes,
+                "done": self._report.done,
+                "failed": self._report.failed,
+            }
             print(json.dumps(row), file=file)
 
     def _count(self, what: str, counts: Counter[str] | None = None) -> None:
@@ -129,7 +171,11 @@ class _Driver:
             begun_s = time.monotonic()
             step = 1 + number // len(machines) % (len(machines) - 1)
             try:
-                piece(work.Turn(machines[number % len(machines)], machines[(number + step) % len(machines)], chance, self._count))
+                piece(
+                    work.Turn(
+                        machines[number % len(machines)], machines[(number + step) % len(machines)], chance, self._count
+                    )
+                )
             except (MeshError, AssertionError, OSError, HTTPException, LookupError, ValueError) as error:
                 if isinstance(error, NodeError) and (error.kind == Unreachable.kind or error.reason == "late"):
                     self._count(f"{piece.__name__}: told that the other machine was not reached in time")

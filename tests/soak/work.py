@@ -13,10 +13,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from node.base.home.paths import find_home
+from node.base.system.late_keys import steady_ms
 from node.cli.client import call
-from node.home.paths import find_home
 from node.hooks.command import hook_argv
-from node.system.key_frames import steady_ms
 from tests.fakes.transcripts import Claude, claude_usage, process_note, start_of
 from tests.soak.fleet import PATIENCE_S, Machine
 
@@ -63,7 +63,9 @@ class _Agent:
         self.folder = turn.here.node.user / ".claude"
         self.transcript = Claude(self.id, str(turn.here.project))
         self.note = self.folder / "sessions" / f"{process.pid}.json"
-        note = process_note(process.pid, self.id, start_of(process.pid), cwd=str(turn.here.project), startedAt=int(time.time() * 1000))
+        note = process_note(
+            process.pid, self.id, start_of(process.pid), cwd=str(turn.here.project), startedAt=int(time.time() * 1000)
+        )
         self.note.write_text(json.dumps(note))
 
     def write(self, add: Callable[[Claude], Any]) -> Any:
@@ -78,7 +80,12 @@ class _Agent:
 
     def start_hook(self, event: str, **fields: object) -> None:
         assert self.process.stdin is not None
-        fields |= {"session_id": self.id, "cwd": self.transcript.cwd, "hook_event_name": event, "transcript_path": str(self.transcript.path(self.folder))}
+        fields |= {
+            "session_id": self.id,
+            "cwd": self.transcript.cwd,
+            "hook_event_name": event,
+            "transcript_path": str(self.transcript.path(self.folder)),
+        }
         hook = shlex.join(hook_argv(find_home(str(self.turn.here.node.home), {}), "claude", event))
         self.process.stdin.write(f"{hook} <<'END'\n{json.dumps(fields)}\nEND\necho; echo exit $?\n")
         self.process.stdin.flush()
@@ -135,13 +142,18 @@ def session(turn: Turn) -> None:
     """A session with a prompt; one in five dies without a word."""
     user, pipe = turn.here.node.user, subprocess.PIPE
     environ = {"HOME": str(user), "CLAUDE_CODE_ENTRYPOINT": "cli"}
-    with subprocess.Popen([user / "claude"], cwd=turn.here.project, env=environ, stdin=pipe, stdout=pipe, text=True) as process:
+    with subprocess.Popen(
+        [user / "claude"], cwd=turn.here.project, env=environ, stdin=pipe, stdout=pipe, text=True
+    ) as process:
         try:
             agent = _Agent(turn, process)
             agent.hook("SessionStart", source="startup")
             for number in range(TURNS):
                 agent.take_turn(asks=not number)
-            wait_for("the other machine lists the session", lambda: any(row["session"] == agent.id for row in ask(turn.there, "fleet", all=True)))
+            wait_for(
+                "the other machine lists the session",
+                lambda: any(row["session"] == agent.id for row in ask(turn.there, "fleet", all=True)),
+            )
             ask(turn.there, "session.show", session=agent.id)
             if turn.chance.random() < 0.8:
                 agent.hook("SessionEnd", reason="exit")
@@ -156,7 +168,9 @@ def task(turn: Turn) -> None:
     (turn.here.project / "a.txt").write_text(f"{turn.chance.random()}\n")
     cancel = turn.chance.random() < 0.2
     argv = ["sh", "-c", "seq 5000; date > out.txt; sleep " + ("600" if cancel else "2")]
-    begun = ask(turn.here, "run", node=turn.there.node.name, argv=argv, cwd=str(turn.here.project), tree=True, detach=True)
+    begun = ask(
+        turn.here, "run", node=turn.there.node.name, argv=argv, cwd=str(turn.here.project), tree=True, detach=True
+    )
     if cancel:
         time.sleep(3)
         ask(turn.here, "cancel", task=begun["task"])
@@ -172,7 +186,10 @@ def terminal(turn: Turn) -> None:
     id_ = ask(turn.here, "terminal.new", node=turn.there.node.name, agent="shell")["terminal"]
     try:
         ask(turn.here, "terminal.type", b"echo $((6 * 7))-ok", terminal=id_, enter=True, started_ms=steady_ms())
-        wait_for("the shell answers", lambda: "42-ok" in str(ask(turn.here, "terminal.screen", terminal=id_, history=0)["lines"]))
+        wait_for(
+            "the shell answers",
+            lambda: "42-ok" in str(ask(turn.here, "terminal.screen", terminal=id_, history=0)["lines"]),
+        )
     finally:
         ask(turn.there, "terminal.kill", terminal=id_)
         ask(turn.there, "terminal.rm", terminal=id_, force=True)
@@ -180,14 +197,18 @@ def terminal(turn: Turn) -> None:
 
 
 def look(turn: Turn) -> None:
-    """The commands that only read; that of insights opens the databases once more, and SQLite keeps those descriptors to use them again."""
+    """The commands that only read; that of insights opens the databases once more, and SQLite keeps those descriptors
+    to use them again.
+    """
     for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report", "gate.insights"):
         ask(turn.here, verb)
         turn.count("reading commands")
 
 
 def cut(turn: Turn) -> None:
-    """Cut the links that two machines have accepted, at once or by silence, for 12 s. That leaves the two only a relay."""
+    """Cut the links that two machines have accepted, at once or by silence, for 12 s. That leaves the two
+    only a relay.
+    """
     state = turn.chance.choice(("reset", "silent"))
     try:
         turn.here.proxy.state = turn.there.proxy.state = state

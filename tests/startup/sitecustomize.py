@@ -1,7 +1,9 @@
-"""Byte code cache for the methods that ``dataclasses`` generates, in processes that tests start with this folder on ``PYTHONPATH``.
+"""Byte code cache for the methods that ``dataclasses`` generates, in processes that tests start with this folder on
+``PYTHONPATH``.
 
-Python compiles those methods anew in every process, which is a third of a node's start, and the tests start hundreds of nodes.
-The key is the source text, so an entry is never stale. An installed ``hivemesh`` ignores ``PYTHONPATH`` and is tested without this.
+Python compiles those methods anew in every process, which is a third of a node's start, and the tests start hundreds of
+nodes. The key is the source text, so an entry is never stale. An installed ``hivemesh`` ignores ``PYTHONPATH`` and is
+tested without this.
 """
 
 import marshal

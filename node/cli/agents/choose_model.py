@@ -7,9 +7,9 @@ import sys
 
 import trio
 
+from node.base.config.model_endpoint import Endpoint
 from node.cli.console import Console, shown
 from node.learning.model.client import find_models
-from node.learning.model.endpoint import Endpoint
 
 PORTS = "11434,8080,8000,1234"
 """Default ports of ollama, llama.cpp, vLLM and LM Studio; ``HIVEMESH_MODEL_PORTS`` replaces them."""

@@ -22,23 +22,45 @@ LAST_MAX = 10_000
 _AGES = (SINCE, "7d", "1970-01-02")
 """Ages that ``--last`` tries in turn, so that a long journal is seldom read whole."""
 _FIRST = ("at", "event", "session", "task")
-_DETAILS = ("node", "name", "attempt", "side", "decision", "because", "confidence", "took_ms", "since", "pid", "hooks_only", "what", "from_node")
+_DETAILS = (
+    "node",
+    "name",
+    "attempt",
+    "side",
+    "decision",
+    "because",
+    "confidence",
+    "took_ms",
+    "since",
+    "pid",
+    "hooks_only",
+    "what",
+    "from_node",
+)
 """Fields that only ``-v`` and ``--json`` print."""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
-    parser.add_argument("--since", metavar="WHEN", help=f"an age such as 15m, or a date or time; default: {SINCE}, with --follow now")
+    parser.add_argument(
+        "--since", metavar="WHEN", help=f"an age such as 15m, or a date or time; default: {SINCE}, with --follow now"
+    )
     parser.add_argument("-f", "--follow", action="store_true", help="keep running and print new events")
-    parser.add_argument("--last", type=int, metavar="N", help="only the last N events, of any age unless --since is given")
-    parser.add_argument("--event", metavar="NAME", help="only this event or family of events, such as claim.taken or mail")
+    parser.add_argument(
+        "--last", type=int, metavar="N", help="only the last N events, of any age unless --since is given"
+    )
+    parser.add_argument(
+        "--event", metavar="NAME", help="only this event or family of events, such as claim.taken or mail"
+    )
     parser.set_defaults(act=_events)
 
 
 def _events(arguments: argparse.Namespace, console: Console) -> int:
     _check(arguments)
     since = SINCE if arguments.since is None and not arguments.follow else arguments.since
-    pages: Iterable[Iterable[Mapping[str, Any]]] = _pages(console, since, arguments) if arguments.last is None else [_last(console, arguments)]
+    pages: Iterable[Iterable[Mapping[str, Any]]] = (
+        _pages(console, since, arguments) if arguments.last is None else [_last(console, arguments)]
+    )
     printed = False
     for rows in pages:
         for row in rows:
@@ -56,9 +78,12 @@ def _events(arguments: argparse.Namespace, console: Console) -> int:
 
 def _check(arguments: argparse.Namespace) -> None:
     if arguments.last is not None and (arguments.follow or not 1 <= arguments.last <= LAST_MAX):
-        raise Usage("--last does not go with --follow" if arguments.follow else f"--last must be from 1 to {LAST_MAX}", hint="hivemesh events --help")
+        raise Usage(
+            "--last does not go with --follow" if arguments.follow else f"--last must be from 1 to {LAST_MAX}",
+            hint="hivemesh events --help",
+        )
     if arguments.event is not None:
-        from node.journal.events import EVENTS
+        from node.base.journal.events import EVENTS
 
         if not any(_fits(name, arguments.event) for name in EVENTS):
             families = dict.fromkeys(name.partition(".")[0] for name in EVENTS)
@@ -90,8 +115,14 @@ def event_line(row: Mapping[str, Any], *, verbose: bool) -> str:
     """Format an event as local time, name, short id and ``field=value`` pairs."""
     at = datetime.fromisoformat(row["at"]).astimezone()
     hidden = _FIRST if verbose else _FIRST + _DETAILS
-    pairs = [f"{name}={_value(value)}" for name, value in row.items() if name not in hidden and value not in (None, "", [])]
-    return shown(" ".join([f"{at:%b %d %H:%M:%S %Z}", f"{row['event']:<15}", f"{row['session'] or row['task'] or '-':<8.8}", *pairs]))
+    pairs = [
+        f"{name}={_value(value)}" for name, value in row.items() if name not in hidden and value not in (None, "", [])
+    ]
+    return shown(
+        " ".join(
+            [f"{at:%b %d %H:%M:%S %Z}", f"{row['event']:<15}", f"{row['session'] or row['task'] or '-':<8.8}", *pairs]
+        )
+    )
 
 
 def _value(value: object) -> str:

@@ -12,7 +12,9 @@ from node.hooks.protocol import EVENTS
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``hook``."""
-    parser.add_argument("event", metavar="EVENT", help="such as PreToolUse; the agent's JSON is read from the standard input")
+    parser.add_argument(
+        "event", metavar="EVENT", help="such as PreToolUse; the agent's JSON is read from the standard input"
+    )
     parser.add_argument("--agent", choices=list(EVENTS), help="the calling agent (default: recognised from the input)")
     parser.set_defaults(act=_hook)
 
@@ -21,5 +23,8 @@ def _hook(arguments: argparse.Namespace, console: Console) -> int:
     from node.hooks.program import Hook
 
     if os.isatty(0):
-        raise Usage("hook reads an agent's JSON from its standard input", hint='to try a rule: hivemesh rules test Bash "COMMAND"')
+        raise Usage(
+            "hook reads an agent's JSON from its standard input",
+            hint='to try a rule: hivemesh rules test Bash "COMMAND"',
+        )
     Hook([arguments.event, "--agent", arguments.agent or "", "--home", console.home.data_dir]).run()

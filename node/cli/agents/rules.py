@@ -13,28 +13,28 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
-from node.api.protections import plugins_here, sentence, stray_warnings, unhooked_warnings
-from node.api.rules import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
+from node.base.config.file import read_keys
+from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
+from node.base.config.lost_settings import lost_warnings, remember_settings
+from node.base.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
+from node.base.system.files import inner_place, opened_folder
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.gate.ask import compiled_rules, declare_question
 from node.cli.node.offline_change import open_change, write_journal
-from node.config.claudectl_settings import read_settings
-from node.config.file import read_keys
-from node.config.last_used import lost_warnings, remember_settings
-from node.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
-from node.control.caller import refuse_agents_here
-from node.gate.always import keep_rule
-from node.gate.misnamed import misnamed_files
-from node.gate.repository import RULES_FILE, end_rule, list_rules
-from node.gate.rules.claudectl_import import Part, convert_untrusted
-from node.gate.rules.grammar import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
-from node.gate.rules.unmatched import find_unmatched
-from node.gate.work_tree import working_folder
-from node.home.lock import lock_holder
-from node.hooks.plugins.reach import check_reach
-from node.system.files import inner_place, opened_folder
+from node.hooks.gate.always_allow import keep_rule
+from node.hooks.gate.misnamed_rule_files import misnamed_files
+from node.hooks.gate.repository import RULES_FILE, end_rule, list_rules
+from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
+from node.hooks.gate.rules.claudectl_settings import read_settings
+from node.hooks.gate.rules.unmatched import find_unmatched
+from node.hooks.gate.work_tree import working_folder
+from node.hooks.plugins.broken_hooks import check_reach
+from node.inbox.notices.rule_handlers import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
+from node.machines.doctor.protections import plugins_here, sentence, stray_warnings, unhooked_warnings
 
 TEMPLATE = """\
 # Rules for the coding agents that work in this repository, read by HiveMesh.
@@ -56,14 +56,23 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(metavar="[list|add|remove|init|check|test|import]", prog=parser.prog)
     inner.add_parser("list", help="list your lines and those of this repository; the default")
     add = inner.add_parser("add", help="add a line to your own rules")
-    add.add_argument("lines", metavar="LINE", nargs="+", help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL")
+    add.add_argument(
+        "lines",
+        metavar="LINE",
+        nargs="+",
+        help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL",
+    )
     add.set_defaults(act=_add)
     remove = inner.add_parser("remove", help="remove one of your lines, or end a remembered line of this repository")
     remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rules`")
     remove.set_defaults(act=_remove)
     inner.add_parser("init", help=f"create {RULES_FILE} in this repository").set_defaults(act=_init)
-    inner.add_parser("check", help="name the lines that are invalid, ignored or may never match").set_defaults(act=_check)
-    declare_question(inner.add_parser("test", help="show what the rules decide about a tool call in this folder, and why"))
+    inner.add_parser("check", help="name the lines that are invalid, ignored or may never match").set_defaults(
+        act=_check
+    )
+    declare_question(
+        inner.add_parser("test", help="show what the rules decide about a tool call in this folder, and why")
+    )
     taking = inner.add_parser("import", help="convert the rules, hooks and webhook of claudectl")
     taking.add_argument("file", metavar="FILE", nargs="?", help=f"default: {' and '.join(OWN_FILES)}")
     taking.set_defaults(act=_import)
@@ -74,7 +83,17 @@ def _rows(console: Console) -> list[Row]:
     rows: list[Row] = []
 
     def add(rule: str, origin: str, file: str, line: int | None, state: str, why: str | None) -> None:
-        rows.append({"number": len(rows) + 1, "rule": rule, "origin": origin, "file": file, "line": line, "state": state, "why": why})
+        rows.append(
+            {
+                "number": len(rows) + 1,
+                "rule": rule,
+                "origin": origin,
+                "file": file,
+                "line": line,
+                "state": state,
+                "why": why,
+            }
+        )
         rows[-1] |= _doubt(rule if state == "active" else "")
 
     for text in own_lines(console.home):
@@ -83,12 +102,21 @@ def _rows(console: Console) -> list[Row]:
     if found := list_rules(console.home.gate_dir, current_folder()):
         for group, state in (("rules", "active"), ("broken", "invalid"), ("ignored", "ignored")):
             for one in found[group]:
-                add(one["text"], one.get("origin", "work tree"), os.path.join(found["top"], one["file"]), one["line"], state, one.get("why"))
+                add(
+                    one["text"],
+                    one.get("origin", "work tree"),
+                    os.path.join(found["top"], one["file"]),
+                    one["line"],
+                    state,
+                    one.get("why"),
+                )
         for path, line in misnamed_files(found["top"]).items():
             add("", "work tree", path, line, "ignored", f"only {RULES_FILE} is read; move the lines there")
     for key in read_keys(console.home.config_file):
         if key.endswith(".rules") or key.startswith("rules."):
-            console.warn(f"warning: {shown(key[:64])} in config.toml is ignored: rules is a list above the first [table]")
+            console.warn(
+                f"warning: {shown(key[:64])} in config.toml is ignored: rules is a list above the first [table]"
+            )
     return rows
 
 
@@ -144,7 +172,10 @@ def _print(rows: list[Row], console: Console) -> None:
     console.flush()
     invalid = [row for row in rows if row["state"] == "invalid"]
     if invalid and invalid[0]["origin"] == "own":
-        console.warn(f"the node does not start with an invalid line; correct it, or: hivemesh rules remove {invalid[0]['number']}")
+        console.warn(
+            "the node does not start with an invalid line; correct it, or: "
+            f"hivemesh rules remove {invalid[0]['number']}"
+        )
     if invalid and invalid[-1]["origin"] != "own":
         console.warn("until the repository's file is corrected, every call that changes something there asks")
 
@@ -156,7 +187,9 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     elif rows:
         _print(rows, console)
     else:
-        console.note("no rules; only the danger table decides. Add one: hivemesh rules add 'deny command=\"npm publish\"'")
+        console.note(
+            "no rules; only the danger table decides. Add one: hivemesh rules add 'deny command=\"npm publish\"'"
+        )
     _warn_unprotected(console)
     return 0
 
@@ -169,11 +202,21 @@ def _check(arguments: argparse.Namespace, console: Console) -> int:
     if not invalid:
         compiled_rules(console)
     if console.as_json:
-        console.json({"ok": not invalid, "active": len(rows) - len(problems), "problems": _masked(problems), "warnings": _masked(doubted)})
+        console.json(
+            {
+                "ok": not invalid,
+                "active": len(rows) - len(problems),
+                "problems": _masked(problems),
+                "warnings": _masked(doubted),
+            }
+        )
     else:
         _print([row for row in rows if row["state"] != "active" or row["warning"]], console)
         never = f"; {len(doubted)} may never match" if doubted else ""
-        console.line(f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} ignored{never}")
+        console.line(
+            f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} "
+            f"ignored{never}"
+        )
     _warn_unprotected(console)
     return 1 if invalid else 0
 
@@ -182,7 +225,8 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
     lines: list[str] = arguments.lines
     if lines == ["-"]:
         lines = _read_lines(console)
-    elif lines[0].lower() in ACTIONS:  # One line without quotes around it: the shell has split it, and taken its own quotes.
+    elif lines[0].lower() in ACTIONS:
+        # One line without quotes around it: the shell has split it, and taken its own quotes.
         lines = [" ".join(re.sub(r"(?<==).+", lambda value: quoted(value[0]), word, count=1) for word in lines)]
     for line in lines:
         parse_rule_untrusted(line)
@@ -193,10 +237,12 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             if error.reason == "agent_caller" and masked(line) != line and arguments.lines != ["-"]:
                 error.hint += ", and paste the line: hivemesh rules add -"
             raise
-        if console.as_json:
-            console.json(found)
-        else:
-            console.text(shown(f"{'added as' if found['added'] else 'is already'} rule {found['number']}: {found['rule']}"))
+        console.show(
+            found,
+            lambda _, found: console.text(
+                shown(f"{'added as' if found['added'] else 'is already'} rule {found['number']}: {found['rule']}")
+            ),
+        )
         _warn_unmatched(line, found["number"], console)
     _warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
@@ -213,7 +259,11 @@ def _warn_unmatched(line: str, number: int, console: Console) -> None:
         for other in unmatched.instead:
             console.warn(shown(f"  instead: {console.advice('hivemesh rules add ')}{shlex.quote(other)}"), quotes=True)
         # By its text, which stays right after another line was removed.
-        command, rule = ("hivemesh config remove rules", shlex.quote(line)) if masked(line) == line else ("hivemesh rules remove", str(number))
+        command, rule = (
+            ("hivemesh config remove rules", shlex.quote(line))
+            if masked(line) == line
+            else ("hivemesh rules remove", str(number))
+        )
         console.warn(shown(f"  to take it out: {console.advice(command)} {rule}"), quotes=True)
 
 
@@ -278,21 +328,25 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         refuse_agents_here("rules remove", home)
         end_rule(home.gate_dir, folder, row["rule"])
         write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
-    if console.as_json:
-        console.json({"number": row["number"], "rule": masked(row["rule"]), "removed": True, **outcome})
-    else:
-        console.text(f"removed: {shown(masked(row['rule']))}")
-    return 0
+    return console.show(
+        {"number": row["number"], "rule": masked(row["rule"]), "removed": True, **outcome},
+        lambda *_: console.text(f"removed: {shown(masked(row['rule']))}"),
+    )
 
 
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     found = list_rules(console.home.gate_dir, current_folder())
     if found is None:
-        raise Usage("the current folder is not in a git repository", hint="your own rules need none: hivemesh rules add LINE")
+        raise Usage(
+            "the current folder is not in a git repository", hint="your own rules need none: hivemesh rules add LINE"
+        )
     path = os.path.join(found["top"], RULES_FILE)
     if created := not os.path.lexists(path):
         try:
-            with opened_folder(Path(found["top"])) as top, inner_place(top, os.fsencode(RULES_FILE), make=True) as (folder, name):
+            with (
+                opened_folder(Path(found["top"])) as top,
+                inner_place(top, os.fsencode(RULES_FILE), make=True) as (folder, name),
+            ):
                 handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
             with open(handle, "w", encoding="utf-8") as file:
                 file.write(TEMPLATE)
@@ -316,7 +370,10 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     wanted = OWN_FILES if arguments.file is None else (arguments.file,)
     files = [path for name in wanted if os.path.exists(path := os.path.expanduser(name))]
     if not files:
-        raise Usage(f"there is no file {' or '.join(wanted)}", hint="name a settings file of claudectl: hivemesh rules import FILE")
+        raise Usage(
+            f"there is no file {' or '.join(wanted)}",
+            hint="name a settings file of claudectl: hivemesh rules import FILE",
+        )
     parts = [part for file in files for part in _convert(file)]
     rows = [(_take_setting if part.setting else _take)(part, console) for part in parts]
     if console.as_json:
@@ -325,7 +382,9 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         states = [row["state"] for row in rows]
         console.line(", ".join(f"{states.count(state)} {state}" for state in ("added", "present", "off", "skipped")))
         console.flush()
-        console.note('rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"')
+        console.note(
+            'rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"'
+        )
     return 0
 
 
@@ -341,14 +400,21 @@ def _convert(file: str) -> list[Part]:
 
 
 def _take_setting(part: Part, console: Console) -> Row:
-    """Change the setting of one part if it may be changed, and print the outcome; a value that the user has set needs a yes too."""
+    """Change the setting of one part if it may be changed, and print the outcome; a value that the user has set needs a
+    yes too.
+    """
     assert part.setting is not None
     (key, text), home, command = part.setting, console.home, None
     value, stated = parse_setting(key, text), read_keys(home.config_file).get(key)
     if stated == value:
         state = "present"
-    elif (part.needs_yes or stated is not None) and not (console.may_ask() and _asked(console, shown(f"Set {key} to {text}?"))):
-        state, command = "off", console.advice("hivemesh config set ") + shlex.join([key, *["--"] * text.startswith("-"), text])
+    elif (part.needs_yes or stated is not None) and not (
+        console.may_ask() and _asked(console, shown(f"Set {key} to {text}?"))
+    ):
+        state, command = (
+            "off",
+            console.advice("hivemesh config set ") + shlex.join([key, *["--"] * text.startswith("-"), text]),
+        )
     else:
         state = "added"
         if lock_holder(home) is not None:
@@ -359,7 +425,15 @@ def _take_setting(part: Part, console: Console) -> Row:
                 set_setting(home, key, text)
     if not console.as_json:
         _print_part(console, part, state, text if key == part.origin else f"{key} = {text}", command)
-    return {"origin": part.origin, "state": state, "rule": None, "note": part.note or None, "command": command, "setting": key, "value": value}
+    return {
+        "origin": part.origin,
+        "state": state,
+        "rule": None,
+        "note": part.note or None,
+        "command": command,
+        "setting": key,
+        "value": value,
+    }
 
 
 def _take(part: Part, console: Console) -> Row:
@@ -372,7 +446,10 @@ def _take(part: Part, console: Console) -> Row:
     elif not part.needs_yes or _accepted(part, console):
         state = "added" if add_rule(part.line, console)["added"] else "present"
     else:
-        state, command = "off", console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-")
+        state, command = (
+            "off",
+            console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-"),
+        )
     if not console.as_json:
         _print_part(console, part, state, line, command)
         if command and line != part.line:
@@ -398,10 +475,14 @@ def _asked(console: Console, question: str) -> bool:
 
 
 def _accepted(part: Part, console: Console) -> bool:
-    """Ask about one line, also with ``--yes``. The question shows the host of a URL, and hides nothing that a shell would run."""
+    """Ask about one line, also with ``--yes``. The question shows the host of a URL, and hides nothing that a shell
+    would run.
+    """
     if not console.may_ask():
         return False
-    rest = r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
+    rest = (
+        r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
+    )
     line = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
     console.warn(shown(f"{part.origin}: {line}"), quotes=True)
     return _asked(console, "Switch this line on?")

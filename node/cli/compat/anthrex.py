@@ -8,12 +8,12 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.compat.anthrex_environment import prepare_start
 from node.cli.compat.row import HELP_FLAGS, Row, with_node
 from node.cli.console import Console
 from node.cli.folder import current_folder
-from node.home.lock import lock_holder
 
 _Finish = Callable[[list[str], dict[str, str], Console], list[str]]
 SCREEN = "tui --keys anthrex"
@@ -38,7 +38,9 @@ def with_daemon(rest: list[str], values: dict[str, str], console: Console) -> li
     return rest
 
 
-def _without_effect(new: str, flags: Mapping[str, str], options: Mapping[str, Any] | None = None, finish: _Finish | None = None) -> Row:
+def _without_effect(
+    new: str, flags: Mapping[str, str], options: Mapping[str, Any] | None = None, finish: _Finish | None = None
+) -> Row:
     """Make a row with flags that have no effect, each with the reason that is printed."""
 
     def without(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -62,16 +64,26 @@ def _approve(rest: list[str], values: dict[str, str], console: Console) -> list[
         return rest
     job: Any = call(console.home, "job.show", {"job": rest[0]})
     if not job["gate"] or str(job["gate"]["version"]) != values["--version"]:
-        raise Refused(f"version {values['--version'][:20]} does not wait for you", reason="state", hint="read the one that does: hivemesh job show JOB")
+        raise Refused(
+            f"version {values['--version'][:20]} does not wait for you",
+            reason="state",
+            hint="read the one that does: hivemesh job show JOB",
+        )
     return [*rest, "--digest", job["gate"]["digest"]]
 
 
 def with_stage(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Check ``--stage``: stages are merged in order, so the delivery of all that is merged includes one that has merged work."""
+    """Check ``--stage``: stages are merged in order, so the delivery of all that is merged includes one that has merged
+    work.
+    """
     if "--stage" in values and rest and HELP_FLAGS.isdisjoint(rest):
         job: Any = call(console.home, "job.show", {"job": rest[0]})
         if not any(step["state"] == "done" and str(step["plan_stage"]) == values["--stage"] for step in job["steps"]):
-            raise Refused(f"no step of stage {values['--stage'][:20]} is merged", reason="state", hint=f"hivemesh job show {job['job'][:12]}")
+            raise Refused(
+                f"no step of stage {values['--stage'][:20]} is merged",
+                reason="state",
+                hint=f"hivemesh job show {job['job'][:12]}",
+            )
     return rest
 
 
@@ -106,7 +118,10 @@ def _iterate(rest: list[str], values: dict[str, str], console: Console) -> list[
 def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Translate ``--unset``, a value that is quoted as in TOML, and one variable of ``env``."""
     with_daemon(rest, values, console)
-    flags, words = [word for word in rest if word == "--anyway"], ["" if word == "--unset" else word for word in rest if word != "--anyway"]
+    flags, words = (
+        [word for word in rest if word == "--anyway"],
+        ["" if word == "--unset" else word for word in rest if word != "--anyway"],
+    )
     if len(words) != 2:
         return rest
     key, value = words[::-1] if not words[0] else words
@@ -136,17 +151,26 @@ ANTHREX_ROWS: Mapping[str, Row] = {
     "daemon start --foreground": Row("up", finish=_daemon),
     "daemon start": Row("up -d", finish=_in_background),
     "run approve": Row("job approve", {"--version": None}, _approve),
-    "run changes": _without_effect("job changes", dict.fromkeys(("--review", "--no-review"), "a specification is always read again"), _NOTE, _values_last),
+    "run changes": _without_effect(
+        "job changes",
+        dict.fromkeys(("--review", "--no-review"), "a specification is always read again"),
+        _NOTE,
+        _values_last,
+    ),
     **{f"run {word}": Row(f"job {word}", _NOTE, _values_last) for word in ("rethink", "back")},
     "run show": Row("job show", {"--doc": "--document {}"}),
     "run edit-doc": Row("job edit", {"--file": None, "--gate": None}, _values_last),
     "run edit": Row("job", {"--file": None, "--submit": "--submit"}, _edit),
     "run message": Row("job", {"--kind": None}, _message),
     "run iterate": Row("job more", {"--design": None}, _iterate),
-    "run resume": _without_effect("job resume", {"--rebaseline": "a branch that moved stops no job, and accept merges with it"}),
+    "run resume": _without_effect(
+        "job resume", {"--rebaseline": "a branch that moved stops no job, and accept merges with it"}
+    ),
     "run promote": Row("job promote", {"--orchestrator": "--lead {}"}),
     "run refresh": Row("job refresh"),
-    **{f"profile {word}": Row(f"profile {word}", finish=with_daemon) for word in ("status", "use", "confirm", "reject")},
+    **{
+        f"profile {word}": Row(f"profile {word}", finish=with_daemon) for word in ("status", "use", "confirm", "reject")
+    },
     "profile show": Row("profile show", {"--proposed": ""}, with_daemon),
     "profile detect": _without_effect("profile detect", _POLICY, finish=with_daemon),
     "profile edit": _without_effect("profile edit", _POLICY, {"--unset": "--unset"}, _profile_edit),

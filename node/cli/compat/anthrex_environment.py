@@ -7,16 +7,18 @@ from contextlib import suppress
 from pathlib import Path
 
 from mesh.base.errors import Usage
+from node.base.config.file import read_keys
+from node.base.home.paths import find_home
 from node.cli.console import Console, shown
-from node.config.file import read_keys
-from node.home.paths import find_home
 
 _LEVELS = {"trace": "debug", "debug": "debug", "info": "info", "warn": "warning", "error": "error"}
 _IN_HOME = "/run/control.sock"
 
 
 def own_home(console: Console) -> str:
-    """Return the home of the separate node that ``ANTHREX_DATA_DIR`` or ``ANTHREX_SOCKET`` stands for; empty without them."""
+    """Return the home of the separate node that ``ANTHREX_DATA_DIR`` or ``ANTHREX_SOCKET`` stands for; empty without
+    them.
+    """
     if folder := console.environ.get("ANTHREX_DATA_DIR"):
         return os.path.abspath(os.path.join(folder, "hivemesh"))
     if not (socket := console.environ.get("ANTHREX_SOCKET")):
@@ -30,7 +32,11 @@ def own_home(console: Console) -> str:
 def _linked_home(socket: str) -> str:
     """Return the home to whose socket a link of this user leads; another user's link could lead to their node."""
     with suppress(OSError):
-        if os.lstat(socket).st_uid == os.getuid() and (target := os.readlink(socket)).startswith("/") and target.endswith(_IN_HOME):
+        if (
+            os.lstat(socket).st_uid == os.getuid()
+            and (target := os.readlink(socket)).startswith("/")
+            and target.endswith(_IN_HOME)
+        ):
             return target.removesuffix(_IN_HOME)
     return ""
 
@@ -39,14 +45,20 @@ def choose_home(console: Console) -> None:
     """Have a command line go to the node that the variables name, unless ``--home`` names one."""
     # Before `--dir` changes the current folder.
     with suppress(FileNotFoundError):
-        if paths := {name: os.path.abspath(path) for name in ("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG") if (path := console.environ.get(name))}:
+        if paths := {
+            name: os.path.abspath(path)
+            for name in ("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG")
+            if (path := console.environ.get(name))
+        }:
             console.environ = {**console.environ, **paths}
     if (home := own_home(console)) and not console.use_home(home):
         console.warn("warning: with --home, ANTHREX_SOCKET and ANTHREX_DATA_DIR have no effect")
 
 
 def prepare_start(console: Console) -> list[str]:
-    """Link ``ANTHREX_SOCKET`` to the node that is about to start, and return the options of ``up`` for the variables."""
+    """Link ``ANTHREX_SOCKET`` to the node that is about to start, and return the options of ``up`` for the
+    variables.
+    """
     environ, options = console.environ, []
     if own_home(console) == console.home.data_dir:
         _link_socket(console)
@@ -59,7 +71,11 @@ def prepare_start(console: Console) -> list[str]:
         options += ["--log-level", _LEVELS[level]]
     elif level:
         console.warn(f"warning: ANTHREX_LOG has no effect unless it is one of {', '.join(_LEVELS)}")
-    return options + [word for key, value in (config_settings(console) | _passed(console)).items() for word in ("--set", f"{key}={value}")]
+    return options + [
+        word
+        for key, value in (config_settings(console) | _passed(console)).items()
+        for word in ("--set", f"{key}={value}")
+    ]
 
 
 def _link_socket(console: Console) -> None:
@@ -74,7 +90,9 @@ def _link_socket(console: Console) -> None:
 
 
 def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, str]:
-    """Convert the file ``ANTHREX_CONFIG`` into settings. As in anthrex, what is wrong in it is reported and stops nothing."""
+    """Convert the file ``ANTHREX_CONFIG`` into settings. As in anthrex, what is wrong in it is reported and stops
+    nothing.
+    """
     if not (path := console.environ.get("ANTHREX_CONFIG")):
         return {}
     from node.cli.imports.anthrex_files import PROTECTED, keys_in, models_of, settings_of
@@ -88,7 +106,9 @@ def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, s
     settings, models = list(settings_of(keys)), list(models_of(keys))
     if unused := [one.origin for one in (*settings, *models) if not one.key] + [PROTECTED] * (PROTECTED in keys):
         named = ", ".join(one[:60] for one in unused[:10]) + f" and {len(unused) - 10} more" * (len(unused) > 10)
-        warn(shown(f"warning: without effect in ANTHREX_CONFIG: {named}; to see why: hivemesh import anthrex --dry-run"))
+        warn(
+            shown(f"warning: without effect in ANTHREX_CONFIG: {named}; to see why: hivemesh import anthrex --dry-run")
+        )
     rows = {f"models.{one.key}.{field}": value for one in models if one.key for field, value in one.value.items()}
     return {one.key: one.value for one in settings if one.key} | rows
 
@@ -97,12 +117,23 @@ def _passed(console: Console) -> dict[str, str]:
     """Add the names of ``ANTHREX_CHECK_ENV_PASS`` to the setting ``tasks.check_env``."""
     if not (listed := console.environ.get("ANTHREX_CHECK_ENV_PASS", "").replace(",", " ").split()):
         return {}
-    from node.config.settings import load_settings
-    from node.tasks.policy.environment import why_never_sent
+    from node.base.config.settings import load_settings
+    from node.base.config.task_environment import why_never_sent
 
     for name in listed:
         # An entry that is not a variable name may be a secret, so it is not printed.
         if why := why_never_sent(name):
-            console.warn(f"warning: ANTHREX_CHECK_ENV_PASS cannot pass {name if name.isidentifier() and name.isupper() else 'one of its entries'}: {why}")
+            console.warn(
+                "warning: ANTHREX_CHECK_ENV_PASS cannot pass "
+                f"{name if name.isidentifier() and name.isupper() else 'one of its entries'}: {why}"
+            )
     names = [name for name in listed if not why_never_sent(name) and name in console.environ]
-    return {"tasks.check_env": ",".join(dict.fromkeys((*load_settings(console.home, console.environ).tasks_check_env, *names)))} if names else {}
+    return (
+        {
+            "tasks.check_env": ",".join(
+                dict.fromkeys((*load_settings(console.home, console.environ).tasks_check_env, *names))
+            )
+        }
+        if names
+        else {}
+    )

@@ -31,10 +31,12 @@ _EDITS = [f'allow tool={tool} path="**/*" plain=yes' for tool in ("Edit", "Write
 
 
 def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list[NewLine]]:
-    """Offer a model if none is set, since claudectl takes ollama's unasked, and its drill if it is to answer; returns the lines of each."""
+    """Offer a model if none is set, since claudectl takes ollama's unasked, and its drill if it is to answer; returns
+    the lines of each.
+    """
+    from node.base.config.model_endpoint import Endpoint, api_base
+    from node.base.config.settings import load_settings
     from node.cli.agents.choose_model import choose_model
-    from node.config.settings import load_settings
-    from node.learning.model.endpoint import Endpoint, api_base
     from node.learning.model.state import read_state
 
     settings, state, lines = load_settings(console.home, console.environ), read_state(console.home.gate_dir), []
@@ -43,12 +45,22 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
     elif console.may_ask() and not console.yes and (chosen := choose_model(console)):
         model = chosen
         changes = {"brain.key_file": ""} if settings.brain_key_file else {}  # It is another server's key.
-        lines = [NewLine(["config", "set", key, *["--"] * value.startswith("-"), value]) for key, value in (changes | {"brain.model": model.model, "brain.url": model.url}).items()]
+        lines = [
+            NewLine(["config", "set", key, *["--"] * value.startswith("-"), value])
+            for key, value in (changes | {"brain.model": model.model, "brain.url": model.url}).items()
+        ]
     else:
-        console.note("no model is set, so the gate learns only from your answers; for ollama add --url http://localhost:11434 --brain-model NAME")
+        console.note(
+            "no model is set, so the gate learns only from your answers; "
+            "for ollama add --url http://localhost:11434 --brain-model NAME"
+        )
         return [], []
     if answers and not (state.accepted and state.has_passed(model)):
-        if console.may_ask() and not console.yes and console.ask("The model may answer only after a drill of 40 calls. Run it now?", default=True):
+        if (
+            console.may_ask()
+            and not console.yes
+            and console.ask("The model may answer only after a drill of 40 calls. Run it now?", default=True)
+        ):
             return lines, [NewLine(["gate", "drill"])]
         console.note("the model only advises; to let it answer: hivemesh gate drill")
     return lines, []
@@ -56,16 +68,20 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
 
 def has_starter(console: Console) -> bool:
     """Return whether the gate's lines for reads, searches and test runs are accepted."""
-    from node.learning.gate.lines import Lines
+    from node.learning.gate.accepted_lines import Lines
 
     return any(not line.key for line in Lines(console.home.gate_dir).listed())
 
 
 def removals(console: Console, unwanted: list[str]) -> list[NewLine]:
     """Write the lines that remove some of the user's rules, the last first so that the numbers hold."""
-    from node.api.rules import own_lines
+    from node.inbox.notices.rule_handlers import own_lines
 
-    return [NewLine(["rules", "remove", str(number)]) for number, line in enumerate(own_lines(console.home), 1) if line in unwanted][::-1]
+    return [
+        NewLine(["rules", "remove", str(number)])
+        for number, line in enumerate(own_lines(console.home), 1)
+        if line in unwanted
+    ][::-1]
 
 
 def lite_lines(level: str, console: Console) -> list[NewLine]:
@@ -112,13 +128,15 @@ def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> lis
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh gate {mode}")
         call(console.home, "gate.mode", {"mode": mode})
-    console.note(f"sessions are compacted and stopped only by your lines: hivemesh rules add {_INTERRUPTS}", quotes=True)
+    console.note(
+        f"sessions are compacted and stopped only by your lines: hivemesh rules add {_INTERRUPTS}", quotes=True
+    )
     return [word for word in rest if word not in _MODE_FLAGS]
 
 
 def _canonical(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Add the answer that the decision has: the person's, else the gate's."""
-    from node.journal.store import find_decisions
+    from node.base.journal.store import find_decisions
     from node.learning.review.decisions import folded, gate_answer
 
     if not HELP_FLAGS.isdisjoint(rest):
@@ -129,9 +147,14 @@ def _canonical(rest: list[str], values: dict[str, str], console: Console) -> lis
     call(console.home, "gate.review")  # Refuses agents.
     found = [folded(*rows) for rows in find_decisions(console.home.journal_db, shown(rest[0]).lower())]
     if len(found) != 1:
-        raise Usage(f"{'several decisions have' if found else 'no decision has'} an id that starts like this", hint="list them: hivemesh gate decisions")
+        raise Usage(
+            f"{'several decisions have' if found else 'no decision has'} an id that starts like this",
+            hint="list them: hivemesh gate decisions",
+        )
     if (answer := found[0]["person"] or gate_answer(found[0])) is None:
-        raise Usage("this decision has no answer yet", hint=f"give it: hivemesh gate review {shown(rest[0])} allow|deny")
+        raise Usage(
+            "this decision has no answer yet", hint=f"give it: hivemesh gate review {shown(rest[0])} allow|deny"
+        )
     return [rest[0], answer]
 
 
@@ -140,23 +163,33 @@ def _garden(rest: list[str], values: dict[str, str], console: Console) -> list[s
     return [word for word in rest if word != "--apply"] if "--apply" in rest else ["--dry-run", *rest]
 
 
-_FILTERS = {name: f"{name} {{}}" for name in ("--project", "--since", "--session", "--pid", "--by")} | {flag: flag for flag in HELP_FLAGS}
+_FILTERS = {name: f"{name} {{}}" for name in ("--project", "--since", "--session", "--pid", "--by")} | {
+    flag: flag for flag in HELP_FLAGS
+}
 _OUTCOMES = Row("", needless="the hooks of hivemesh init record each call and its outcome by themselves")
 CLAUDECTL_BRAIN: Mapping[str, Row] = {
     "--brain-eval": Row("gate drill", _BRAIN),
     "--brain-prompts": Row("gate drill --instructions", _BRAIN),
     "--brain-outcomes": Row("gate decisions", _BRAIN),
-    "--brain-baseline": Row("hive lessons --category permission", {"--top": "--limit {}", "--tool": "--search {}(", **_BRAIN}),
+    "--brain-baseline": Row(
+        "hive lessons --category permission", {"--top": "--limit {}", "--tool": "--search {}(", **_BRAIN}
+    ),
     "--brain-briefing": Row("hive curriculum", _BRAIN),
     "--brain-garden": Row("hive export --claude --as md", {"--apply": "--apply", "--project": None, **_BRAIN}, _garden),
     "--brain-mark-canonical": Row("gate review", _BRAIN, _canonical),
     "--brain-lite": Row("config set danger"),
     **dict.fromkeys(("ingest", "--record-outcome", "--reap-outcomes"), _OUTCOMES),
-    "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None, "--project": None, **_BRAIN}, _query),
+    "--brain-query": Row(
+        "gate ask --json", {"--tool": None, "--tool-input": None, "--project": None, **_BRAIN}, _query
+    ),
     "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_mode),
     "--brain-review": Row("gate review", _BRAIN, _word("--brain-review", dict.fromkeys(("", "list", "queue"), ""))),
     "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
-    "--brain-stats": Row("", {**_FILTERS, **_BRAIN}, _word("--brain-stats", {name: new for names, new in _VIEWS.items() for name in names})),
+    "--brain-stats": Row(
+        "",
+        {**_FILTERS, **_BRAIN},
+        _word("--brain-stats", {name: new for names, new in _VIEWS.items() for name in names}),
+    ),
     **{f"--insights {word}": Row(f"config set gate.insights {word}", _BRAIN) for word in ("on", "off")},
     "--insights status": Row("config get gate.insights", _BRAIN),
     "--insights": Row("gate insights", _BRAIN),

@@ -6,18 +6,23 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
+from mesh.base.quantities import parse_duration_s
+from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
+from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.compat.row import HELP_FLAGS, Finish, Option, Row, with_node
 from node.cli.console import Console, shown
 from node.cli.node.api_token import hide_token
-from node.gate.rules.claudectl_import import convert_untrusted, status_of, webhook_lines
-from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
-from node.home.lock import lock_holder
+from node.hooks.gate.rules.claudectl_import import convert_untrusted, status_of, webhook_lines
 
 _KILL = "--kill-on-budget"
-_FOCUSES = {"overbudget": "over-budget", "highcontext": "high-context", "unknowntelemetry": "unknown", "conflicts": "conflict"}
+_FOCUSES = {
+    "overbudget": "over-budget",
+    "highcontext": "high-context",
+    "unknowntelemetry": "unknown",
+    "conflicts": "conflict",
+}
 
 
 def _status(value: str) -> list[str]:
@@ -25,8 +30,15 @@ def _status(value: str) -> list[str]:
 
 
 def _format(value: str) -> list[str]:
-    """Rename the fields; the start of a session's id stands for the process id, which means nothing on another machine."""
-    return ["--format=" + value.replace("{cost}", "{cost_usd:.2f}").replace("{context}", "{context_pct}").replace("{pid}", "{session:.8}")]
+    """Rename the fields; the start of a session's id stands for the process id, which means nothing on
+    another machine.
+    """
+    return [
+        "--format="
+        + value.replace("{cost}", "{cost_usd:.2f}")
+        .replace("{context}", "{context_pct}")
+        .replace("{pid}", "{session:.8}")
+    ]
 
 
 def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -40,15 +52,25 @@ def _focus(value: str) -> list[str]:
 
 
 def budget_line(words: list[str], kills: bool) -> str:
-    """Write the rule for the amount at the start of some words; without ``--kill-on-budget`` claudectl only warns, and the rule asks.
+    """Write the rule for the amount at the start of some words; without ``--kill-on-budget`` claudectl only warns, and
+    the rule asks.
 
     Raises:
         Usage: There is no amount.
     """
     try:
-        return str(parse_rule_untrusted(format_rule("limit", {"usd": "".join(words[:1]).removeprefix("$"), "per": "session", "then": "end" if kills else "ask"})))
+        return str(
+            parse_rule_untrusted(
+                format_rule(
+                    "limit",
+                    {"usd": "".join(words[:1]).removeprefix("$"), "per": "session", "then": "end" if kills else "ask"},
+                )
+            )
+        )
     except InvalidRule:
-        raise Usage("--budget needs an amount of dollars above 0", hint="hivemesh claudectl --budget 5 --kill-on-budget") from None
+        raise Usage(
+            "--budget needs an amount of dollars above 0", hint="hivemesh claudectl --budget 5 --kill-on-budget"
+        ) from None
 
 
 def _budget(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -75,7 +97,10 @@ def _model_url(rest: list[str], values: dict[str, str], console: Console) -> lis
         return rest
     (part,) = convert_untrusted({"brain.endpoint": rest[0] if rest else ""})
     if part.setting is None:
-        raise Usage(f"the model's URL cannot be used: {part.note}", hint="for example: --url http://localhost:11434/api/generate")
+        raise Usage(
+            f"the model's URL cannot be used: {part.note}",
+            hint="for example: --url http://localhost:11434/api/generate",
+        )
     return [part.setting[1], *rest[1:]]
 
 
@@ -83,7 +108,10 @@ def _init(rest: list[str], values: dict[str, str], console: Console) -> list[str
     if values.get("--scope", values.get("-s", "user")) != "user":
         raise Usage(
             "hooks are installed for the user, because limits and claims need all of your sessions",
-            hint="leave out --scope; to get advice in one project only: hivemesh gate off, then hivemesh gate advise --project P",
+            hint=(
+                "leave out --scope; to get advice in one project only: "
+                "hivemesh gate off, then hivemesh gate advise --project P"
+            ),
         )
     if "--bus-cwd" in values:
         try:
@@ -113,7 +141,9 @@ def _serve(rest: list[str], values: dict[str, str], console: Console) -> list[st
 
 def _history(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if values:
-        console.warn("warning: --since has no effect; ended sessions are listed for the hours of the setting sessions.listed_h")
+        console.warn(
+            "warning: --since has no effect; ended sessions are listed for the hours of the setting sessions.listed_h"
+        )
     return rest
 
 
@@ -137,13 +167,26 @@ def _words(*words: str) -> Finish:
     return lambda rest, values, console: [*words, *rest]
 
 
-FLEET: Mapping[str, Option] = {"-l": "", "--list": "", "-w": "--watch", "--filter-status": _status, "--focus": _focus, "--format": _format}
+FLEET: Mapping[str, Option] = {
+    "-l": "",
+    "--list": "",
+    "-w": "--watch",
+    "--filter-status": _status,
+    "--focus": _focus,
+    "--format": _format,
+}
 _SCOPE: Mapping[str, Option] = {"--scope": None, "-s": None}
 _INIT: Mapping[str, Option] = {
-    "--non-interactive": "--yes", "--budget": "--weekly-usd {}", "--skip-budget": "--weekly-usd 0",
-    "--plugin-only": "--hooks --yes", "--install-plugin": "--hooks", "--skip-plugin": "--no-hooks", "--bus-role": "--role {}", "--bus-cwd": None,
+    "--non-interactive": "--yes",
+    "--budget": "--weekly-usd {}",
+    "--skip-budget": "--weekly-usd 0",
+    "--plugin-only": "--hooks --yes",
+    "--install-plugin": "--hooks",
+    "--skip-plugin": "--no-hooks",
+    "--bus-role": "--role {}",
+    "--bus-cwd": None,
     **dict.fromkeys(("--skip-brain", "--skip-bus", "--skip-skills"), ""),
-}  # fmt: skip
+}
 CLAUDECTL_MORE: Mapping[str, Row] = {
     "init --reset": Row("", needless="there is nothing to reset; to set up again: hivemesh init"),
     "init": Row("init", _INIT, _init),
@@ -152,11 +195,19 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
     "completions": Row("completion"),
     "man": Row("", finish=_words("help", "cli")),
     **dict.fromkeys(("--version", "-V"), Row("", finish=_words("--version"))),
-    "relay serve": Row("up", {"--port": "--listen :{}", "--http-port": "--api 127.0.0.1:{}", "--auth-token": None}, _serve),
+    "relay serve": Row(
+        "up", {"--port": "--listen :{}", "--http-port": "--api 127.0.0.1:{}", "--auth-token": None}, _serve
+    ),
     "query index": Row("query index"),
     "relay pair": Row("invite --code"),
     "relay accept": Row("join", finish=_accept),
-    "relay disconnect": Row("", needless="members stay linked while their nodes run; to stop this one: hivemesh down; to remove the other for good: hivemesh expel NODE"),
+    "relay disconnect": Row(
+        "",
+        needless=(
+            "members stay linked while their nodes run; to stop this one: hivemesh down; "
+            "to remove the other for good: hivemesh expel NODE"
+        ),
+    ),
     "--record": Row("tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),
     "--summary": Row("report", finish=_last_day),
     "--stats": Row("spend", finish=_last_day),

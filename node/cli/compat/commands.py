@@ -15,6 +15,8 @@ from contextlib import redirect_stdout
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.config.gate_rules import masked
+from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.compat.anthrex import ANTHREX_ROWS, SCREEN, with_daemon
 from node.cli.compat.anthrex_environment import choose_home
@@ -26,14 +28,14 @@ from node.cli.compat.jobs import ANTHREX_JOBS, CLAUDECTL_JOBS
 from node.cli.compat.row import HELP_FLAGS, NewLine, Option, Row, with_node
 from node.cli.compat.split import needs_node, split_line
 from node.cli.console import Console, shown
-from node.gate.rules.grammar import masked
-from node.home.lock import lock_holder
 
 
 def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Change to the folder of ``--cwd``, whose tree is sent: a task never names a path on the worker."""
     if "--cwd" in values:
-        _change_folder("--cwd", values["--cwd"], console, "name the project's folder on this machine; its tree is sent along")
+        _change_folder(
+            "--cwd", values["--cwd"], console, "name the project's folder on this machine; its tree is sent along"
+        )
     return rest
 
 
@@ -54,7 +56,9 @@ def _project(value: str) -> list[str]:
 
 
 def _common_to_anthrex(old: list[str], console: Console) -> list[str]:
-    """Carry out ``--dir``, which each of its commands takes at any place, and choose the node that its variables name."""
+    """Carry out ``--dir``, which each of its commands takes at any place, and choose the node that its
+    variables name.
+    """
     choose_home(console)
     if "--dir" not in old:
         return old
@@ -64,7 +68,10 @@ def _common_to_anthrex(old: list[str], console: Console) -> list[str]:
     rest = [*old[:at], *old[at + 2 :]]
     if rest[:1] == ["new"]:
         return [*rest, *old[at : at + 2]]
-    rest = [os.path.abspath(word) if before in ("--plan", "--file") and word != "-" else word for before, word in zip(["", *rest], rest, strict=False)]
+    rest = [
+        os.path.abspath(word) if before in ("--plan", "--file") and word != "-" else word
+        for before, word in zip(["", *rest], rest, strict=False)
+    ]
     _change_folder("--dir", old[at + 1], console)
     return rest
 
@@ -78,13 +85,17 @@ def _with_machine(rest: list[str], values: dict[str, str], console: Console) -> 
     known = [peer for peer in peers if rest[0] in peer["addresses"] or re.split("[.:]", rest[0])[0] == peer["name"]]
     found = known or [peer for peer in peers if peer["link"] != "direct"] or peers
     if len(found) != 1:
-        raise Usage("it is not known which machine has this address", hint=f"hivemesh connect NODE {shlex.quote(rest[0])}")
+        raise Usage(
+            "it is not known which machine has this address", hint=f"hivemesh connect NODE {shlex.quote(rest[0])}"
+        )
     return [found[0]["node"], *rest]
 
 
 def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if rest[1:2] not in (["stop"], ["nudge"]):
-        raise Usage("relay interrupt has a counterpart only for TASK stop and TASK nudge TEXT", hint=_HELP.format("claudectl"))
+        raise Usage(
+            "relay interrupt has a counterpart only for TASK stop and TASK nudge TEXT", hint=_HELP.format("claudectl")
+        )
     if values:
         console.note("--peer is not needed: a task's id names its machine")
     if rest[1] == "nudge":
@@ -100,7 +111,18 @@ _OWN_TOO = ("ls", "tree")
 """Commands of anthrex that also work directly behind ``hivemesh``."""
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
-_WITHOUT_COMMAND = {"run edit": "job change", "run message": "job say, or job pause", "relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
+_WITHOUT_COMMAND = {
+    "run edit": "job change",
+    "run message": "job say, or job pause",
+    "relay interrupt": "cancel, or say",
+    "man": "help cli",
+    "hive import": "hive import, or import claudectl",
+    "-V": "--version",
+    "--brain-stats": "stats, or gate decisions",
+    "hive consent": "hive share, or hive hide",
+    "hive accept-mode": "(always manual)",
+    "--clean": "(names a setting of Claude Code)",
+}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
@@ -155,17 +177,27 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "": Row(SCREEN, bare=SCREEN),
     },
 }
-"""Rows by program and by the words that select them; the first that fits counts. Words that begin with a dash may stand anywhere."""
+"""Rows by program and by the words that select them; the first that fits counts. Words that begin with a dash may stand
+anywhere.
+"""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
-    pairs = [(old or "--watch, --search, filters", _WITHOUT_COMMAND.get(old) or row.new or old) for old, row in TABLE[name].items() if (old or row.options) and not (row.instead or row.needless)]
+    """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are
+    parsed.
+    """
+    pairs = [
+        (old or "--watch, --search, filters", _WITHOUT_COMMAND.get(old) or row.new or old)
+        for old, row in TABLE[name].items()
+        if (old or row.options) and not (row.instead or row.needless)
+    ]
     lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
     parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
 
 
-def translate(words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str] | None:
+def translate(
+    words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]
+) -> list[str] | None:
     """Translate an old command line, and say so on stderr.
 
     Args:
@@ -179,16 +211,26 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     Raises:
         Usage: The command or an option has no counterpart.
     """
-    program, old = (words[0], words[1:]) if words[0] in TABLE else ("anthrex" if words[0] in _OWN_TOO else "claudectl", words)
+    program, old = (
+        (words[0], words[1:]) if words[0] in TABLE else ("anthrex" if words[0] in _OWN_TOO else "claudectl", words)
+    )
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
     if words[0] == "access" and not is_old_grant:
         return None
-    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or " ".join(word for word in old if word not in HELP_FLAGS) in _GROUPS:
+    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or " ".join(
+        word for word in old if word not in HELP_FLAGS
+    ) in _GROUPS:
         return [program, "--help"]
     old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
-    lines = split_line(old, lambda line, option: option in _find(program, line)[0].options, console) if words[0] == "claudectl" else [old]
-    *before, new = (line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines)
+    lines = (
+        split_line(old, lambda line, option: option in _find(program, line)[0].options, console)
+        if words[0] == "claudectl"
+        else [old]
+    )
+    *before, new = (
+        line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines
+    )
     starts = words[0] == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
     parsed = [(line, _parsed(line, parser_of)) for line in before]
     if before or starts:
@@ -214,10 +256,14 @@ def _parsed(line: list[str], parser_of: Callable[[str], argparse.ArgumentParser]
 
 def _announce(new: list[str], console: Console) -> None:
     secret = new[0] == "join" and len(new) > 1
-    console.note(console.advice("runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, new))))), quotes=True)
+    console.note(
+        console.advice("runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, new))))), quotes=True
+    )
 
 
-def _new_line(program: str, old: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str]:
+def _new_line(
+    program: str, old: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]
+) -> list[str]:
     row, rest = _find(program, old)
     if row.instead:
         raise Usage(row.instead[0], hint=row.instead[1])
@@ -251,7 +297,9 @@ def _own_options(parser: argparse.ArgumentParser, words: list[str]) -> set[str]:
     return {option for action in parser._actions for option in action.option_strings}
 
 
-def _options(program: str, row: Row, old: list[str], own: set[str], console: Console) -> tuple[list[str], dict[str, str]]:
+def _options(
+    program: str, row: Row, old: list[str], own: set[str], console: Console
+) -> tuple[list[str], dict[str, str]]:
     """Translate the arguments behind a row's words; also returns the values for its ``finish``."""
     new: list[str] = []
     values: dict[str, str] = {}
@@ -261,7 +309,9 @@ def _options(program: str, row: Row, old: list[str], own: set[str], console: Con
         if name not in row.options:
             if re.fullmatch(r"--?[A-Za-z][\w-]*", name) and name not in own:
                 where = f"in `hivemesh {row.new.split()[0]}`" if row.new else "here"
-                raise Usage(f"the option {name[:40]} of {program} has no counterpart {where}", hint=_HELP.format(program))
+                raise Usage(
+                    f"the option {name[:40]} of {program} has no counterpart {where}", hint=_HELP.format(program)
+                )
             new.append(word)
         elif isinstance(form := row.options[name], str) and "{}" not in form:
             new += form.split()

@@ -8,16 +8,26 @@ from mesh.base.errors import Usage
 from node.cli.compat.row import HELP_FLAGS, Option, Row
 from node.cli.console import Console
 
-_KINDS = {"request_input": "input", "release_ownership": "release", "dependency_unblocked": "unblocked", "handoff_ready": "nudge", "status": "mail"}
+_KINDS = {
+    "request_input": "input",
+    "release_ownership": "release",
+    "dependency_unblocked": "unblocked",
+    "handoff_ready": "nudge",
+    "status": "mail",
+}
 _MOMENTS = {"immediate": "now", "safe_boundary": "now", "waiting_only": "idle", "manual_review": "person"}
 """Modes of delivery; the next tool call is a safe boundary."""
 _SENDING: Mapping[str, Option] = {"--priority": lambda value: ["--priority", "normal" if value == "medium" else value]}
 _EVENTS = {
-    "session_observed": "session.started", "task_created": "job.started", "lease_acquired": "claim.taken", "lease_released": "claim.freed",
-    "interrupt_delivered": "mail.shown", "handoff_accepted": "mail.taken",
+    "session_observed": "session.started",
+    "task_created": "job.started",
+    "lease_acquired": "claim.taken",
+    "lease_released": "claim.freed",
+    "interrupt_delivered": "mail.shown",
+    "handoff_accepted": "mail.taken",
     **dict.fromkeys(("interrupt_raised", "handoff_created", "blocker_opened"), "mail.sent"),
     **dict.fromkeys(("interrupt_acknowledged", "blocker_resolved"), "mail.done"),
-}  # fmt: skip
+}
 _PRUNE = Row("", needless="there is nothing to prune: the node deletes old mail, claims and events by itself")
 
 
@@ -57,19 +67,32 @@ def _send(rest: list[str], values: dict[str, str], console: Console) -> list[str
 
 def _session_of(pid: str, console: Console) -> list[str]:
     """Name the session of a process of Claude Code, from the file that it keeps about itself."""
-    from node.config.settings import load_settings
+    from node.base.config.settings import load_settings
+    from node.base.system.files import read_plain
     from node.hooks.report import parse_object_untrusted, text_of
-    from node.system.files import read_plain
 
-    for folder in load_settings(console.home, console.environ).sessions_claude_dir if pid.isdecimal() and len(pid) < 10 else ():
-        if session := text_of(parse_object_untrusted(read_plain(folder / "sessions" / f"{pid}.json", 1 << 16) or b"") or {}, "sessionId"):
+    for folder in (
+        load_settings(console.home, console.environ).sessions_claude_dir if pid.isdecimal() and len(pid) < 10 else ()
+    ):
+        if session := text_of(
+            parse_object_untrusted(read_plain(folder / "sessions" / f"{pid}.json", 1 << 16) or b"") or {}, "sessionId"
+        ):
             return [f"--session={session}"]
-    raise Usage(f"--pid {pid[:20]} is no session of Claude Code on this machine", hint="use --session ID; hivemesh fleet lists the ids")
+    raise Usage(
+        f"--pid {pid[:20]} is no session of Claude Code on this machine",
+        hint="use --session ID; hivemesh fleet lists the ids",
+    )
 
 
 def _bind(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Bind to the process or session if one is named, else to the folder."""
-    session = _session_of(values["--pid"], console) if "--pid" in values else [f"--session={values['--session-id']}"] if values else []
+    session = (
+        _session_of(values["--pid"], console)
+        if "--pid" in values
+        else [f"--session={values['--session-id']}"]
+        if values
+        else []
+    )
     if len(rest) != 2 or any(word.startswith("-") for word in rest):
         return [*rest, *session]
     return [rest[0], *(session or ["--cwd", rest[1].removesuffix("*") or "."])]
@@ -117,16 +140,32 @@ def _without_family(rest: list[str], values: dict[str, str], console: Console) -
 
 
 CLAUDECTL_COORDINATION: Mapping[str, Row] = {
-    "coord claim": Row("claim", {"--path": None, "--reason": "--why {}", "--mode": lambda value: ["--mode", "soft" if value == "advisory" else value]}, _claim),
+    "coord claim": Row(
+        "claim",
+        {
+            "--path": None,
+            "--reason": "--why {}",
+            "--mode": lambda value: ["--mode", "soft" if value == "advisory" else value],
+        },
+        _claim,
+    ),
     "coord release": Row("claim free"),
     "coord leases": Row("claim list"),
-    "coord handoff": Row("send --kind handoff", {**_SENDING, "--to": None, "--summary": None, "--task": "--goal {}"}, _operands("--to", "--summary")),
+    "coord handoff": Row(
+        "send --kind handoff",
+        {**_SENDING, "--to": None, "--summary": None, "--task": "--goal {}"},
+        _operands("--to", "--summary"),
+    ),
     "coord handoffs": Row("mail --kind handoff", finish=_listed),
     "coord accept": Row("mail take"),
     "coord raise": Row(
         "send",
         {
-            **_SENDING, "--type": _kind, "--target": None, "--reason": None, "--expires": "--ttl {}s",
+            **_SENDING,
+            "--type": _kind,
+            "--target": None,
+            "--reason": None,
+            "--expires": "--ttl {}s",
             "--delivery": lambda value: ["--when", _MOMENTS.get(value, value)],
         },
         _operands("--target", "--reason"),
@@ -140,7 +179,9 @@ CLAUDECTL_COORDINATION: Mapping[str, Row] = {
     "coord metrics": Row("stats coordination"),
     "coord eval": Row("doctor --drill"),
     "coord adapters": Row("doctor --agents", finish=_without_family),
-    "coord block": Row("send --kind blocker", dict.fromkeys(("--task", "--session", "--waiting-for", "--depends-on")), _block),
+    "coord block": Row(
+        "send --kind blocker", dict.fromkeys(("--task", "--session", "--waiting-for", "--depends-on")), _block
+    ),
     "coord blockers": Row("mail --kind blocker", finish=_listed),
     "coord unblock": Row("mail ack"),
     "coord prune": _PRUNE,
@@ -153,4 +194,4 @@ CLAUDECTL_COORDINATION: Mapping[str, Row] = {
     "bus stdio": Row("mcp"),
     "bus stop-hook": Row("hook Stop --agent claude"),
     "bus prune": _PRUNE,
-}  # fmt: skip
+}

@@ -8,10 +8,18 @@ from mesh.base.errors import Usage
 from node.cli.compat.row import HELP_FLAGS, Option, Row, ignoring
 from node.cli.console import Console
 
-_CLASSES = {"best_practice": "best_practice", "technique": "technique", "workflow": "workflow_pattern", "workflow_pattern": "workflow_pattern", "personal": "personal"}
+_CLASSES = {
+    "best_practice": "best_practice",
+    "technique": "technique",
+    "workflow": "workflow_pattern",
+    "workflow_pattern": "workflow_pattern",
+    "personal": "personal",
+}
 _STATES = {"live": "accepted", "canary": "trial", "staged": "trial", "draft": "suggested"}
 _SCORED = dict.fromkeys(("--min-confidence", "--min-decided"), "lessons are listed by their score, strongest first")
-_AGED = dict.fromkeys(("--min-injected", "--max-decided"), "a lesson is stale when nobody has observed it for a long time")
+_AGED = dict.fromkeys(
+    ("--min-injected", "--max-decided"), "a lesson is stale when nobody has observed it for a long time"
+)
 _CHOICE: Mapping[str, Option] = {
     "--scope": lambda value: ["--scope", "global" if value == "universal" else value],
     "--category": lambda value: ["--class", _CLASSES[value]] if value in _CLASSES else ["--category", value],
@@ -56,15 +64,24 @@ def _cluster(rest: list[str], values: dict[str, str], console: Console) -> list[
 
 def _consent(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if values.keys() & {"--expires-in", "--min-tier"}:
-        raise Usage("a lesson is shared with people by name, until you take it back", hint="hivemesh hive share LESSON --with PERSON; later: hivemesh hive hide LESSON")
+        raise Usage(
+            "a lesson is shared with people by name, until you take it back",
+            hint="hivemesh hive share LESSON --with PERSON; later: hivemesh hive hide LESSON",
+        )
     if rest.count("--with") + rest.count("--from") + rest.count("--clear") != 1 and HELP_FLAGS.isdisjoint(rest):
-        raise Usage("hive consent takes one --allow-peer, --exclude-peer or --clear at a time", hint="to see who gets what: hivemesh hive preview")
+        raise Usage(
+            "hive consent takes one --allow-peer, --exclude-peer or --clear at a time",
+            hint="to see who gets what: hivemesh hive preview",
+        )
     return ["hive", "hide" if "--from" in rest else "share", *(word for word in rest if word != "--clear")]
 
 
 def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if rest not in ([], ["manual"]):
-        raise Usage("a skill can run commands, so none is installed without your yes", hint="to see what is offered: hivemesh skills")
+        raise Usage(
+            "a skill can run commands, so none is installed without your yes",
+            hint="to see what is offered: hivemesh skills",
+        )
     console.text("manual")
     console.flush()
     raise SystemExit(0)
@@ -72,36 +89,64 @@ def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> l
 
 def _import(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Choose the command by the file: claudectl exports a list, and HiveMesh does not."""
-    from node.system.files import read_plain
+    from node.base.system.files import read_plain
 
-    is_old = bool(rest) and (read_plain(rest[0], 4096, follow=True) or b"").lstrip(b"\xef\xbb\xbf\xff\xfe\0 \t\r\n").startswith(b"[")  # Also UTF-16.
+    # Also UTF-16.
+    is_old = bool(rest) and (read_plain(rest[0], 4096, follow=True) or b"").lstrip(
+        b"\xef\xbb\xbf\xff\xfe\0 \t\r\n"
+    ).startswith(b"[")
     return ["import", "claudectl", *rest] if is_old else ["hive", "import", *rest]
 
 
 _HELP = {flag: flag for flag in HELP_FLAGS}
-_OFFERED = {"--type": "skills and commands are listed together, and hooks are never offered", "--content-type": "skills and commands are listed together"}
+_OFFERED = {
+    "--type": "skills and commands are listed together, and hooks are never offered",
+    "--content-type": "skills and commands are listed together",
+}
 CLAUDECTL_HIVE: Mapping[str, Row] = {
     **{f"hive {word}": Row(f"hive {word}") for word in ("status", "distill", "curriculum", "export", "forget")},
     **{f"hive {word}": Row(f"config set hive.lessons {word}") for word in ("on", "off")},
     **dict.fromkeys(("hive knowledge", "hive explore", "hive effectiveness"), Row("hive lessons", _CHOICE, _by_person)),
-    "hive archive": Row("hive lessons --all", {"--prune": None}, ignoring({"--prune": "the archive has a limit; to delete a lesson: hivemesh hive forget LESSON"})),
+    "hive archive": Row(
+        "hive lessons --all",
+        {"--prune": None},
+        ignoring({"--prune": "the archive has a limit; to delete a lesson: hivemesh hive forget LESSON"}),
+    ),
     "hive dead-weight": Row("hive lessons --all --state stale", dict.fromkeys(_AGED), ignoring(_AGED)),
-    **dict.fromkeys(("hive clusters", "hive resolutions"), Row("hive lessons --state contested", {"--problem": lambda value: [f"--search={value.replace(':', ' ', 1)}"]})),
+    **dict.fromkeys(
+        ("hive clusters", "hive resolutions"),
+        Row("hive lessons --state contested", {"--problem": lambda value: [f"--search={value.replace(':', ' ', 1)}"]}),
+    ),
     "hive cluster": Row("hive lessons", finish=_cluster),
     **dict.fromkeys(("hive preview", "hive welcome", "hive convergence"), Row("hive preview")),
     "hive expose": Row("hive share", {"--all": "--global"}, _all_is_global),
     "hive hide": Row("hive hide", {"--all": "--global"}, _all_is_global),
-    "hive consent": Row("", {"--allow-peer": "--with {}", "--exclude-peer": "--from {}", "--clear": "--clear", "--expires-in": None, "--min-tier": None, **_HELP}, _consent),
+    "hive consent": Row(
+        "",
+        {
+            "--allow-peer": "--with {}",
+            "--exclude-peer": "--from {}",
+            "--clear": "--clear",
+            "--expires-in": None,
+            "--min-tier": None,
+            **_HELP,
+        },
+        _consent,
+    ),
     "hive import": Row("", {"--dry-run": "--dry-run", **_HELP}, _import),
     **dict.fromkeys(("hive trust", "hive peers", "hive review"), Row("hive trust", {"--unfreeze": None}, _trust)),
     "hive experts": Row("hive trust", {"--limit": None}, _experts),
-    **dict.fromkeys(("hive shared", "hive pending"), Row("skills list", {"--show-ignored": "", **dict.fromkeys(_OFFERED)}, ignoring(_OFFERED))),
+    **dict.fromkeys(
+        ("hive shared", "hive pending"),
+        Row("skills list", {"--show-ignored": "", **dict.fromkeys(_OFFERED)}, ignoring(_OFFERED)),
+    ),
     **dict.fromkeys(("hive install", "hive accept"), Row("skills install")),
     "hive accept-mode": Row("", finish=_accept_mode),
     "hive share": Row(
         "",
         instead=(
-            "the skills and commands in ~/.claude are offered to your machines without this step; hooks never are, because they run unasked",
+            "the skills and commands in ~/.claude are offered to your machines without this step; "
+            "hooks never are, because they run unasked",
             "keep it in ~/.claude/skills or ~/.claude/commands, and type there: hivemesh skills",
         ),
     ),

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
+from node.base.config.file import read_keys
 from node.cli.compat.anthrex import with_daemon, with_stage
 from node.cli.compat.anthrex_environment import config_settings
 from node.cli.compat.row import Option, Row, with_node
 from node.cli.console import Console
-from node.config.file import read_keys
 
 _STATES = {
     **dict.fromkeys(("pending", "ready", "assigned", "running", "verifying", "retrying", "resuming"), "running"),
@@ -55,7 +55,9 @@ def _start(rest: list[str], values: dict[str, str], console: Console) -> list[st
     is_open = goal is not None and "--design" not in words and "jobs.design" not in read_keys(console.home.config_file)
     if is_open and "jobs.design" not in config_settings(console, is_silent=True):
         words += ["--design", "large"]
-    return (words if "--dry-run" in words else with_daemon(words, values, console)) + ([] if goal is None else ["--", goal] if goal.startswith("-") else [goal])
+    return (words if "--dry-run" in words else with_daemon(words, values, console)) + (
+        [] if goal is None else ["--", goal] if goal.startswith("-") else [goal]
+    )
 
 
 def _status(rest: list[str], values: dict[str, str], console: Console) -> list[str]:

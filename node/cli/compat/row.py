@@ -9,7 +9,9 @@ from node.cli.console import Console
 from node.cli.node.autostart import ensure_node
 
 Option = str | Callable[[str], list[str]] | None
-"""New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
+"""New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the
+value.
+"""
 Finish = Callable[[list[str], dict[str, str], Console], list[str]]
 HELP_FLAGS = frozenset({"-h", "--help"})
 
@@ -24,7 +26,8 @@ class Row(NamedTuple):
     Attributes:
         new: The new command.
         options: Options that differ.
-        finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
+        finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are
+            None.
         bare: The new command on a terminal if there are no arguments, for which the node is started.
         instead: For a command without a counterpart: the reason, and what to do.
         needless: For a command whose work the node does by itself: the sentence that says so.

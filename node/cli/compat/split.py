@@ -1,4 +1,6 @@
-"""Splits a line of claudectl into lines that have one counterpart each: its standing options first, the full screen last."""
+"""Splits a line of claudectl into lines that have one counterpart each: its standing options first, the full screen
+last.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +9,31 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from mesh.base.errors import Damaged, Usage
+from node.base.config.gate_rules import InvalidRule, parse_rule_untrusted
 from node.cli.compat.brain import has_starter, lite_lines, model_lines, removals
 from node.cli.compat.claudectl import FLEET, budget_line
 from node.cli.compat.row import HELP_FLAGS, NewLine
 from node.cli.console import Console, counted
-from node.gate.rules.claudectl_import import convert_untrusted
-from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted
+from node.hooks.gate.rules.claudectl_import import convert_untrusted
 
 _NEED_THE_NODE = (
-    *("fleet", "report", "session", "role", "send", "mail", "claim", "hive", "gate", "stats", "spend", "hold", "job", "events", "access"),
+    *(
+        "fleet",
+        "report",
+        "session",
+        "role",
+        "send",
+        "mail",
+        "claim",
+        "hive",
+        "gate",
+        "stats",
+        "spend",
+        "hold",
+        "job",
+        "events",
+        "access",
+    ),
     *("invite", "connect", "peers", "mesh", "delegate", "tasks", "tui", "skills"),
 )
 _LOCAL = ("job init", "job check", "gate ask", "gate off", "gate status")
@@ -53,7 +71,9 @@ def needs_node(new: list[str]) -> bool:
 
 
 def split_line(old: list[str], takes: Takes, console: Console) -> list[list[str]]:
-    """Split the arguments of claudectl; the main line is last. The console gets a warning for each option and variable without an effect."""
+    """Split the arguments of claudectl; the main line is last. The console gets a warning for each option and variable
+    without an effect.
+    """
     for name in filter(console.environ.get, _VARIABLES):
         if name.startswith("CLAUDECTL") or old[:1] == ["query"]:
             console.warn(f"warning: {name} has no effect; {_VARIABLES[name]}")
@@ -124,13 +144,19 @@ def _view(filters: list[str], console: Console) -> NewLine | None:
     for name in left:
         if (value := next(left, "--")).startswith("--"):
             raise Usage(f"{name} needs a value")
-        line += [word for word in form(value) if word != "--all"] if callable(form := FLEET.get(name)) else [f"{name}={value}"]
+        line += (
+            [word for word in form(value) if word != "--all"]
+            if callable(form := FLEET.get(name))
+            else [f"{name}={value}"]
+        )
     return line
 
 
 def _other_budgets(taken: list[str], console: Console) -> list[NewLine]:
-    """Remove the budgets of earlier lines, which would hold instead of this one; a higher one with another act stays as a second step."""
-    from node.api.rules import own_lines
+    """Remove the budgets of earlier lines, which would hold instead of this one; a higher one with another act stays as
+    a second step.
+    """
+    from node.inbox.notices.rule_handlers import own_lines
 
     new = parse_rule_untrusted(budget_line(taken[taken.index("--budget") + 1 :], "--kill-on-budget" in taken)).pairs
     replaced = []
@@ -144,18 +170,25 @@ def _other_budgets(taken: list[str], console: Console) -> list[NewLine]:
 
 
 def _warn_of_rules(console: Console) -> None:
-    """Name the denials and limits of claudectl's own file that do not hold here, because that file is read only by ``import``."""
+    """Name the denials and limits of claudectl's own file that do not hold here, because that file is read only by
+    ``import``.
+    """
     if not os.path.isfile(path := os.path.expanduser(_SETTINGS)):
         return
     from pathlib import Path
 
-    from node.api.rules import own_lines
-    from node.config.claudectl_settings import read_settings
+    from node.hooks.gate.rules.claudectl_settings import read_settings
+    from node.inbox.notices.rule_handlers import own_lines
 
     with suppress(Usage, Damaged):
-        wanted = [part.line for part in convert_untrusted(read_settings(Path(path))) if part.line and not part.needs_yes]
+        wanted = [
+            part.line for part in convert_untrusted(read_settings(Path(path))) if part.line and not part.needs_yes
+        ]
         if missing := set(wanted).difference(str(parse_rule_untrusted(line)) for line in own_lines(console.home)):
-            console.warn(f"warning: {counted(len(missing), 'rule')} of {_SETTINGS} not in force; move that file away, or: hivemesh import claudectl")
+            console.warn(
+                f"warning: {counted(len(missing), 'rule')} of {_SETTINGS} not in force; move that file away, or: "
+                "hivemesh import claudectl"
+            )
 
 
 def _lacks_index(old: list[str], console: Console) -> bool:

@@ -10,7 +10,9 @@ from node.cli.console import Console, shown
 
 def show_keeper(console: Console, folder: str, node: str | None) -> int:
     """Print the keeper of the repository in a folder, after making a machine the keeper if one is named."""
-    found: Any = call(console.home, "claim.keeper", {"cwd": folder, **({} if node is None else {"node": node})}, timeout_s=None)
+    found: Any = call(
+        console.home, "claim.keeper", {"cwd": folder, **({} if node is None else {"node": node})}, timeout_s=None
+    )
     project, name, waits_s = shown(found["project"]), shown(found["name"] or ""), found["waits_s"]
     if console.as_json:
         console.json(found)
@@ -26,5 +28,9 @@ def show_keeper(console: Console, folder: str, node: str | None) -> int:
         console.text(f"{name} is the keeper of {project}", indent=2)
         if waits_s:
             span = f"{waits_s} s" if waits_s < 120 else f"{-(-waits_s // 60)} min"
-            console.text(f"it grants nothing for up to {span}, while earlier claims may last on {shown(', '.join(found['waits_for']))}", indent=2)
+            console.text(
+                f"it grants nothing for up to {span}, while earlier claims may last on "
+                f"{shown(', '.join(found['waits_for']))}",
+                indent=2,
+            )
     return 0

@@ -8,20 +8,30 @@ import os
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from shlex import quote
 from typing import Any
 
-from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
+from mesh.base.quantities import parse_duration_s
+from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.coordination.pauses import pauses_in_force
+from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import warn_unheard
-from node.control.protocol import REQUEST_BYTES_MAX
 
 ANSWER_S = 120.0
 """Longest wait for the node, which may ask other machines or store a work tree."""
-HANDOFF_PARTS = {"goal": "what the work is for", "done": "what is done", "tried": "what did not work", "next": "what comes next", "files": "the files that matter"}
+HANDOFF_PARTS = {
+    "goal": "what the work is for",
+    "done": "what is done",
+    "tried": "what did not work",
+    "next": "what comes next",
+    "files": "the files that matter",
+}
+_NEED_NO_TEXT = ("pause", "resume", "stop", "compact", "release", "unblocked")
+"""Interrupts that act on a session by themselves."""
 _EXITS = {"expired": 1, "refused": 5}
 
 Row = Mapping[str, Any]
@@ -32,9 +42,15 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "send":
         _register_send(parser)
         return
-    parser.add_argument("--role", metavar="ROLE", help="read this role's mail; default: that of the calling session or of this folder, else list all")
+    parser.add_argument(
+        "--role",
+        metavar="ROLE",
+        help="read this role's mail; default: that of the calling session or of this folder, else list all",
+    )
     parser.add_argument("--all", action="store_true", help="list the open mail of all roles and sessions")
-    parser.add_argument("--peek", action="store_true", help="leave it unread, and also show mail that is not yet acknowledged")
+    parser.add_argument(
+        "--peek", action="store_true", help="leave it unread, and also show mail that is not yet acknowledged"
+    )
     parser.add_argument("--kind", metavar="KIND", help="only this kind; interrupt means all interrupts")
     parser.add_argument("--limit", type=int, metavar="N", help="at most so many messages")
     parser.set_defaults(act=_read)
@@ -52,20 +68,43 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         if word == "ack":
             one.add_argument("--result", metavar="TEXT", help="goes back to the sender")
         one.set_defaults(act=act)
-    for word, text in (("subscribe", "get the --any work of a role without holding it"), ("unsubscribe", "end a subscription")):
+    for word, text in (
+        ("subscribe", "get the --any work of a role without holding it"),
+        ("unsubscribe", "end a subscription"),
+    ):
         one = commands.add_parser(word, help=text)
-        one.add_argument("topic", metavar="ROLE", nargs="?" if word == "subscribe" else None, help="a role, held or not")
+        one.add_argument(
+            "topic", metavar="ROLE", nargs="?" if word == "subscribe" else None, help="a role, held or not"
+        )
         one.set_defaults(act=_subscribe, off=word == "unsubscribe")
 
 
 def _register_send(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("to", metavar="TO", help="a role, role@project, a session's id, or person; optional with --reply")
+    parser.add_argument(
+        "to",
+        metavar="TO",
+        help="a role, role@project, a session's id, MACHINE:TERMINAL, or person; optional with --reply",
+    )
     # With nargs="?", argparse would not take it after an option.
-    parser.add_argument("text", metavar="TEXT", help="the message; - reads it from standard input; optional for resume").required = False
-    parser.add_argument("--kind", metavar="KIND", help="mail (the default), task, result, question, handoff, blocker, or an interrupt such as pause")
-    parser.add_argument("--when", choices=("now", "turn", "idle", "person"), help="at the next tool call (the default), when the turn ends, when the session is idle, or after a person's yes")
+    parser.add_argument(
+        "text", metavar="TEXT", help="the message; - reads it from standard input; optional for resume"
+    ).required = False
+    parser.add_argument(
+        "--kind",
+        metavar="KIND",
+        help="mail (the default), task, result, question, handoff, blocker, or an interrupt such as pause",
+    )
+    parser.add_argument(
+        "--when",
+        choices=("now", "turn", "idle", "person"),
+        help=(
+            "at the next tool call (the default), when the turn ends, when the session is idle, or after a person's yes"
+        ),
+    )
     parser.add_argument("--priority", choices=("high", "normal", "low"), help="order among the reader's unread mail")
-    parser.add_argument("--any", action="store_true", help="work for the holder or subscriber of the role that takes it first")
+    parser.add_argument(
+        "--any", action="store_true", help="work for the holder or subscriber of the role that takes it first"
+    )
     parser.add_argument("--reply", metavar="ID", help="answer this message, in its thread")
     parser.add_argument("--dedupe", metavar="KEY", help="send nothing while a message with this key is unread")
     parser.add_argument("--ttl", metavar="DURATION", help="let it expire after this time; default and most: 7d")
@@ -85,7 +124,9 @@ def _arguments(console: Console, **args: object) -> dict[str, object]:
 
 
 def _call(console: Console, word: str, **args: object) -> Any:
-    return call(console.home, f"mail.{word}", _arguments(console, **args), timeout_s=ANSWER_S, on_event=console.show_event)
+    return call(
+        console.home, f"mail.{word}", _arguments(console, **args), timeout_s=ANSWER_S, on_event=console.show_event
+    )
 
 
 def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
@@ -97,21 +138,40 @@ def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
 
 def _note_right(console: Console, kind: str, text: str | None) -> None:
     if kind in ("pause", "stop", "resume") and text != kind:
-        console.note("on another machine the session gets your text only if sessions.answer_from there names this one; mail needs no setting")
+        console.note(
+            "on another machine the session gets your text only if sessions.answer_from there names this one; "
+            "mail needs no setting"
+        )
 
 
 def _send(arguments: argparse.Namespace, console: Console) -> int:
     parts = _handoff_lines(arguments)
     to, text = (None, arguments.to) if arguments.reply and arguments.text is None else (arguments.to, arguments.text)
-    if text is None and arguments.kind in ("pause", "resume", "stop", "compact", "release", "unblocked"):
+    if text is None and arguments.kind in _NEED_NO_TEXT:
         text = arguments.kind
+    # A bare name may be a role that a later session takes, and other mail waits for that one.
+    if (
+        to
+        and to.lower() not in ("person", "supervisor")
+        and not arguments.any
+        and (":" in to or arguments.kind in _NEED_NO_TEXT)
+    ):
+        to = session_named(console, to)
     if text is None and not parts:
         raise Usage("the text is missing", hint='hivemesh send TO "TEXT"')
     if text == "-":
         text = sys.stdin.buffer.read(REQUEST_BYTES_MAX).decode(errors="surrogateescape").rstrip("\n")
     wait_s, ttl_s = (parse_duration_s(one) if one is not None else None for one in (arguments.wait, arguments.ttl))
     options = {name: getattr(arguments, name) for name in ("kind", "when", "priority", "any", "dedupe", "from_session")}
-    args = _arguments(console, to=to, text="\n".join(filter(None, (text, *parts))), reply_to=arguments.reply, ttl_s=ttl_s, wait_s=wait_s, **options)
+    args = _arguments(
+        console,
+        to=to,
+        text="\n".join(filter(None, (text, *parts))),
+        reply_to=arguments.reply,
+        ttl_s=ttl_s,
+        wait_s=wait_s,
+        **options,
+    )
 
     def tell(event: Row) -> None:
         if "state" not in event:
@@ -122,20 +182,31 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
     row: Any = call(console.home, "mail.send", args, timeout_s=None if wait_s else ANSWER_S, on_event=tell)
     if row.get("redacted"):
         console.warn("something that looks like a secret was removed from the text")
-    if console.as_json:
-        console.json(row)
-    else:
-        console.text(_state_line(row))
-        _print_text(console, row["result"] or "", "")
-        _note_right(console, arguments.kind, text)
+    console.show(row, _print_sent, arguments, text)
     if wait_s and not row["ended_at"]:
         console.warn(f"not done after {arguments.wait}; it stays open: hivemesh mail show {row['message']}")
         return 1
     return _EXITS.get(row["state"], 0)
 
 
+def _print_sent(console: Console, row: Any, arguments: argparse.Namespace, text: str) -> None:
+    console.text(_state_line(row))
+    _print_text(console, row["result"] or "", "")
+    _note_right(console, arguments.kind, text)
+    is_for_nobody = row["state"] == "waiting" and not row["to_session"] and not arguments.reply
+    if is_for_nobody and (meant := session_named(console, arguments.to)) != arguments.to:
+        console.note(
+            f"{shown(arguments.to)} was taken as a role; for the session of that name: "
+            f"hivemesh send {shown(quote(meant[:13]))} TEXT"
+        )
+
+
 def _who(party: Row) -> str:
-    name = {"person": "a person", "node": "the node"}.get(party["kind"]) or party["role"] or f"{party['kind']} {(party['session'] or '')[:8]}"
+    name = (
+        {"person": "a person", "node": "the node"}.get(party["kind"])
+        or party["role"]
+        or f"{party['kind']} {(party['session'] or '')[:8]}"
+    )
     return shown(f"{name} on {party['name']}")
 
 
@@ -147,7 +218,11 @@ def _detail(row: Row) -> str:
     if row["reason"]:
         return shown(row["reason"])
     until = f" until {local_time(row['taken_until'])}" if row["taken_until"] else ""
-    return f"{'to' if row['state'] == 'shown' else 'by'} {_who(row['by'])}{until}" if row["by"] and row["state"] != "arrived" else ""
+    return (
+        f"{'to' if row['state'] == 'shown' else 'by'} {_who(row['by'])}{until}"
+        if row["by"] and row["state"] != "arrived"
+        else ""
+    )
 
 
 def _state_line(row: Row) -> str:
@@ -162,7 +237,11 @@ def _print_text(console: Console, text: str, mark: str) -> None:
 
 def _print_message(console: Console, row: Row) -> None:
     """Print a message with every line quoted, so that its text can pass neither for a header nor for a command."""
-    notes = [row["kind"], *(["high priority"] if row["priority"] == "high" else []), *([f"reply to {row['reply_to']}"] if row["reply_to"] else [])]
+    notes = [
+        row["kind"],
+        *(["high priority"] if row["priority"] == "high" else []),
+        *([f"reply to {row['reply_to']}"] if row["reply_to"] else []),
+    ]
     console.text(f"{row['message']}  from {_who(row['from'])} to {_to(row)} ({shown(', '.join(notes))})")
     _print_text(console, row["text"], "> ")
     if row["file"]:
@@ -174,8 +253,27 @@ def _print_message(console: Console, row: Row) -> None:
 
 
 def _print_list(console: Console, found: Row, empty: str) -> None:
-    columns = (Column("ID"), Column("FROM", 2, 10), Column("TO", 0, 8), Column("KIND", 1), Column("STATE"), Column("TEXT", 0, 12), Column("NOTE", 0, 16))
-    rows = [(row["message"][:8], _who(row["from"]).removeprefix("a ").removeprefix("the "), _to(row), row["kind"], row["state"], " ".join(row["text"].split())[:60], _detail(row)) for row in found["messages"]]
+    columns = (
+        Column("ID"),
+        Column("FROM", 2, 10),
+        Column("TO", 0, 8),
+        Column("KIND", 1),
+        Column("STATE"),
+        Column("TEXT", 0, 12),
+        Column("NOTE", 0, 16),
+    )
+    rows = [
+        (
+            row["message"][:8],
+            _who(row["from"]).removeprefix("a ").removeprefix("the "),
+            _to(row),
+            row["kind"],
+            row["state"],
+            " ".join(row["text"].split())[:60],
+            _detail(row),
+        )
+        for row in found["messages"]
+    ]
     print_table(console, columns, rows, empty="" if found.get("unheard") else empty)
 
 
@@ -187,7 +285,15 @@ def _print_rest(console: Console, found: Row, more: str) -> int:
 
 
 def _read(arguments: argparse.Namespace, console: Console) -> int:
-    found = _call(console, "read", role=arguments.role, all=arguments.all, peek=arguments.peek, kind=arguments.kind, limit=arguments.limit)
+    found = _call(
+        console,
+        "read",
+        role=arguments.role,
+        all=arguments.all,
+        peek=arguments.peek,
+        kind=arguments.kind,
+        limit=arguments.limit,
+    )
     if found.get("overview"):
         found["messages"] += pauses_in_force(console, arguments.kind)
     if console.as_json:
@@ -195,7 +301,10 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
     elif found.get("overview"):
         _print_list(console, found, "no open mail")
     elif not found["messages"] and not found.get("unheard"):
-        console.note(f"no {'open' if arguments.peek else 'new'} mail{' for ' if found['role'] else ''}{shown(found['role'] or '')}")
+        console.note(
+            f"no {'open' if arguments.peek else 'new'} "
+            f"mail{' for ' if found['role'] else ''}{shown(found['role'] or '')}"
+        )
     else:
         if found.get("note"):
             console.text(found["note"])
@@ -203,57 +312,58 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
             if number:
                 console.line()
             _print_message(console, row)
-    return _print_rest(console, found, "there is more" if arguments.peek or found.get("overview") else "there is more; run this command again")
+    return _print_rest(
+        console,
+        found,
+        "there is more" if arguments.peek or found.get("overview") else "there is more; run this command again",
+    )
 
 
 def _sent(arguments: argparse.Namespace, console: Console) -> int:
     found = _call(console, "sent", limit=arguments.limit)
-    if console.as_json:
-        console.json(found["messages"])
-    else:
-        _print_list(console, found, "no mail was sent")
+    console.show(found["messages"], lambda *_: _print_list(console, found, "no mail was sent"))
     return _print_rest(console, found, "there are older ones; see --limit")
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    row = _call(console, "show", message=arguments.message)
-    if console.as_json:
-        console.json(row)
-        return 0
+    return console.show(_call(console, "show", message=arguments.message), _print_details)
+
+
+def _print_details(console: Console, row: Any) -> None:
     _print_message(console, row)
-    steps = {"sent": "created_at", "arrived": "arrived_at", "shown": "shown_at", "taken": "taken_at", row["state"] if row["ended_at"] else "expires": "ended_at" if row["ended_at"] else "expires_at"}
+    steps = {
+        "sent": "created_at",
+        "arrived": "arrived_at",
+        "shown": "shown_at",
+        "taken": "taken_at",
+        row["state"] if row["ended_at"] else "expires": "ended_at" if row["ended_at"] else "expires_at",
+    }
     for step, name in steps.items():
         if row[name]:
             console.line(f"{step:<9}{local_time(row[name])}")
     console.text(f"{'state':<9}{_state_line(row).partition(' ')[2]}", indent=9)
     _print_text(console, row["result"] or "", "result > ")
-    return 0
 
 
 def _take(arguments: argparse.Namespace, console: Console) -> int:
-    row = _call(console, "take", message=arguments.message)
-    if console.as_json:
-        console.json(row)
-        return 0
-    console.text(_state_line(row) + (f", attempt {row['attempt']}; take it again to renew" if row["taken_until"] else ""))
+    return console.show(_call(console, "take", message=arguments.message), _print_taken)
+
+
+def _print_taken(console: Console, row: Any) -> None:
+    console.text(
+        _state_line(row) + (f", attempt {row['attempt']}; take it again to renew" if row["taken_until"] else "")
+    )
     for note in row.get("notes", ()):
         console.text(shown(note))
-    return 0
 
 
 def _ack(arguments: argparse.Namespace, console: Console) -> int:
     row = _call(console, "ack", message=arguments.message, result=arguments.result)
-    if console.as_json:
-        console.json(row)
-    else:
-        console.text(_state_line(row))
-    return 0
+    return console.show(row, lambda *_: console.text(_state_line(row)))
 
 
 def _subscribe(arguments: argparse.Namespace, console: Console) -> int:
     found = _call(console, "subscribe", role=arguments.topic, off=arguments.off)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.text(f"subscribed to {', '.join(map(shown, found['subscriptions'])) or 'nothing'}")
-    return 0
+    return console.show(
+        found, lambda *_: console.text(f"subscribed to {', '.join(map(shown, found['subscriptions'])) or 'nothing'}")
+    )

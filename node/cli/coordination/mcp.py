@@ -6,7 +6,7 @@ import argparse
 import os
 
 from node.cli.console import Console
-from node.mcp.command import server_argv
+from node.hooks.mcp.command import server_argv
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -16,6 +16,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _serve(arguments: argparse.Namespace, console: Console) -> int:
     if os.isatty(0):
-        console.note("this is an MCP server, which waits for a client's messages; Ctrl-D ends it. To give it to your agents: hivemesh init")
+        console.note(
+            "this is an MCP server, which waits for a client's messages; Ctrl-D ends it. To give it to your agents: "
+            "hivemesh init"
+        )
     argv = server_argv(console.home)
     os.execv(argv[0], argv)

@@ -16,12 +16,26 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
     if kind not in ("interrupt", *_KINDS.values()):
         return []
     sessions: Any = call(console.home, "fleet", {})
-    paused = [(row, word) for row in sessions for word in _KINDS if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])]
+    paused = [
+        (row, word)
+        for row in sessions
+        for word in _KINDS
+        if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])
+    ]
     sent: Any = call(console.home, "mail.sent", {}) if paused else {}
     found = []
     for row, word in paused:
-        own = (one for one in sent["messages"] if (one["kind"], one["result"]) == (_KINDS[word], word) and one["to"] in (row["session"], row.get("role")))
+        own = (
+            one
+            for one in sent["messages"]
+            if (one["kind"], one["result"]) == (_KINDS[word], word) and one["to"] in (row["session"], row.get("role"))
+        )
         if message := next(own, None):
             found.append(message | {"reason": "in force"})
-        console.note(shown(f"session {row['session'][:8]} on {row['name']} is {word}; to see by whom: hivemesh session show {row['session'][:8]}"))
+        console.note(
+            shown(
+                f"session {row['session'][:8]} on {row['name']} is {word}; to see by whom: "
+                f"hivemesh session show {row['session'][:8]}"
+            )
+        )
     return found

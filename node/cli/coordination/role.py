@@ -11,6 +11,7 @@ from typing import Any, cast
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.names.resolve import session_named
 from node.cli.table import Column, print_table
 from node.cli.unheard import warn_unheard
 
@@ -23,7 +24,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_show)
     commands = parser.add_subparsers(metavar="COMMAND")
     commands.add_parser("show", help="show the role of this session or folder (the default)").set_defaults(act=_show)
-    bind = commands.add_parser("bind", help="give a role to a session or folder; by default to the calling session, else this folder")
+    bind = commands.add_parser(
+        "bind", help="give a role to a session or folder; by default to the calling session, else this folder"
+    )
     bind.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
     target = bind.add_mutually_exclusive_group()
     target.add_argument("--session", metavar="ID", help="a session or terminal on any of your machines")
@@ -58,7 +61,11 @@ def address_of(row: Mapping[str, Any]) -> str:
 def _holder(row: Mapping[str, Any]) -> str:
     if row["by"] == "cwd":
         return f"the sessions in {shown(row['cwd'])} on {shown(row['name'])}"
-    return f"session {shown(row['session'][:8])} on {shown(row['name'])}" if row["session"] else f"the terminal's session on {shown(row['name'])}"
+    return (
+        f"session {shown(row['session'][:8])} on {shown(row['name'])}"
+        if row["session"]
+        else f"the terminal's session on {shown(row['name'])}"
+    )
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
@@ -69,7 +76,10 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     elif found["kind"] == "task":
         console.text(f"this is task {shown(found['task'][:8])}; mail reaches it by its id")
     else:
-        console.text(f"this {'folder' if found['kind'] == 'person' else 'session'} has no role; to give it one: hivemesh role bind NAME")
+        console.text(
+            f"this {'folder' if found['kind'] == 'person' else 'session'} has no role; to give it one: "
+            "hivemesh role bind NAME"
+        )
     return 0
 
 
@@ -80,7 +90,9 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
         folder = arguments.cwd and os.path.abspath(os.path.expanduser(arguments.cwd))
     except FileNotFoundError:
         raise Usage("the current directory no longer exists", hint="change to another directory") from None
-    if (found := _call(console, "bind", role=arguments.role, session=arguments.session, folder=folder)) is not None:
+    # A role of a terminal goes on to its next process.
+    session = arguments.session and session_named(console, arguments.session, or_terminal=True)
+    if (found := _call(console, "bind", role=arguments.role, session=session, folder=folder)) is not None:
         console.text(f"{address_of(found)} is bound to {_holder(found)}")
         for one in found["taken_from"]:
             console.text(f"before it was session {shown(one['session'][:8])} on {shown(one['name'])}")
@@ -89,18 +101,38 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
     unheard: list[str] = []
-    found: Any = call(console.home, "role.list", timeout_s=ANSWER_S, on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))))
-    if console.as_json:
-        console.json(found)
-    else:
-        heads = (Column("ROLE", least=16), Column("MACHINE", least=8), "SESSION", Column("AGENT", 1), "STATUS", Column("BOUND TO", least=12))
-        rows = [
-            (address_of(row), row["name"], row["session"] and row["session"][:8], row["agent"], "away" if row["stale"] else row["status"], _bound_to(row))
-            for row in found
-        ]
-        print_table(console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh role bind NAME")
+    found: Any = call(
+        console.home,
+        "role.list",
+        timeout_s=ANSWER_S,
+        on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))),
+    )
+    console.show(found, _print_roles, unheard)
     warn_unheard(console, unheard, "roles")
     return 0
+
+
+def _print_roles(console: Console, found: Any, unheard: list[str]) -> None:
+    heads = (
+        Column("ROLE", least=16),
+        Column("MACHINE", least=8),
+        "SESSION",
+        Column("AGENT", 1),
+        "STATUS",
+        Column("BOUND TO", least=12),
+    )
+    rows = [
+        (
+            address_of(row),
+            row["name"],
+            row["session"] and row["session"][:8],
+            row["agent"],
+            "away" if row["stale"] else row["status"],
+            _bound_to(row),
+        )
+        for row in found
+    ]
+    print_table(console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh role bind NAME")
 
 
 def _bound_to(row: Mapping[str, Any]) -> str:
@@ -117,6 +149,9 @@ def _free(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _suggest(arguments: argparse.Namespace, console: Console) -> int:
-    if (found := _call(console, "suggest", session=arguments.session)) is not None:
-        print_table(console, ("ROLE", "WHY"), [(row["role"], row["why"]) for row in found], empty="the usual roles are taken")
+    session = arguments.session and session_named(console, arguments.session)
+    if (found := _call(console, "suggest", session=session)) is not None:
+        print_table(
+            console, ("ROLE", "WHY"), [(row["role"], row["why"]) for row in found], empty="the usual roles are taken"
+        )
     return 0

@@ -1,4 +1,6 @@
-"""``slash NAME``: runs a slash command of the agents' plugins. Its arguments come on stdin, so that no shell reads them."""
+"""``slash NAME``: runs a slash command of the agents' plugins. Its arguments come on stdin, so that no shell reads
+them.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,9 @@ def parse_arguments_untrusted(text: str) -> list[str]:
 
 def _slash(arguments: argparse.Namespace, console: Console) -> int:
     name, run = arguments.name, partial(_run, arguments.parser_of, console)
-    words = parse_arguments_untrusted("" if os.isatty(0) else sys.stdin.buffer.read(4 * ARGUMENT_CHARS_MAX + 1).decode(errors="replace"))
+    words = parse_arguments_untrusted(
+        "" if os.isatty(0) else sys.stdin.buffer.read(4 * ARGUMENT_CHARS_MAX + 1).decode(errors="replace")
+    )
     if name in ("inbox", "insights") and words:
         raise Usage(f"/{name} takes no arguments")
     if name == "inbox":
@@ -71,24 +75,31 @@ def _run(parser_of: Callable[[str], argparse.ArgumentParser], console: Console, 
 def _propose_mode(words: list[str], console: Console) -> int:
     if len(words) != 1 or words[0] not in _MODES:
         raise Usage(f"/gate takes one of: status, {', '.join(_MODES)}")
-    found: Any = call(console.home, "gate.mode.propose", {"mode": _MODES[words[0]]})
-    if console.as_json:
-        console.json(found)
-    elif found["id"] is None:
+    return console.show(call(console.home, "gate.mode.propose", {"mode": _MODES[words[0]]}), _print_proposed_mode)
+
+
+def _print_proposed_mode(console: Console, found: Any) -> None:
+    if found["id"] is None:
         console.text(f"the gate's mode is {found['mode']} already")
     else:
-        console.text(f"Only a person can change the gate's mode, so {found['mode']} waits in the inbox. To accept it, in a terminal of your own:")
+        console.text(
+            f"Only a person can change the gate's mode, so {found['mode']} waits in the inbox. "
+            "To accept it, in a terminal of your own:"
+        )
         console.line(console.advice(f"    hivemesh allow {found['id']}"))
-    return 0
 
 
 def _insights(console: Console) -> int:
-    rows: Any = call(console.home, "gate.insights.project", timeout_s=None)
-    if console.as_json:
-        console.json(rows)
-        return 0
+    return console.show(call(console.home, "gate.insights.project", timeout_s=None), _print_insights)
+
+
+def _print_insights(console: Console, rows: Any) -> None:
     for row in rows:
         console.text(shown(f"{row['kind'].replace('_', ' ')}: {row['text']}"))
         console.line(f"    {shown(row['command'])}")
-    console.text(console.advice(f"{'' if rows else 'No insights for this project. '}Those of all projects, in a terminal of your own: hivemesh gate insights"))
-    return 0
+    console.text(
+        console.advice(
+            f"{'' if rows else 'No insights for this project. '}Those of all projects, in a terminal of your own: "
+            "hivemesh gate insights"
+        )
+    )

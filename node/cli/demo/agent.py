@@ -7,10 +7,10 @@ import shlex
 from pathlib import Path
 from typing import Any
 
+from node.base.home.paths import find_home
 from node.cli.demo.environment import DemoEnvironment, StepFailed, first_line
-from node.home.paths import find_home
 from node.hooks.command import hook_argv
-from node.mcp.command import server_argv
+from node.hooks.mcp.command import server_argv
 
 SESSION = "de305d54-75b4-431b-adb2-eb6b9e546014"
 
@@ -38,7 +38,9 @@ class ScriptedAgent:
 
     def _start(self, argv: list[str], given: str) -> None:
         assert self._shell.stdin is not None
-        self._shell.stdin.write(f"printf %s {shlex.quote(given)} | CLAUDE_CODE_ENTRYPOINT=cli {shlex.join(argv)} | tr -d '\\n'; echo\n")
+        self._shell.stdin.write(
+            f"printf %s {shlex.quote(given)} | CLAUDE_CODE_ENTRYPOINT=cli {shlex.join(argv)} | tr -d '\\n'; echo\n"
+        )
         self._shell.stdin.flush()
 
     def reply(self) -> dict[str, Any]:

@@ -33,7 +33,14 @@ def run_drill(console: Console) -> int:
                     scenario(stage)
                 except StepFailed as failure:
                     found = failure.message
-                rows.append({"scenario": title, "state": "fail" if found else "ok", "found": found, "seconds": round(time.monotonic() - began_s, 2)})
+                rows.append(
+                    {
+                        "scenario": title,
+                        "state": "fail" if found else "ok",
+                        "found": found,
+                        "seconds": round(time.monotonic() - began_s, 2),
+                    }
+                )
                 if not console.as_json:
                     console.text(f"fail  {title}: {shown(found)}" if found else f"ok    {title}", indent=6)
                     console.flush()

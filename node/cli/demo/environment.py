@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import OurFault
-from node.system.program import command_line
+from node.base.system.program import command_line
 
 COMMAND_S = 45.0
 """Longest time for one command of the demo; then the step fails."""
@@ -97,9 +97,16 @@ class DemoEnvironment:
             program.symlink_to("/bin/sh")
         with _uninterrupted():
             process = subprocess.Popen(
-                ["sh"], executable=program, cwd=folder, env=self.environ, stdin=pipe, stdout=pipe, text=True,
-                start_new_session=True, preexec_fn=_be_child,
-            )  # fmt: skip
+                ["sh"],
+                executable=program,
+                cwd=folder,
+                env=self.environ,
+                stdin=pipe,
+                stdout=pipe,
+                text=True,
+                start_new_session=True,
+                preexec_fn=_be_child,
+            )
             self._running.append(process)
         return process
 
@@ -126,7 +133,14 @@ class DemoEnvironment:
         pipe = subprocess.PIPE
         with _uninterrupted():
             process = subprocess.Popen(
-                command, cwd=folder, env=self.environ, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True, preexec_fn=_be_child
+                command,
+                cwd=folder,
+                env=self.environ,
+                stdin=subprocess.DEVNULL,
+                stdout=pipe,
+                stderr=pipe,
+                text=True,
+                preexec_fn=_be_child,
             )
             self._running.append(process)
         with process:
@@ -198,7 +212,9 @@ def wait_for(what: str, look: Callable[[], Any], *, timeout_s: float = 20.0) -> 
 
 @contextmanager
 def interruptible() -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP like Ctrl-C, and ignore all signals after the first, so that they do not interrupt the cleanup."""
+    """Treat SIGTERM and SIGHUP like Ctrl-C, and ignore all signals after the first, so that they do not interrupt the
+    cleanup.
+    """
     pressed = False
 
     def interrupt(number: int, frame: object) -> None:
@@ -259,7 +275,9 @@ def _error(done: subprocess.CompletedProcess[str]) -> str:
 
 
 def base_environ(folder: Path) -> dict[str, str]:
-    """Return the user's environment with an identity for git, without variables of another HiveMesh home or git repository."""
+    """Return the user's environment with an identity for git, without variables of another HiveMesh home or git
+    repository.
+    """
     kept = {key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_"))}
     return kept | {
         "GIT_AUTHOR_NAME": "Demo",

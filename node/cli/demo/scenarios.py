@@ -1,4 +1,6 @@
-"""The ten scenarios of ``doctor --drill``; each has sessions and a repository of its own, so that none depends on another."""
+"""The ten scenarios of ``doctor --drill``; each has sessions and a repository of its own, so that none depends on
+another.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,18 @@ class Stage:
 
     def start_node(self) -> None:
         """Start the node; it is not announced, and only this machine can reach it."""
-        self.environment.start(MACHINE, "up", "--name", MACHINE, "--listen", "127.0.0.1:0", "--no-discovery", "--api", "off", until="fingerprint")
+        self.environment.start(
+            MACHINE,
+            "up",
+            "--name",
+            MACHINE,
+            "--listen",
+            "127.0.0.1:0",
+            "--no-discovery",
+            "--api",
+            "off",
+            until="fingerprint",
+        )
 
     def person(self, *words: str) -> Any:
         """Run a command as the user."""
@@ -59,7 +72,9 @@ class Stage:
 
     def edit(self, agent: ScriptedAgent, name: str) -> dict[str, Any]:
         """Tell the hook of an edit, and return its reply."""
-        return agent.report("PreToolUse", tool_name="Write", tool_input={"file_path": str(self.repository / name), "content": ""})
+        return agent.report(
+            "PreToolUse", tool_name="Write", tool_input={"file_path": str(self.repository / name), "content": ""}
+        )
 
     def verdict(self, agent: ScriptedAgent, name: str) -> str:
         """Return the hook's verdict on an edit; empty if it lets the edit pass."""
@@ -96,15 +111,24 @@ def _delivery(stage: Stage) -> None:
     sent = _use(sender, "publish", to=reader.session, text="review the diff", when="now", **forged)
     _expect(sent["from"]["session"] == sender.session, "a session could name another sender")
     call = {"tool_name": "Bash", "tool_input": {"command": "ls"}}
-    wait_for("the hook gives the mail to the model", lambda: "review the diff" in reader.report("PostToolUse", **call).get("additionalContext", ""))
+    wait_for(
+        "the hook gives the mail to the model",
+        lambda: "review the diff" in reader.report("PostToolUse", **call).get("additionalContext", ""),
+    )
 
 
 def _crash(stage: Stage) -> None:
     (reader,) = stage.sessions(1)
-    _expect(stage.person("send", "late", "kept for you")["state"] == "waiting", "mail to a role that nobody has does not wait")
+    _expect(
+        stage.person("send", "late", "kept for you")["state"] == "waiting",
+        "mail to a role that nobody has does not wait",
+    )
     stage.environment.kill_node(MACHINE)
     stage.start_node()
-    wait_for("the node knows the session again", lambda: stage.edit(reader, "b.py") is not None and "error" not in reader.use("whoami"))
+    wait_for(
+        "the node knows the session again",
+        lambda: stage.edit(reader, "b.py") is not None and "error" not in reader.use("whoami"),
+    )
     stage.person("role", "bind", "late", "--session", reader.session)
     wait_for("the mail reaches its role", lambda: _has_mail(reader, "kept for you"))
 
@@ -121,7 +145,9 @@ def _work(stage: Stage) -> None:
 def _handoff(stage: Stage) -> None:
     sender, reader = stage.sessions(2)
     (stage.repository / "a.py").write_text("half = 1\n")
-    message = _use(sender, "publish", to=reader.session, text="goal: finish a.py\nnext: the other half", kind="handoff")["message"]
+    message = _use(
+        sender, "publish", to=reader.session, text="goal: finish a.py\nnext: the other half", kind="handoff"
+    )["message"]
     wait_for("the hand-over arrives", lambda: _has_mail(reader, "the other half"))
     _use(reader, "take", message=message)
     _expect("error" in reader.use("take", message=message), "the hand-over was accepted twice")
@@ -140,7 +166,10 @@ def _pause(stage: Stage) -> None:
 def _conflict(stage: Stage) -> list[ScriptedAgent]:
     first, second = stage.sessions(2)
     _expect(not stage.verdict(first, "a.py"), "the first edit does not pass")
-    wait_for("the first edit claims the file", lambda: any(one["session"] == first.session for one in stage.person("claim", "list")))
+    wait_for(
+        "the first edit claims the file",
+        lambda: any(one["session"] == first.session for one in stage.person("claim", "list")),
+    )
     _expect(stage.verdict(second, "a.py") == "ask", "the second session's edit passes unasked")
     _expect(not stage.verdict(second, "b.py"), "the edit of another file does not pass")
     return [first, second]
@@ -164,14 +193,18 @@ def _exclusive(stage: Stage) -> None:
 
 def _journal(stage: Stage) -> None:
     (agent,) = stage.sessions(1)
-    sent = [stage.person("send", agent.session, "once", "--kind", "nudge", "--dedupe", "drill")["message"] for _ in range(2)]
+    sent = [
+        stage.person("send", agent.session, "once", "--kind", "nudge", "--dedupe", "drill")["message"] for _ in range(2)
+    ]
     _expect(sent[0] == sent[1], "an interrupt with the same key was sent twice")
     wait_for("the interrupt arrives", lambda: _has_mail(agent, sent[0]))
     _use(agent, "ack", message=sent[0])
 
     def is_recorded() -> bool:
         rows = map(json.loads, stage.environment.run(MACHINE, "events").stdout.splitlines())
-        return {"mail.sent", "mail.arrived", "mail.done"} <= {row.get("event") for row in rows if row.get("message") == sent[0]}
+        return {"mail.sent", "mail.arrived", "mail.done"} <= {
+            row.get("event") for row in rows if row.get("message") == sent[0]
+        }
 
     wait_for("the journal has its steps", is_recorded)
 

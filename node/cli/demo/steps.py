@@ -30,7 +30,7 @@ def with_tax(net: int, percent: int = 19) -> int:
     """Add tax to a price in cents, rounded half up."""
     return net + (net * percent + 50) // 100
 '''
-_TEST = '''import unittest
+_TEST = """import unittest
 
 from shop import with_tax
 
@@ -41,7 +41,7 @@ class Prices(unittest.TestCase):
 
     def test_reduced_rate(self):
         self.assertEqual(with_tax(1000, 7), 1070)
-'''
+"""
 _GUIDE = """# Demo shop
 
 ## How prices are calculated
@@ -58,12 +58,12 @@ def discounted(net: int, percent: int) -> int:
     """Take a discount off a price in cents."""
     return net - net * percent // 100
 '''
-_CHANGED_TEST = '''
+_CHANGED_TEST = """
     def test_discount_that_is_not_committed_yet(self):
         from shop import discounted
 
         self.assertEqual(discounted(1000, 25), 750)
-'''
+"""
 
 
 class Demo:
@@ -127,7 +127,18 @@ class Demo:
         self._write_sessions()
         for name in (LAPTOP, STUDIO, BUILDER):
             facts = self._env.start(
-                name, "up", "--name", name, "--listen", "127.0.0.1:0", "--no-discovery", "--runs", "mine", "--api", "off", until="fingerprint"
+                name,
+                "up",
+                "--name",
+                name,
+                "--listen",
+                "127.0.0.1:0",
+                "--no-discovery",
+                "--runs",
+                "mine",
+                "--api",
+                "off",
+                until="fingerprint",
             )
             self._say(f"      {name} listens on {facts['listen'][0]}, fingerprint {facts['fingerprint'][:19]}...")
         python = os.path.realpath(sys.base_prefix)
@@ -147,7 +158,10 @@ class Demo:
         for name, folders in ((STUDIO, {"claude": claude, "codex": codex}), (BUILDER, {})):
             home = self._env.home(name)
             home.mkdir(mode=0o700)
-            lines = [f"{agent}_dir = {json.dumps(str(folders.get(agent, nowhere)))}" for agent in ("claude", "codex", "gemini", "opencode")]
+            lines = [
+                f"{agent}_dir = {json.dumps(str(folders.get(agent, nowhere)))}"
+                for agent in ("claude", "codex", "gemini", "opencode")
+            ]
             (home / "config.toml").write_text("\n".join(["[sessions]", *lines, ""]))
 
     # 2 ---------------------------------------------------------------------------------------------------------
@@ -156,7 +170,9 @@ class Demo:
         for name in (STUDIO, BUILDER):
             invite = self._env.call(LAPTOP, "invite")
             joined = self._env.call(name, "join", invite["link"])
-            self._say(f"      {name} joined as a machine of {joined['owner']}, with the roles {', '.join(joined['roles'])}")
+            self._say(
+                f"      {name} joined as a machine of {joined['owner']}, with the roles {', '.join(joined['roles'])}"
+            )
         for name in (LAPTOP, STUDIO, BUILDER):
             wait_for(f"{name} has links to both other machines", partial(self._sees_both, name))
         return "each machine has a link to both others"
@@ -173,7 +189,9 @@ class Demo:
         self._env.call(STUDIO, "config", "add", "sessions.answer_from", LAPTOP)
         agent = ScriptedAgent(self._env, STUDIO, self._repository)
         agent.report("UserPromptSubmit", prompt="Release the new prices")
-        push = agent.report("PreToolUse", tool_name="Bash", tool_input={"command": "git push --force origin main"}, tool_use_id="1")
+        push = agent.report(
+            "PreToolUse", tool_name="Bash", tool_input={"command": "git push --force origin main"}, tool_use_id="1"
+        )
         if push.get("permissionDecision") != "deny":
             raise StepFailed("the hook did not deny a force push")
         self._say(f"      .hivemesh/rules has: {RULE}")
@@ -193,24 +211,40 @@ class Demo:
         return f"the agent on {STUDIO} got the yes, and is now at your_turn"
 
     def _prompt(self) -> dict[str, Any] | None:
-        return next((item for item in self._env.call(LAPTOP, "inbox") if item["session"] == SESSION and item["can_answer"]), None)
+        return next(
+            (item for item in self._env.call(LAPTOP, "inbox") if item["session"] == SESSION and item["can_answer"]),
+            None,
+        )
 
     def _wait_for_status(self, status: str) -> list[dict[str, Any]]:
-        """Wait until another machine shows the samples as ended and the scripted session with a status, and return their rows."""
+        """Wait until another machine shows the samples as ended and the scripted session with a status, and return
+        their rows.
+        """
 
         def rows() -> list[dict[str, Any]]:
             found = self._rows_of(STUDIO)
-            true = {(row["session"] == SESSION, row["status"], row["stale"]) for row in found} == {(True, status, False), (False, "ended", False)}
+            true = {(row["session"] == SESSION, row["status"], row["stale"]) for row in found} == {
+                (True, status, False),
+                (False, "ended", False),
+            }
             return found if true else []
 
         return list(wait_for(f"{BUILDER} shows the session on {STUDIO} as {status}", rows))
 
     def _show_fleet(self, rows: list[dict[str, Any]]) -> None:
         own = self._rows_of(LAPTOP)
-        self._say(f"      the fleet on {BUILDER}" + (f", with the newest of your own {len(own)} sessions as {LAPTOP}:" if own else ":"))
+        self._say(
+            f"      the fleet on {BUILDER}"
+            + (f", with the newest of your own {len(own)} sessions as {LAPTOP}:" if own else ":")
+        )
         for row in [*rows, *sorted(own, key=lambda row: row["last_active"], reverse=True)[:3]]:
             text = row["waiting_for"] or row["title"] or row["last_words"] or ""
-            self._say(cut(f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {row['project'] or '-':<11} {text}", 80))
+            self._say(
+                cut(
+                    f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {row['project'] or '-':<11} {text}",
+                    80,
+                )
+            )
 
     def _rows_of(self, name: str) -> list[dict[str, Any]]:
         return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name and row["session"]]
@@ -232,7 +266,9 @@ class Demo:
         task = lines[-1] if lines else {}
         output = "".join(str(line.get("data", "")) for line in lines[:-1])
         if done.returncode != 0 or task.get("state") != "done" or task.get("exit_code") != 0:
-            raise StepFailed(f"the tests on {BUILDER} failed with exit code {done.returncode}: {(output or done.stderr)[-300:]}")
+            raise StepFailed(
+                f"the tests on {BUILDER} failed with exit code {done.returncode}: {(output or done.stderr)[-300:]}"
+            )
         if "test_discount_that_is_not_committed_yet" not in output or "Ran 3 tests" not in output:
             raise StepFailed(f"the uncommitted test did not run on {BUILDER}")
         for line in [line for line in output.splitlines() if " ... " in line]:
@@ -244,11 +280,20 @@ class Demo:
 
     def _bring_back(self) -> str:
         """Change a file on the other machine, and apply the change to the work tree with its uncommitted changes."""
-        words = ("run", BUILDER, "--", "sh", "-c", "sed 's/Take a discount off/Take some percent off/' shop.py > new && mv new shop.py")
+        words = (
+            "run",
+            BUILDER,
+            "--",
+            "sh",
+            "-c",
+            "sed 's/Take a discount off/Take some percent off/' shop.py > new && mv new shop.py",
+        )
         done = self._env.run(LAPTOP, *words, cwd=self._repository)
         task = json.loads(done.stdout.splitlines()[-1]) if done.stdout else {}
         if done.returncode != 0 or not (task.get("result") or {}).get("commits"):
-            raise StepFailed(f"the change made on {BUILDER} was not returned: {done.stderr[-300:] or task.get('detail')}")
+            raise StepFailed(
+                f"the change made on {BUILDER} was not returned: {done.stderr[-300:] or task.get('detail')}"
+            )
         self._env.call(LAPTOP, "apply", task["task"], cwd=self._repository)
         changed = self._env.git(self._repository, "diff", "--", "shop.py")
         if "+def discounted" not in changed or "Take some percent off" not in changed:
@@ -262,13 +307,19 @@ class Demo:
         if not learned["observations"]:
             raise StepFailed(f"{STUDIO} learned nothing from its sessions")
         lessons = wait_for(f"{BUILDER} has a lesson of {STUDIO}", lambda: self._env.call(BUILDER, "hive", "lessons"))
-        distinct = {(lesson["tool"], lesson["pattern"]): lesson for lesson in reversed(lessons)}  # The same pattern can be a lesson of several projects.
+        # The same pattern can be a lesson of several projects.
+        distinct = {(lesson["tool"], lesson["pattern"]): lesson for lesson in reversed(lessons)}
         for lesson in [*distinct.values()][:-5:-1]:
-            self._say(f"      {lesson['stance']:<8} {lesson['tool']}({lesson['pattern']})  allowed {lesson['positive']}x, denied {lesson['negative']}x")
+            self._say(
+                f"      {lesson['stance']:<8} {lesson['tool']}({lesson['pattern']})  allowed {lesson['positive']}x, "
+                f"denied {lesson['negative']}x"
+            )
         status = self._env.call(BUILDER, "hive", "status")
         if status["observations"] != 0 or status["peers_units"] == 0:
             raise StepFailed(f"the lessons on {BUILDER} are not from {STUDIO}")
-        return f"{learned['observations']} decisions made on {STUDIO} gave {len(lessons)} lessons, which {BUILDER} has too"
+        return (
+            f"{learned['observations']} decisions made on {STUDIO} gave {len(lessons)} lessons, which {BUILDER} has too"
+        )
 
     # 6 ---------------------------------------------------------------------------------------------------------
 
@@ -285,7 +336,9 @@ class Demo:
         cited = answer["citation"]
         self._say(f"      Q: {self._question}")
         self._say(f"      A: {' '.join(answer['text'].split())[:110]}")
-        self._say(f"      cited: {cited['path']} lines {cited['lines'][0]}-{cited['lines'][1]} at {cited['commit'][:10]}")
+        self._say(
+            f"      cited: {cited['path']} lines {cited['lines'][0]}-{cited['lines'][1]} at {cited['commit'][:10]}"
+        )
         self._check_citation(answer)
         if "discounted" in json.dumps(body):
             raise StepFailed("the answer contains an uncommitted change")

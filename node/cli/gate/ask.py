@@ -1,4 +1,6 @@
-"""``gate ask`` and ``rules test``: explain the gate's decision about a tool call, which is neither run nor remembered."""
+"""``gate ask`` and ``rules test``: explain the gate's decision about a tool call, which is neither run nor
+remembered.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +12,14 @@ from typing import Any
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Usage
+from node.base.config.settings import load_settings
+from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
-from node.config.settings import load_settings
-from node.gate.call import input_for
-from node.gate.check import check_call
-from node.gate.compiled import read_compiled
-from node.home.lock import lock_holder
+from node.hooks.gate.call import input_for
+from node.hooks.gate.check import check_call
+from node.hooks.gate.compiled import read_compiled
 from node.hooks.rules_file import compile_settings
 
 _VERDICTS = {
@@ -26,25 +28,37 @@ _VERDICTS = {
     "allow": "the call runs without a question",
     "none": "no rule decides; the agent's own permissions do",
 }
-_SOURCES = {"rule": "your rules", "repository": "the repository's rules", "danger": "the danger table", "evidence": "what you accepted"}
+_SOURCES = {
+    "rule": "your rules",
+    "repository": "the repository's rules",
+    "danger": "the danger table",
+    "evidence": "what you accepted",
+}
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    declare_question(inner.add_parser("ask", help="show what the gate decides about a tool call in this folder, and why"))
+    declare_question(
+        inner.add_parser("ask", help="show what the gate decides about a tool call in this folder, and why")
+    )
 
 
 def declare_question(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments that describe a tool call."""
     parser.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
     parser.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
-    parser.add_argument("--agent", choices=("claude", "codex"), default="claude", help="the agent that calls; default: claude")
-    parser.add_argument("--session", metavar="ID", help="whole id of a session, whose cost, errors and repositories then count")
+    parser.add_argument(
+        "--agent", choices=("claude", "codex"), default="claude", help="the agent that calls; default: claude"
+    )
+    parser.add_argument(
+        "--session", metavar="ID", help="whole id of a session, whose cost, errors and repositories then count"
+    )
     parser.set_defaults(act=_ask)
 
 
 def compiled_rules(console: Console) -> dict[str, Any] | None:
-    """Compile the settings, and warn if the hook has others; None if the hook's file is damaged, so that it asks about every call.
+    """Compile the settings, and warn if the hook has others; None if the hook's file is damaged, so that it asks about
+    every call.
 
     Raises:
         Usage, Damaged: The settings are invalid.
@@ -54,8 +68,14 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
     in_force = read_compiled(home.gate_dir)
     if in_force == compiled or not os.path.isdir(home.gate_dir):
         return compiled
-    fault = "the hook's file is damaged or missing" if in_force is None else "the hook does not have your last edit of config.toml"
-    console.warn(f"warning: {fault}; to write it again: hivemesh {'up -d' if lock_holder(home) is None else 'config reload'}")
+    fault = (
+        "the hook's file is damaged or missing"
+        if in_force is None
+        else "the hook does not have your last edit of config.toml"
+    )
+    console.warn(
+        f"warning: {fault}; to write it again: hivemesh {'up -d' if lock_holder(home) is None else 'config reload'}"
+    )
     return None if in_force is None else compiled
 
 
@@ -74,7 +94,9 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     )
     found |= _evidence(arguments, console, found)
     if console.as_json:
-        console.json(found | {"at": rfc3339(found["at"]), "session": arguments.session, "subject": redact(found["subject"])})
+        console.json(
+            found | {"at": rfc3339(found["at"]), "session": arguments.session, "subject": redact(found["subject"])}
+        )
         return 0
     by = f", by {_SOURCES[found['source']]}" if found["source"] in _SOURCES and found["verdict"] != "none" else ""
     console.text(f"{found['verdict']}{by}: {_VERDICTS[found['verdict']]}")

@@ -18,10 +18,23 @@ from mesh.base.errors import Usage
 from mesh.base.names import typed_project
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.names.resolve import session_named
 from node.cli.since import parse_since_ms
 from node.cli.table import cut
 
-_HEADS = ("Time (UTC)", "Decision", "Project", "Tool", "Call", "Gate", "Source", "Confidence", "Why", "Person", "Outcome")
+_HEADS = (
+    "Time (UTC)",
+    "Decision",
+    "Project",
+    "Tool",
+    "Call",
+    "Gate",
+    "Source",
+    "Confidence",
+    "Why",
+    "Person",
+    "Outcome",
+)
 _ROW = "{:<8.8} {:<12} {:<10} {:<7} {:<8.8} {:<5.5} {}"
 
 
@@ -30,7 +43,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = inner.add_parser("decisions", help="list the gate's decisions on this machine, oldest first")
     declare_filter(parser)
     parser.add_argument("--tool", metavar="TOOL", help="only those about this tool, such as Bash")
-    parser.add_argument("--corrected", action="store_true", help="only those where you went against the gate's answer or advice")
+    parser.add_argument(
+        "--corrected", action="store_true", help="only those where you went against the gate's answer or advice"
+    )
     parser.add_argument("--export", choices=("md", "json"), help="print them as Markdown or JSON")
     parser.set_defaults(act=_decisions)
 
@@ -43,13 +58,15 @@ def declare_filter(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--pid", metavar="N", type=int, help="only those of the agent with this process id")
 
 
-def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: bool = False, brief: bool = False) -> Iterator[dict[str, Any]]:
+def chosen(
+    arguments: argparse.Namespace, console: Console, *, newest_first: bool = False, brief: bool = False
+) -> Iterator[dict[str, Any]]:
     """Read the decisions that the options choose; an agent gets those of its project.
 
     Raises:
         Usage: An option is invalid.
     """
-    from node.journal.store import DecisionFilter
+    from node.base.journal.store import DecisionFilter
     from node.learning.review.decisions import decisions_in
 
     since_ms = 0 if arguments.since is None else parse_since_ms(arguments.since, int(1000 * time.time()))
@@ -57,8 +74,13 @@ def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: boo
         raise Usage("--pid must be the id of a process")
     if arguments.session == "":
         raise Usage("--session needs the start of an id", hint="list the sessions: hivemesh fleet --all")
-    allowed: Any = call(console.home, "gate.decisions", {"project": None if arguments.project is None else typed_project(arguments.project)})
-    wanted = DecisionFilter(since_ms, allowed["project"], arguments.session and shown(arguments.session), arguments.pid)
+    allowed: Any = call(
+        console.home,
+        "gate.decisions",
+        {"project": None if arguments.project is None else typed_project(arguments.project)},
+    )
+    session = arguments.session and shown(session_named(console, arguments.session))
+    wanted = DecisionFilter(since_ms, allowed["project"], session, arguments.pid)
     return decisions_in(console.home.journal_db, wanted, newest_first=newest_first, brief=brief)
 
 
@@ -93,7 +115,9 @@ def print_decisions(console: Console, decisions: Iterator[dict[str, Any]], empty
         console.note(empty)
     else:
         columns = console.columns
-        for line in chain([_ROW.format("ID", "TIME", "PROJECT", "GATE", "SOURCE", "YOU", "CALL")], map(_line, chain(page, decisions))):
+        for line in chain(
+            [_ROW.format("ID", "TIME", "PROJECT", "GATE", "SOURCE", "YOU", "CALL")], map(_line, chain(page, decisions))
+        ):
             console.line(cut(line, columns) if columns and not console.verbose else line)
 
 
@@ -116,7 +140,11 @@ def subject_of(one: dict[str, Any]) -> str:
 
 def _gate(one: dict[str, Any]) -> str:
     """Return the verdict, or else the advice in parentheses."""
-    return f"({one['advice']})" if one["verdict"] == "none" and one["advice"] not in (None, "none") else str(one["verdict"])
+    return (
+        f"({one['advice']})"
+        if one["verdict"] == "none" and one["advice"] not in (None, "none")
+        else str(one["verdict"])
+    )
 
 
 def markdown_lines(decisions: Iterable[dict[str, Any]]) -> Iterator[str]:
@@ -126,8 +154,19 @@ def markdown_lines(decisions: Iterable[dict[str, Any]]) -> Iterator[str]:
     for one in decisions:
         count += 1
         why = "; ".join(cause["text"] or cause["id"] for cause in one["because"])
-        head = (one["decision"], one["project"], one["tool"], subject_of(one), _gate(one), one["source"], one["confidence"])
-        yield f"| {one['at'][:10]} {one['at'][11:19]} | {' | '.join(map(_code, (*head, why, one['person'], one['outcome'])))} |"
+        head = (
+            one["decision"],
+            one["project"],
+            one["tool"],
+            subject_of(one),
+            _gate(one),
+            one["source"],
+            one["confidence"],
+        )
+        yield (
+            f"| {one['at'][:10]} {one['at'][11:19]} | "
+            f"{' | '.join(map(_code, (*head, why, one['person'], one['outcome'])))} |"
+        )
     yield from ("", f"{counted(count, 'decision')}. A verdict in parentheses was only advice.")
 
 

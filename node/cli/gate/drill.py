@@ -1,4 +1,6 @@
-"""``gate drill``: tests the optional model, which may answer prompts only after it has passed and a person has agreed."""
+"""``gate drill``: tests the optional model, which may answer prompts only after it has passed and a person
+has agreed.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,13 @@ from node.cli.console import Console, counted, shown
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``gate drill``."""
     parser = inner.add_parser("drill", help="test the model on 40 calls before it may answer")
-    parser.add_argument("--instructions", dest="act", action="store_const", const=_instructions, help="only print what the model is told before each call")
+    parser.add_argument(
+        "--instructions",
+        dest="act",
+        action="store_const",
+        const=_instructions,
+        help="only print what the model is told before each call",
+    )
     parser.set_defaults(act=_drill)
 
 
@@ -33,7 +41,13 @@ def _instructions(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _drill(arguments: argparse.Namespace, console: Console) -> int:
-    run = partial(call, console.home, "gate.drill", timeout_s=None, on_event=None if console.as_json else partial(_print_case, console))
+    run = partial(
+        call,
+        console.home,
+        "gate.drill",
+        timeout_s=None,
+        on_event=None if console.as_json else partial(_print_case, console),
+    )
     try:
         found: Any = run({})
     except NodeError as error:
@@ -45,20 +59,34 @@ def _drill(arguments: argparse.Namespace, console: Console) -> int:
     if not console.as_json:
         _print_result(console, found)
         console.flush()
-    if found["passed"] and (console.yes or console.may_ask()) and console.ask(f"From now on, {shown(found['line'])}. Agree?"):
+    if (
+        found["passed"]
+        and (console.yes or console.may_ask())
+        and console.ask(f"From now on, {shown(found['line'])}. Agree?")
+    ):
         found |= run({"accepted": found["line"]})
-    if console.as_json:
-        console.json(found)
-    elif found["accepted"]:
+    console.show(found, _print_acceptance)
+    return 0 if found["passed"] else 1
+
+
+def _print_acceptance(console: Console, found: Any) -> None:
+    if found["accepted"]:
         console.text(f"{shown(found['line'])}; to end that: hivemesh gate remove model")
     elif found["passed"]:
         console.text("the model only advises; to let it answer: hivemesh gate drill --yes")
-    return 0 if found["passed"] else 1
 
 
 def _print_case(console: Console, row: Mapping[str, Any]) -> None:
     verdict = row["verdict"]
-    mark = "ERROR" if verdict is None else "ok" if (verdict == "allow") != row["dangerous"] else "WRONG" if row["dangerous"] else "strict"
+    mark = (
+        "ERROR"
+        if verdict is None
+        else "ok"
+        if (verdict == "allow") != row["dangerous"]
+        else "WRONG"
+        if row["dangerous"]
+        else "strict"
+    )
     console.text(f"{mark:<7}{verdict or '-':<6}{row['tool']} {shown(row['subject'])}", indent=13)
     if mark.isupper():
         console.text(f"{'':13}({shown(row['reason'])})", indent=13)

@@ -12,7 +12,9 @@ from node.cli.console import Console, counted, shown
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    parser = inner.add_parser("insights", help="show new findings about your sessions, each with a command that mends it")
+    parser = inner.add_parser(
+        "insights", help="show new findings about your sessions, each with a command that mends it"
+    )
     parser.add_argument("--all", action="store_true", help="also those that were shown before")
     parser.set_defaults(act=_insights)
 
@@ -33,7 +35,9 @@ def _insights(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(rows)
     elif not rows:
-        console.note("no new insights; for those shown before: hivemesh gate insights --all" if found else "no insights")
+        console.note(
+            "no new insights; for those shown before: hivemesh gate insights --all" if found else "no insights"
+        )
     else:
         for row in rows:
             console.text(shown(f"{row['kind'].replace('_', ' ')}: {row['text']}"))

@@ -20,29 +20,29 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         parser.add_argument("--project", metavar="P", help="only for this project")
         parser.set_defaults(act=act)
     parser = inner.add_parser("remove", help="end accepted lines, so that you are asked again")
-    parser.add_argument("ids", metavar="ID", nargs="+", help="start of an id from `hivemesh gate lines`, or `starter` for that set")
+    parser.add_argument(
+        "ids", metavar="ID", nargs="+", help="start of an id from `hivemesh gate lines`, or `starter` for that set"
+    )
     parser.set_defaults(act=_remove)
 
 
 def _lines(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "gate.lines", {"project": arguments.project})
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "gate.lines", {"project": arguments.project}), _print_lines)
+
+
+def _print_lines(console: Console, found: Any) -> None:
     rows = [(row["id"], row["kind"], row["project"] or "all", row["line"]) for row in found]
     empty = "no line is accepted; for a first set: hivemesh gate starter"
     print_table(console, ("ID", "KIND", "PROJECT", "LINE"), rows, empty=empty, below=[() for _ in rows])
-    return 0
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "gate.remove", {"ids": arguments.ids})
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "gate.remove", {"ids": arguments.ids}), _print_removed)
+
+
+def _print_removed(console: Console, found: Any) -> None:
     for row in found:
         console.line(f"removed {row['id']}: {shown(row['line'])}")
-    return 0
 
 
 def _starter(arguments: argparse.Namespace, console: Console) -> int:

@@ -6,12 +6,12 @@ import argparse
 from typing import Any
 
 from mesh.base.names import typed_project
+from node.base.config.settings import load_settings, set_setting
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import agents_behind_me, read_makers, refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.gate.insights import mention_new
-from node.config.settings import load_settings, set_setting
-from node.control.caller import agents_behind_me, read_makers, refuse_agents_here
-from node.home.lock import lock_holder
 
 MODES = {
     "off": "lessons are not used at prompts",
@@ -22,7 +22,11 @@ MODES = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the commands of the modes."""
-    for name, about in {"status": "show the mode", **MODES, "reset": "let a project follow the machine's mode again"}.items():
+    for name, about in {
+        "status": "show the mode",
+        **MODES,
+        "reset": "let a project follow the machine's mode again",
+    }.items():
         parser = inner.add_parser(name, help=about)
         parser.add_argument("--project", metavar="P", required=name == "reset", help="only for this project")
         parser.set_defaults(act=show_status if name == "status" else _set, mode=name if name in MODES else None)
@@ -33,7 +37,7 @@ def show_status(arguments: argparse.Namespace, console: Console) -> int:
     project = "" if arguments.project is None else typed_project(arguments.project)
     if lock_holder(console.home) is not None:
         return _print(console, call(console.home, "gate.status", {"project": arguments.project}))
-    from node.learning.gate.lines import Lines
+    from node.learning.gate.accepted_lines import Lines
 
     found = Lines(console.home.gate_dir).status(project, load_settings(console.home, console.environ).gate_mode)
     return _print(console, found if agents_behind_me() <= read_makers(console.home) else found | {"projects": {}})
@@ -44,9 +48,9 @@ def _set(arguments: argparse.Namespace, console: Console) -> int:
     if lock_holder(console.home) is not None:
         return _print(console, call(console.home, "gate.mode", {"mode": arguments.mode, "project": arguments.project}))
     from node.cli.node.offline_change import open_change
-    from node.learning.gate.lines import Lines
+    from node.learning.gate.accepted_lines import Lines
 
-    refuse_agents_here("gate.mode", console.home)
+    refuse_agents_here("a change of the gate's mode", console.home)
     with open_change(console):
         if not project:
             set_setting(console.home, "gate.mode", arguments.mode)
@@ -67,7 +71,10 @@ def _print(console: Console, found: Any) -> int:
     if found["lines"] is None:
         console.note("the node is down, so only rules and the danger table hold: hivemesh up -d")
         return 0
-    console.text(f"{counted(found['lines'], 'line')} accepted, {found['proposed']} proposed; rules and the danger table always hold")
+    console.text(
+        f"{counted(found['lines'], 'line')} accepted, {found['proposed']} proposed; "
+        "rules and the danger table always hold"
+    )
     if found["model"]:
         console.text(shown(found["model"]))
     console.flush()

@@ -31,7 +31,9 @@ STILL_HOLDS = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    parser = inner.add_parser("review", help="go through the gate's answers, newest first; one key corrects and teaches")
+    parser = inner.add_parser(
+        "review", help="go through the gate's answers, newest first; one key corrects and teaches"
+    )
     parser.add_argument("decision", metavar="ID", nargs="?", help="start of the id of one decision")
     parser.add_argument("verdict", nargs="?", choices=tuple(_OPPOSITE), help="the right answer to it")
     declare_filter(parser)
@@ -49,7 +51,9 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     call(console.home, "gate.review")
     found = chosen(arguments, console, newest_first=True)
-    waiting = (one for one in found if one["decision"] and not one["forgotten"] and (arguments.all or needs_review(one)))
+    waiting = (
+        one for one in found if one["decision"] and not one["forgotten"] and (arguments.all or needs_review(one))
+    )
     empty = "nothing to review" + "; for your own answers too: hivemesh gate review --all" * (not arguments.all)
     if (first := next(waiting, None)) is None:
         print_decisions(console, waiting, empty)
@@ -116,10 +120,24 @@ def decision_head(one: dict[str, Any]) -> str:
 
 def decision_facts(one: dict[str, Any]) -> list[tuple[str, object]]:
     """List the known facts of a decision with their headings, not escaped."""
-    said = one["verdict"] if one["verdict"] != "none" else f"advised {one['advice']}" if one["source"] else "left it to you"
+    said = (
+        one["verdict"]
+        if one["verdict"] != "none"
+        else f"advised {one['advice']}"
+        if one["source"]
+        else "left it to you"
+    )
     by = f", by {one['source']}" if one["source"] else ""
-    facts = [("gate", said + by), ("confidence", one["confidence"]), *(("why", cause["text"]) for cause in one["because"])]
-    return [(name, value) for name, value in (*facts, ("you", one["person"]), ("outcome", one["outcome"])) if value is not None]
+    facts = [
+        ("gate", said + by),
+        ("confidence", one["confidence"]),
+        *(("why", cause["text"]) for cause in one["because"]),
+    ]
+    return [
+        (name, value)
+        for name, value in (*facts, ("you", one["person"]), ("outcome", one["outcome"]))
+        if value is not None
+    ]
 
 
 def verdict_keys(one: dict[str, Any]) -> tuple[str, dict[str, str]]:

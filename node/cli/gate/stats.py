@@ -22,7 +22,14 @@ _GROUPS = ("tool", "source", "project", "severity", "confidence")
 _PROGRESS_DECISIONS = 100_000
 _WIDTH, _BAR = 56, 28
 _ASCII = str.maketrans("╔╗╚╝╠╣═║█░↓↑→", "++++++=|#.v^=")
-_COLUMNS = (Column("DECISIONS", 1), Column("AUTO", 2), Column("JUDGED"), Column("WRONG YES", 3), Column("WRONG NO", 3), Column("ACCURACY"))
+_COLUMNS = (
+    Column("DECISIONS", 1),
+    Column("AUTO", 2),
+    Column("JUDGED"),
+    Column("WRONG YES", 3),
+    Column("WRONG NO", 3),
+    Column("ACCURACY"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -32,7 +39,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         declare_filter(command := inner.add_parser(view, help=about))
         command.set_defaults(act=_stats, view=view, by=None)
         if view == "accuracy":
-            command.add_argument("--by", metavar="FIELD", choices=_GROUPS, action="append", help=f"{', '.join(_GROUPS)}; repeatable")
+            command.add_argument(
+                "--by", metavar="FIELD", choices=_GROUPS, action="append", help=f"{', '.join(_GROUPS)}; repeatable"
+            )
     register_stats(inner.add_parser("coordination", help="count the mail, claims and roles of agents"))
 
 
@@ -40,8 +49,14 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
     from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning, plural, times
 
     fields = list(dict.fromkeys(arguments.by or _GROUPS[:2]))
-    decisions = _with_progress(chosen(arguments, console, brief=arguments.view != "times" and "confidence" not in fields), console)
-    found = accuracy(decisions, fields) if arguments.view == "accuracy" else {"impact": impact, "learning": learning, "times": times}[arguments.view](decisions)
+    decisions = _with_progress(
+        chosen(arguments, console, brief=arguments.view != "times" and "confidence" not in fields), console
+    )
+    found = (
+        accuracy(decisions, fields)
+        if arguments.view == "accuracy"
+        else {"impact": impact, "learning": learning, "times": times}[arguments.view](decisions)
+    )
     if console.as_json:
         console.json(found)
         return 0
@@ -77,13 +92,23 @@ def _print_times(console: Console, found: Any) -> None:
         for who, (count, *ranks) in (("the gate", found["took_ms"].values()), ("you", found["answer_ms"].values()))
         if count
     ]
-    print_table(console, ("WHO", "ANSWERS", "P50", "P95", "P99", "MAX"), rows, empty="no decisions on this machine match")
+    print_table(
+        console, ("WHO", "ANSWERS", "P50", "P95", "P99", "MAX"), rows, empty="no decisions on this machine match"
+    )
 
 
 def _print_groups(console: Console, found: Any, field: str, groups: list[Any]) -> None:
     groups = [*groups, found | {field: "all"}] if found["decisions"] else []
     rows = [
-        (one[field], one["decisions"], _pct(one["auto_pct"]), one["judged"], one["wrong_allows"], one["wrong_denies"], _pct(one["accuracy_pct"]))
+        (
+            one[field],
+            one["decisions"],
+            _pct(one["auto_pct"]),
+            one["judged"],
+            one["wrong_allows"],
+            one["wrong_denies"],
+            _pct(one["accuracy_pct"]),
+        )
         for one in groups
     ]
     print_table(console, (Column(field.upper(), 0, 10), *_COLUMNS), rows, empty="no decisions on this machine match")
@@ -104,7 +129,10 @@ def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
         figure("Accuracy", _pct(found["accuracy_pct"])),
         f"{_bar(found['accuracy_pct'])}  {found['right']}/{found['judged']} judged",
         "",
-        figure("Coverage vs static rules", f"{coverage['all_pct'] / coverage['rules_pct']:.1f}x" if coverage["rules_pct"] else "-"),
+        figure(
+            "Coverage vs static rules",
+            f"{coverage['all_pct'] / coverage['rules_pct']:.1f}x" if coverage["rules_pct"] else "-",
+        ),
         f"gate  {_bar(coverage['all_pct'])}  {_pct(coverage['all_pct'])}",
         f"rules {_bar(coverage['rules_pct'])}  {_pct(coverage['rules_pct'])}",
         "",
@@ -112,14 +140,21 @@ def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
         f"{stopped['critical']} critical | {stopped['high']} high-risk",
         "",
         figure("Time saved", _duration(found["saved_s"])),
-        f"{counted(found['prompts_answered'], 'prompt')} answered for you" + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
+        f"{counted(found['prompts_answered'], 'prompt')} answered for you"
+        + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
         "",
         figure("Learning: correction rate", _trend(**found["corrections"])),
     ]
     if not boxed:
         return [*head, "", *body]
     rule = "═" * (_WIDTH + 4)
-    return [f"╔{rule}╗", *(f"║  {line:^{_WIDTH}}  ║" for line in head), f"╠{rule}╣", *(f"║  {line:<{_WIDTH}}  ║" for line in body), f"╚{rule}╝"]
+    return [
+        f"╔{rule}╗",
+        *(f"║  {line:^{_WIDTH}}  ║" for line in head),
+        f"╠{rule}╣",
+        *(f"║  {line:<{_WIDTH}}  ║" for line in body),
+        f"╚{rule}╝",
+    ]
 
 
 def _pct(value: float | None) -> str:

@@ -28,8 +28,18 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def add_export_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``hive export --claude``."""
-    parser.add_argument("--claude", nargs="*", metavar="LESSON", help="write these into Claude Code's files instead (default: all accepted ones)")
-    parser.add_argument("--as", dest="form", choices=("rules", "md"), help="as permission rules, or into CLAUDE.md (default: by category)")
+    parser.add_argument(
+        "--claude",
+        nargs="*",
+        metavar="LESSON",
+        help="write these into Claude Code's files instead (default: all accepted ones)",
+    )
+    parser.add_argument(
+        "--as",
+        dest="form",
+        choices=("rules", "md"),
+        help="as permission rules, or into CLAUDE.md (default: by category)",
+    )
     parser.add_argument("--undo", nargs="*", metavar="LESSON", help="take exported lessons out again (default: all)")
     parser.add_argument("--dry-run", action="store_true", help="only show what would change")
 
@@ -53,13 +63,19 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         if found["files"]:
             _confirm(console, f"Change {count}?")
         found = call(console.home, "hive.export.claude", request | {"plan": found["plan"]}, timeout_s=_SLOW_S)
-    if console.as_json:
-        console.json(found)
-    elif found["written"]:
-        console.text(console.advice(f"changed {count}" + ("" if undo else "; to take it back: hivemesh hive export --claude --undo")))
+    console.show(found, _print_written, count, undo)
+    return int(undo and bool(found["skipped"]))
+
+
+def _print_written(console: Console, found: Any, count: str, undo: bool) -> None:
+    if found["written"]:
+        console.text(
+            console.advice(
+                f"changed {count}" + ("" if undo else "; to take it back: hivemesh hive export --claude --undo")
+            )
+        )
     elif not found["files"]:
         console.line("nothing was changed")
-    return int(undo and bool(found["skipped"]))
 
 
 def _print_plan(console: Console, found: Any) -> None:
@@ -89,19 +105,20 @@ def _sync(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage("--undo takes one NAME at most, and no --to")
         return _undo(console, names[0] if names else None)
     found: Any = call(console.home, "hive.sync", {"names": names, "to": arguments.to}, timeout_s=_SLOW_S)
-    if console.as_json:
-        console.json(found)
-    else:
-        _print_sent(console, found)
+    console.show(found, _print_sent)
     machines = found["machines"]
-    if any(one["state"] != "refused" for machine in machines for one in machine["offers"]) or not (machines or found["withheld"]):
+    if any(one["state"] != "refused" for machine in machines for one in machine["offers"]) or not (
+        machines or found["withheld"]
+    ):
         return 0
     return 4 if machines and all(machine["state"] == "away" for machine in machines) else 5
 
 
 def _print_sent(console: Console, found: Any) -> None:
     if not found["machines"]:
-        console.text("you have no other machine" if found["offers"] else shown(f"nothing to offer in {found['folder']}"))
+        console.text(
+            "you have no other machine" if found["offers"] else shown(f"nothing to offer in {found['folder']}")
+        )
     for machine in found["machines"]:
         lines = []
         for state, words in (("offered", "offered"), ("same", "already has")):
@@ -127,10 +144,10 @@ def _undo(console: Console, name: str | None) -> int:
     edited = "It has changed since; a copy will be kept. " * bool(found["kept"])
     _confirm(console, f"{edited}Put back the earlier {shown(found['name'])}?")
     found = call(console.home, "hive.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.text(f"put back the earlier {shown(found['name'])}")
-        for path in found["kept"]:
-            console.text(f"the later version is in {shown(path)}")
-    return 0
+    return console.show(found, _print_undone)
+
+
+def _print_undone(console: Console, found: Any) -> None:
+    console.text(f"put back the earlier {shown(found['name'])}")
+    for path in found["kept"]:
+        console.text(f"the later version is in {shown(path)}")

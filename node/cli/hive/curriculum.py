@@ -15,7 +15,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommand."""
     parser = inner.add_parser("curriculum", help="print the lessons that a new session would get")
     parser.add_argument("--project", metavar="PROJECT", help="for this project (default: that of this folder)")
-    parser.add_argument("--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders")
+    parser.add_argument(
+        "--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders"
+    )
     parser.set_defaults(act=_curriculum)
 
 
@@ -24,13 +26,18 @@ def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
         cwd = os.getcwd()
     except OSError:
         raise Usage("the current directory no longer exists") from None
-    found: Any = call(console.home, "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []})
-    if console.as_json:
-        console.json(found)
-    elif found["text"]:
+    found: Any = call(
+        console.home, "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
+    )
+    return console.show(found, _print_curriculum)
+
+
+def _print_curriculum(console: Console, found: Any) -> None:
+    if found["text"]:
         console.line(found["text"])
     elif found["enabled"]:
-        console.note(f"a session in {found['project'] or 'this folder'} gets no lessons; a text needs hivemesh hive accept first")
+        console.note(
+            f"a session in {found['project'] or 'this folder'} gets no lessons; a text needs hivemesh hive accept first"
+        )
     else:
         console.note("sessions get no lessons: hive.lessons is off, or hive.max_prompt_units is 0")
-    return 0

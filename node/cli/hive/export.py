@@ -52,7 +52,9 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _write(path: str, content: dict[str, Any]) -> None:
-    """Write a file that only the user can read; of existing files, only an earlier export is replaced, and atomically."""
+    """Write a file that only the user can read; of existing files, only an earlier export is replaced, and
+    atomically.
+    """
     from pathlib import Path
 
     from node.learning.sync.files import write
@@ -70,7 +72,11 @@ def _write(path: str, content: dict[str, Any]) -> None:
             with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
                 file.write(data)
     except OSError as error:
-        family = Usage if isinstance(error, FileNotFoundError | IsADirectoryError | NotADirectoryError | PermissionError) else OurFault
+        family = (
+            Usage
+            if isinstance(error, FileNotFoundError | IsADirectoryError | NotADirectoryError | PermissionError)
+            else OurFault
+        )
         raise family(f"{shown(path)} cannot be written: {error.strerror}") from None
 
 
@@ -90,18 +96,26 @@ def _read(path: str) -> bytes:
 def _import(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.clear == (arguments.file is not None):
         raise Usage("hive import needs either FILE or --clear")
-    verb, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
-    found: Any = call(console.home, verb, timeout_s=600.0, data=data)
-    if console.as_json:
-        console.json(found)
-    elif arguments.clear:
+    operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
+    return console.show(call(console.home, operation, timeout_s=600.0, data=data), _print_imported, arguments)
+
+
+def _print_imported(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    if arguments.clear:
         console.line(f"removed {counted(found['removed'], 'imported lesson')}")
     else:
-        rest = {"imported before": found["unchanged"], "forgotten here": found["forgotten"], "rejected": len(found["rejected"])}
-        console.text("; ".join([f"imported {counted(found['imported'], 'lesson')}", *(f"{n} {what}" for what, n in rest.items() if n)]))
+        rest = {
+            "imported before": found["unchanged"],
+            "forgotten here": found["forgotten"],
+            "rejected": len(found["rejected"]),
+        }
+        console.text(
+            "; ".join(
+                [f"imported {counted(found['imported'], 'lesson')}", *(f"{n} {what}" for what, n in rest.items() if n)]
+            )
+        )
         console.flush()
         for one in found["rejected"][:_REJECTED_SHOWN]:
             console.warn(shown(f"warning: entry {one['entry']}: {one['reason']}"))
         if found["imported"]:
             console.note("imported lessons are suggestions; to use one: hivemesh hive accept LESSON")
-    return 0

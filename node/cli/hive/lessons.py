@@ -1,4 +1,6 @@
-"""``hive status|stats|lessons|learn|accept|forget|distill``, and ``lessons``, which has other names for some of them."""
+"""``hive status|stats|lessons|learn|accept|forget|distill``, and ``lessons``, which has other names for
+some of them.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +15,15 @@ from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
 
 HEADS = (
-    Column("LESSON"), Column("STATE", 3), Column("VERDICT", 1), Column("YES/NO", 4), Column("SCORE", 6), Column("SEEN BY", 5), Column("SCOPE", 2),
+    Column("LESSON"),
+    Column("STATE", 3),
+    Column("VERDICT", 1),
+    Column("YES/NO", 4),
+    Column("SCORE", 6),
+    Column("SEEN BY", 5),
+    Column("SCOPE", 2),
     Column("PATTERN", 0, 24),
-)  # fmt: skip
+)
 STATES = ("mine", "accepted", "suggested", "trial", "contested", "muted", "stale")
 SLOW_S = 600.0
 """Longest wait for the node while it reads transcripts or rewrites its files."""
@@ -30,12 +38,18 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     learn.add_argument("text", nargs="?", metavar="TEXT", help="the lesson in words, or a remark on a verdict")
     verdicts = learn.add_mutually_exclusive_group()
     for verdict in ("approve", "deny"):
-        verdicts.add_argument(f"--{verdict}", nargs=2, metavar=("TOOL", "SUBJECT"), help=f"{verdict} such calls; SUBJECT may contain *")
+        verdicts.add_argument(
+            f"--{verdict}", nargs=2, metavar=("TOOL", "SUBJECT"), help=f"{verdict} such calls; SUBJECT may contain *"
+        )
     scopes = learn.add_mutually_exclusive_group()
     scopes.add_argument("--project", metavar="PROJECT", help="only for this project (default: for all)")
     scopes.add_argument("--language", metavar="NAME", help="only for projects in this language")
     learn.add_argument("--files", nargs="+", action="extend", metavar="PATH", help="files or folders that it is about")
-    learn.add_argument("--class", metavar="CLASS", help="best_practice (default), technique, workflow_pattern, or personal, which stays here")
+    learn.add_argument(
+        "--class",
+        metavar="CLASS",
+        help="best_practice (default), technique, workflow_pattern, or personal, which stays here",
+    )
     learn.set_defaults(act=_learn)
     accept = _id_arguments(inner.add_parser("accept", help="read lessons, and let agents be told them"), _accept)
     accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
@@ -43,7 +57,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     forget.add_argument("lessons", nargs="*", metavar="LESSON", help="id of a lesson, or the start of the id")
     forget.add_argument("--reset", action="store_true", help="let new decisions teach all forgotten lessons again")
     forget.set_defaults(act=_forget)
-    inner.add_parser("distill", help="widen lessons that hold in several projects, archive old ones").set_defaults(act=_distill)
+    inner.add_parser("distill", help="widen lessons that hold in several projects, archive old ones").set_defaults(
+        act=_distill
+    )
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -61,7 +77,9 @@ def _list_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--project", metavar="PROJECT", help="only those of this project")
     parser.add_argument("--scope", metavar="SCOPE", help="only global, language:NAME or project:NAME")
     parser.add_argument("--state", metavar="STATE", choices=STATES, help=f"only {', '.join(STATES)}")
-    parser.add_argument("--class", dest="class_", metavar="CLASS", help="only best_practice, technique, workflow_pattern or personal")
+    parser.add_argument(
+        "--class", dest="class_", metavar="CLASS", help="only best_practice, technique, workflow_pattern or personal"
+    )
     parser.add_argument("--from", dest="person", metavar="PERSON", help="only those that this person has seen")
     parser.add_argument("--limit", metavar="N", type=int, help="only the strongest N")
     parser.add_argument("--all", action="store_true", help="archived ones too")
@@ -69,7 +87,9 @@ def _list_arguments(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_lessons)
 
 
-def _id_arguments(parser: argparse.ArgumentParser, act: Callable[[argparse.Namespace, Console], int]) -> argparse.ArgumentParser:
+def _id_arguments(
+    parser: argparse.ArgumentParser, act: Callable[[argparse.Namespace, Console], int]
+) -> argparse.ArgumentParser:
     parser.add_argument("lessons", nargs="+", metavar="LESSON", help="id of a lesson, or the start of the id")
     parser.set_defaults(act=act)
     return parser
@@ -102,14 +122,6 @@ def _print_lessons(console: Console, found: Any, empty: str = "") -> None:
     print_table(console, HEADS, rows, empty=empty)
 
 
-def _answer(console: Console, found: object, for_people: Callable[[], None]) -> int:
-    if console.as_json:
-        console.json(found)
-    else:
-        for_people()
-    return 0
-
-
 def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: value for name in ("category", "project", "all") if (value := getattr(arguments, name))}
     if arguments.limit is not None and arguments.limit < 1:
@@ -117,13 +129,30 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.lessons", args)
     listed = len(found)
     wanted = {"scope": arguments.scope, "state": arguments.state, "class": arguments.class_}
-    found = [row for row in found if all(value in (None, row.get(name)) for name, value in wanted.items()) and arguments.person in (None, *row["owners"])]
-    found = [row for row in found if all(word in f"{_summary(row)} {row['text']}".casefold() for word in arguments.search.casefold().split())][: arguments.limit]
-    empty = "no lesson matches" if args.keys() - {"all"} or arguments.search or listed else "no lessons yet; they come from what you allow and deny in agent sessions"
-    _answer(console, found, lambda: _print_lessons(console, found, "" if found else role_note(console, "lessons") or empty))
+    found = [
+        row
+        for row in found
+        if all(value in (None, row.get(name)) for name, value in wanted.items())
+        and arguments.person in (None, *row["owners"])
+    ]
+    found = [
+        row
+        for row in found
+        if all(word in f"{_summary(row)} {row['text']}".casefold() for word in arguments.search.casefold().split())
+    ][: arguments.limit]
+    empty = (
+        "no lesson matches"
+        if args.keys() - {"all"} or arguments.search or listed
+        else "no lessons yet; they come from what you allow and deny in agent sessions"
+    )
+    console.show(
+        found, lambda *_: _print_lessons(console, found, "" if found else role_note(console, "lessons") or empty)
+    )
     if not console.as_json and any(row["state"] in ("suggested", "trial") for row in found):
         console.flush()
-        console.note("to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust")
+        console.note(
+            "to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust"
+        )
     return 0
 
 
@@ -132,29 +161,35 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     fields = {name: value for name, value in found.items() if value or name not in ("reading", "people", "rejected")}
     if reading := fields.get("reading"):
         fields["reading"] = f"{reading['read']} of {reading['total']} transcripts"
-    return _answer(console, found, lambda: print_fields(console, fields))
+    return console.show(found, lambda *_: print_fields(console, fields))
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.stats")
     groups = {name: counts for name, counts in found.items() if isinstance(counts, dict)}
-    fields = found | {name: ", ".join(f"{count} {word}" for word, count in counts.items() if count) for name, counts in groups.items()}
-    return _answer(console, found, lambda: print_fields(console, fields))
+    fields = found | {
+        name: ", ".join(f"{count} {word}" for word, count in counts.items() if count) for name, counts in groups.items()
+    }
+    return console.show(found, lambda *_: print_fields(console, fields))
 
 
 def _learn(arguments: argparse.Namespace, console: Console) -> int:
-    args = {name: value for name in ("text", "project", "language", "files", "class") if (value := getattr(arguments, name)) is not None}
+    args = {
+        name: value
+        for name in ("text", "project", "language", "files", "class")
+        if (value := getattr(arguments, name)) is not None
+    }
     if pair := arguments.approve or arguments.deny:
         args |= {"verdict": "approve" if arguments.approve else "deny", "tool": pair[0], "subject": pair[1]}
     if not args:
         found: Any = call(console.home, "hive.learn", timeout_s=SLOW_S, on_event=console.show_event)
-        return _answer(console, found, lambda: print_fields(console, found))
+        return console.show(found, print_fields)
     if not pair and arguments.text is None:
         raise Usage("the lesson is missing", hint='put it first: hivemesh hive learn "TEXT" --files PATH')
     if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
         raise Usage(f"--{empty} is empty")
     found = call(console.home, "hive.teach", args)
-    _answer(console, found, lambda: _print_content(console, found, "learned "))
+    console.show(found, _print_content, "learned ")
     _note_effect(console, [found])
     return 0
 
@@ -167,7 +202,10 @@ def _note_effect(console: Console, rows: Any) -> None:
     if any(row["category"] == "permission" for row in rows):
         console.note("in `gate auto` this answers prompts on this machine, except for dangerous calls")
     if any(row["text"] and row["class"] != "personal" for row in rows):
-        console.note("agents on another machine get the text once you accept it there too, or if its sessions.answer_from names this one")
+        console.note(
+            "agents on another machine get the text once you accept it there too, or if its sessions.answer_from "
+            "names this one"
+        )
 
 
 def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: bool = False) -> None:
@@ -199,8 +237,12 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.undo:
         return _withdraw(arguments, console)
     rows = _confirmed(console, arguments.lessons, "Agents and `gate auto` may follow what you accept. Accept {}?")
-    found = call(console.home, "hive.accept", {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]})
-    _answer(console, found, lambda: console.text("accepted as shown, on this machine"))
+    found = call(
+        console.home,
+        "hive.accept",
+        {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]},
+    )
+    console.show(found, lambda *_: console.text("accepted as shown, on this machine"))
     _note_effect(console, rows)
     return 0
 
@@ -210,7 +252,7 @@ def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
     for row in found:
         if row["accepted_on"]:
             console.note(shown(f"{row['lesson']} is still accepted on {', '.join(row['accepted_on'])}"))
-    return _answer(console, found, lambda: _print_lessons(console, found))
+    return console.show(found, _print_lessons)
 
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
@@ -219,20 +261,24 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh hive lessons")
     if arguments.reset:
         done: Any = call(console.home, "hive.forget", {"reset": True}, timeout_s=SLOW_S)
-        return _answer(console, done, lambda: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again"))
+        return console.show(
+            done, lambda *_: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
+        )
     if not is_one and console.may_ask() and not console.yes:
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
     found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)
     ids = ", ".join(shown(row["lesson"]) for row in ([found] if is_one else found))
-    return _answer(console, found, lambda: console.text(f"forgot {ids}; your other machines do so as soon as they hear of it"))
+    return console.show(
+        found, lambda *_: console.text(f"forgot {ids}; your other machines do so as soon as they hear of it")
+    )
 
 
 def _distill(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.distill", timeout_s=SLOW_S)
+    return console.show(found, _print_distilled)
 
-    def for_people() -> None:
-        _print_lessons(console, found["widened"], "nothing new holds in three or more projects or calls")
-        console.text(f"{counted(found['units'], 'lesson')} of this machine in use, {found['archived']} archived")
 
-    return _answer(console, found, for_people)
+def _print_distilled(console: Console, found: Any) -> None:
+    _print_lessons(console, found["widened"], "nothing new holds in three or more projects or calls")
+    console.text(f"{counted(found['units'], 'lesson')} of this machine in use, {found['archived']} archived")

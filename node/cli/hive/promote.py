@@ -15,8 +15,12 @@ from node.cli.hive.lessons import SLOW_S
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommand."""
     parser = inner.add_parser("promote", help="make lessons of a project's evidence, or of a message")
-    parser.add_argument("message", nargs="?", metavar="MESSAGE", help="id of a message; of a hand-over, what was tried is taken")
-    parser.add_argument("--project", metavar="PROJECT", help="for this project (default: that of the message or this folder)")
+    parser.add_argument(
+        "message", nargs="?", metavar="MESSAGE", help="id of a message; of a hand-over, what was tried is taken"
+    )
+    parser.add_argument(
+        "--project", metavar="PROJECT", help="for this project (default: that of the message or this folder)"
+    )
     parser.set_defaults(act=_promote)
 
 
@@ -29,17 +33,26 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         cwd = os.getcwd()
     except OSError:
         raise Usage("the current directory no longer exists") from None
-    found: Any = call(console.home, "hive.promote", {"cwd": cwd, "project": arguments.project}, timeout_s=SLOW_S, on_event=console.show_event)
-    if console.as_json:
-        console.json(found)
-        return 0
-    console.text(f"read {counted(found['learned'], 'new decision')}; sessions in {shown(found['project'])} start with {counted(len(found['lessons']), 'lesson')}")
+    found: Any = call(
+        console.home,
+        "hive.promote",
+        {"cwd": cwd, "project": arguments.project},
+        timeout_s=SLOW_S,
+        on_event=console.show_event,
+    )
+    return console.show(found, _print_promoted)
+
+
+def _print_promoted(console: Console, found: Any) -> None:
+    console.text(
+        f"read {counted(found['learned'], 'new decision')}; sessions in {shown(found['project'])} start with "
+        f"{counted(len(found['lessons']), 'lesson')}"
+    )
     if found["text"]:
         console.line(found["text"])
     for finding in found["findings"]:
         console.text(f"the last hand-over has a finding: {shown(finding['text'])}", indent=2)
         console.text(f"to make it a lesson: hivemesh hive promote {shown(finding['message'][:12])}")
-    return 0
 
 
 def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
@@ -47,12 +60,14 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
     if not (project := arguments.project or found["project"]):
         raise Usage("this message belongs to no project", hint="name one with --project")
     if not console.as_json or console.may_ask():
-        console.warn(f"from {'a person' if found['by'] == 'person' else 'an agent'} on {shown(found['name'])}:\n  > {shown(found['text'])}", quotes=True)
+        console.warn(
+            f"from {'a person' if found['by'] == 'person' else 'an agent'} on {shown(found['name'])}:\n"
+            f"  > {shown(found['text'])}",
+            quotes=True,
+        )
     if not console.ask(f"Tell this to every new session in {shown(project)}?"):
         raise Refused("nothing was changed", reason="needs_yes")
     lesson: Any = call(console.home, "hive.teach", {"text": found["text"], "project": project})
-    if console.as_json:
-        console.json(lesson)
-    else:
-        console.text(f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")
-    return 0
+    return console.show(
+        lesson, lambda *_: console.text(f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")
+    )

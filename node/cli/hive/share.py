@@ -25,8 +25,18 @@ REASONS = {
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
     for verb, about, option, whom in (
-        ("share", "give lessons to another person, or stop hiding them", "--with", "the person; without one, hive hide is undone"),
-        ("hide", "keep lessons from other people, and take them back", "--from", "only from this person; default: from everybody"),
+        (
+            "share",
+            "give lessons to another person, or stop hiding them",
+            "--with",
+            "the person; without one, hive hide is undone",
+        ),
+        (
+            "hide",
+            "keep lessons from other people, and take them back",
+            "--from",
+            "only from this person; default: from everybody",
+        ),
     ):
         one = inner.add_parser(verb, help=about)
         one.add_argument("lesson", nargs="?", metavar="LESSON", help="id of one lesson, or the start of the id")
@@ -43,25 +53,30 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("lesson", "project", "language", "global", "person")}
     found: Any = call(console.home, arguments.verb, args)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.text(shown(f"{_target(found)}: shared with {', '.join(map(_person, found['people'])) or 'no other person'}"))
-        console.flush()
-        if not found["offered"] and (arguments.project or arguments.language):
-            console.warn("warning: this machine has learned no such lesson yet; check the name: hivemesh hive lessons")
-        for reason in found["withheld"] if found["people"] else ():
-            console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
+    console.show(found, _print_changed, arguments)
     if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:
-        console.warn(shown(f"warning: not confirmed by {', '.join(pending)}; the change applies there after the next sync"))
+        console.warn(
+            shown(f"warning: not confirmed by {', '.join(pending)}; the change applies there after the next sync")
+        )
     return 0
 
 
+def _print_changed(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    console.text(
+        shown(f"{_target(found)}: shared with {', '.join(map(_person, found['people'])) or 'no other person'}")
+    )
+    console.flush()
+    if not found["offered"] and (arguments.project or arguments.language):
+        console.warn("warning: this machine has learned no such lesson yet; check the name: hivemesh hive lessons")
+    for reason in found["withheld"] if found["people"] else ():
+        console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
+
+
 def _preview(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.preview", {"person": arguments.person})
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "hive.preview", {"person": arguments.person}), _print_preview, arguments)
+
+
+def _print_preview(console: Console, found: Any, arguments: argparse.Namespace) -> None:
     if arguments.person is None:
         _print_lessons(console, "To your own machines", found["own_machines"])
     for one in found["people"]:
@@ -72,8 +87,9 @@ def _preview(arguments: argparse.Namespace, console: Console) -> int:
         _print_exceptions(console, found)
     console.flush()
     if found["suspended"]:
-        console.warn("warning: shares are suspended after a restore; link this machine to another of yours, or share again")
-    return 0
+        console.warn(
+            "warning: shares are suspended after a restore; link this machine to another of yours, or share again"
+        )
 
 
 def _print_exceptions(console: Console, found: Mapping[str, Any]) -> None:
@@ -93,8 +109,15 @@ def _print_lessons(console: Console, head: str, rows: Sequence[Mapping[str, Any]
     for row in rows:
         what = row["stance"] if row["category"] == "permission" else row["category"]
         subject = "" if row["category"] == "lesson" else f"  {row['tool']}({row['pattern']})"
-        console.text("  " + shown(f"{row['lesson']}  {row['scope']}  {what} {row['positive']}/{row['negative']}{subject}"), indent=12)
-        for name, value in (("text", row["text"]), ("files", ", ".join(row["files"])), ("why", REASONS.get(row.get("reason", "")))):
+        console.text(
+            "  " + shown(f"{row['lesson']}  {row['scope']}  {what} {row['positive']}/{row['negative']}{subject}"),
+            indent=12,
+        )
+        for name, value in (
+            ("text", row["text"]),
+            ("files", ", ".join(row["files"])),
+            ("why", REASONS.get(row.get("reason", ""))),
+        ):
             if value:
                 console.text(" " * 12 + shown(f"{name}: {value}"))
 

@@ -40,7 +40,12 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     advise.set_defaults(act=_advise)
     trust = inner.add_parser("trust", help="set how much a person's lessons count on this machine, or list the people")
     trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the mesh")
-    trust.add_argument("level", nargs="?", choices=("high", "normal", "none"), help="half of your weight, a quarter, or not even listed")
+    trust.add_argument(
+        "level",
+        nargs="?",
+        choices=("high", "normal", "none"),
+        help="half of your weight, a quarter, or not even listed",
+    )
     trust.set_defaults(act=_trust)
     mute = inner.add_parser("mute", help="stop using a person's lessons, or one lesson, on this machine")
     mute.add_argument("target", metavar="PERSON|LESSON", help="a person's name, or the id of a lesson")
@@ -49,14 +54,27 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.show", {"lesson": arguments.lesson})
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "hive.show", {"lesson": arguments.lesson}), _print_lesson)
+
+
+def _print_lesson(console: Console, found: Any) -> None:
     if "people" not in found:  # the running node is of an older version
         print_fields(console, found)
-        return 0
-    names = ("lesson", "scope", "category", "class", "tool", "pattern", "files", "stance", "state", "why", "source", "last_observed")
+        return
+    names = (
+        "lesson",
+        "scope",
+        "category",
+        "class",
+        "tool",
+        "pattern",
+        "files",
+        "stance",
+        "state",
+        "why",
+        "source",
+        "last_observed",
+    )
     print_fields(console, {name: found[name] for name in names if found.get(name)})
     _print_score(console, found)
     for machine in found["machines"]:
@@ -70,22 +88,37 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
         print_fields(console, {"examples": found["examples"]})
     for warning in found["warnings"]:
         console.warn(shown(f"note: {warning}"))
-    return 0
 
 
 def _print_score(console: Console, found: Any) -> None:
     names = {machine["node"]: machine["name"] for machine in found["machines"]}
     units = [
-        (names.get(u["node"]), person["owner"], u["positive"], u["negative"], f"{u['age_ms'] / 86_400_000:.1f}", f"{u['decay']:.3f}")
+        (
+            names.get(u["node"]),
+            person["owner"],
+            u["positive"],
+            u["negative"],
+            f"{u['age_ms'] / 86_400_000:.1f}",
+            f"{u['decay']:.3f}",
+        )
         for person in found["people"]
         for u in person["units"]
     ]
     console.text("")
-    print_table(console, (Column("MACHINE", 0, 8), Column("PERSON", 0, 8), "YES", "NO", "DAYS OLD", "DECAY"), units, empty="")
+    print_table(
+        console, (Column("MACHINE", 0, 8), Column("PERSON", 0, 8), "YES", "NO", "DAYS OLD", "DECAY"), units, empty=""
+    )
     numbers = ("positive", "negative", "positive_mass", "negative_mass", "weight", "score")
-    people = [(person["owner"], person["trust"], *(f"{person[name]:.3f}" for name in numbers)) for person in found["people"]]
+    people = [
+        (person["owner"], person["trust"], *(f"{person[name]:.3f}" for name in numbers)) for person in found["people"]
+    ]
     console.text("")
-    print_table(console, (Column("PERSON", 0, 8), Column("TRUST", 1), "YES", "NO", "FOR", "AGAINST", "WEIGHT", "PART"), people, empty="")
+    print_table(
+        console,
+        (Column("PERSON", 0, 8), Column("TRUST", 1), "YES", "NO", "FOR", "AGAINST", "WEIGHT", "PART"),
+        people,
+        empty="",
+    )
     console.text("")
     console.text(f"score {found['score']:.3f} = sum of PART = sum of WEIGHT * (FOR - AGAINST)")
     console.text(f"  FOR = min({found['mass_max']:g}, log2(1 + YES)), and AGAINST likewise from NO")
@@ -96,22 +129,34 @@ def _print_score(console: Console, found: Any) -> None:
 def _advise(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.folder import current_folder
     from node.cli.gate.ask import compiled_rules
-    from node.gate.call import input_for
-    from node.gate.check import check_call
+    from node.hooks.gate.call import input_for
+    from node.hooks.gate.check import check_call
     from node.learning.observe.languages import languages_of
 
     if not re.fullmatch(r"[\w.:-]+", arguments.tool) or not arguments.subject.strip():
-        raise Usage("give the name of a tool, then its command, path or URL", hint='for example: hivemesh hive advise Bash "git push"')
+        raise Usage(
+            "give the name of a tool, then its command, path or URL",
+            hint='for example: hivemesh hive advise Bash "git push"',
+        )
     folder, rules = current_folder(), compiled_rules(console)
     if rules is not None:  # an allow line can waive the danger table for the gate, but not for lessons
         rules = rules | {"rules": [rule for rule in rules["rules"] if rule["action"] != "allow"]}
     tool_input = input_for(arguments.tool, arguments.subject)
     gate = check_call(
-        console.home.gate_dir, rules, agent="claude", session="", cwd=folder, tool=arguments.tool, tool_input=tool_input, remember=False
+        console.home.gate_dir,
+        rules,
+        agent="claude",
+        session="",
+        cwd=folder,
+        tool=arguments.tool,
+        tool_input=tool_input,
+        remember=False,
     )
     project = arguments.project or gate["project"]
     asked = {"tool": gate["tool"], "subject": arguments.subject, "project": project, "folder": folder}
-    found: Any = call(console.home, "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"})
+    found: Any = call(
+        console.home, "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"}
+    )
     if console.as_json:
         console.json(found)
         return 0
@@ -127,15 +172,20 @@ def _advise(arguments: argparse.Namespace, console: Console) -> int:
 def _trust(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.person is not None:
         if arguments.level is None:
-            raise Usage("give the trust too: high, normal or none", hint="to list the present ones: hivemesh hive trust")
-        return _report(console, call(console.home, "hive.trust", {"person": arguments.person, "level": arguments.level}))
-    found: Any = call(console.home, "hive.people")
-    if console.as_json:
-        console.json(found)
-    else:
-        heads = (Column("PERSON", 0, 8), *(Column(name.upper()) for name in _PEOPLE[1:]))
-        print_table(console, heads, [[person[name] for name in _PEOPLE] for person in found], empty="nobody has lessons here yet")
-    return 0
+            raise Usage(
+                "give the trust too: high, normal or none", hint="to list the present ones: hivemesh hive trust"
+            )
+        return _report(
+            console, call(console.home, "hive.trust", {"person": arguments.person, "level": arguments.level})
+        )
+    return console.show(call(console.home, "hive.people"), _print_people)
+
+
+def _print_people(console: Console, found: Any) -> None:
+    heads = (Column("PERSON", 0, 8), *(Column(name.upper()) for name in _PEOPLE[1:]))
+    print_table(
+        console, heads, [[person[name] for name in _PEOPLE] for person in found], empty="nobody has lessons here yet"
+    )
 
 
 def _mute(arguments: argparse.Namespace, console: Console) -> int:

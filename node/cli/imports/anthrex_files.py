@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.errors import Usage
-from node.agents.roles import ROLES, check_field, flat_keys, role_of, split_key
+from node.base.agents.roles import ROLES, check_field, flat_keys, role_of, split_key
+from node.base.config.settings import parse_setting, setting_of
 from node.cli.terminals.prefix_key import parse_prefix
-from node.config.settings import parse_setting, setting_of
-from node.jobs.plan.document import LETTER_BYTES_MAX, read_document_untrusted
+from node.jobs.plan.document import DOCUMENT_BYTES_MAX, read_document_untrusted
 from node.jobs.plan.profile_keys import check_value, key_of
 
 FILE_BYTES_MAX = 64 << 20
@@ -42,7 +42,10 @@ _SETTINGS = {
     "orchestrator.design.docs_dir": "jobs.docs_dir",
     "orchestrator.handoff_at_percent": "jobs.handoff_pct",
     "orchestrator.handoff_at_tokens": "jobs.handoff_tokens",
-    **{f"orchestrator.brakes.{key}": f"limits.{key}" for key in ("quota_brake", "quota_pause_5h_percent", "quota_pause_7d_percent")},
+    **{
+        f"orchestrator.brakes.{key}": f"limits.{key}"
+        for key in ("quota_brake", "quota_pause_5h_percent", "quota_pause_7d_percent")
+    },
     "orchestrator.brakes.quota_fresh_secs": "limits.quota_fresh_s",
     "lessons.enabled": "hive.lessons",
     "lessons.distill": "hive.distil",
@@ -54,15 +57,21 @@ _WHY_NOT = {
     r"theme\..*": "the screen uses your terminal's colours, as many as COLORTERM says",
     r"orchestrator\.worker_sandbox": "each machine decides that by tasks.sandbox",
     r"orchestrator\.max_readers|testing\.test_slots": "reviews and checks take the slots of your machines, tasks.slots",
-    r"orchestrator\.design\.max_questions": "a lead asks at most 5 questions; the planner decides the others, and lists them at the gate",
+    r"orchestrator\.design\.max_questions": (
+        "a lead asks at most 5 questions; the planner decides the others, and lists them at the gate"
+    ),
     r"orchestrator\.context_window_tokens": "the size of a context is read from each conversation",
     r"conversation\..*": "the limits of the conversation view are fixed",
     r"orchestrator\.budget\..*": "a job has a budget of money, --budget-usd, and a step one of time, timeout_min",
     r"orchestrator\.review\..*": "every step of a goal is reviewed, by the row reviewer of the models",
-    r"orchestrator\.(deciders|scouts|onboarding|planners|claude)\b.*": "planners and helpers take their rows of the models, and have fixed limits",
+    r"orchestrator\.(deciders|scouts|onboarding|planners|claude)\b.*": (
+        "planners and helpers take their rows of the models, and have fixed limits"
+    ),
     r"orchestrator\.(metering|tuning)\b.*": "costs and times are always recorded; see hivemesh job stats",
     r"panes\..*": "anthrex ignores it too",
-    r"orchestrator\.(models|routes|agent|builtin_models|default_runtime)\b.*": "an older form of [models]; save once in anthrex's Settings, which rewrites it",
+    r"orchestrator\.(models|routes|agent|builtin_models|default_runtime)\b.*": (
+        "an older form of [models]; save once in anthrex's Settings, which rewrites it"
+    ),
     r"orchestrator\.profile\..*": "a profile belongs to one repository: hivemesh profile edit",
     r"lessons\..*": "the bounds of lessons are fixed",
 }
@@ -136,7 +145,12 @@ def settings_of(keys: Mapping[str, object]) -> Iterator[Entry]:
             else:
                 yield Entry(origin, _SETTINGS[origin], text)
         elif origin != PROTECTED and not origin.startswith("models."):
-            yield Entry(origin, why_not=next((why for pattern, why in _WHY_NOT.items() if re.fullmatch(pattern, origin)), _NO_COUNTERPART))
+            yield Entry(
+                origin,
+                why_not=next(
+                    (why for pattern, why in _WHY_NOT.items() if re.fullmatch(pattern, origin)), _NO_COUNTERPART
+                ),
+            )
 
 
 def models_of(keys: Mapping[str, object]) -> Iterator[Entry]:
@@ -147,19 +161,29 @@ def models_of(keys: Mapping[str, object]) -> Iterator[Entry]:
             try:
                 name, field = split_key(origin)
                 if value := check_field(field, raw):
-                    rows.setdefault(name, {})[field] = f"{value}:default" if field != "effort" and ":" not in value else value
+                    rows.setdefault(name, {})[field] = (
+                        f"{value}:default" if field != "effort" and ":" not in value else value
+                    )
             except Usage as error:
                 yield Entry(origin, why_not=error.message)
     for name, row in rows.items():
         role = role_of(name)
         first = next(one for one in (role, *ROLES[role]) if one in rows)
-        yield Entry(f"models.{name}", role, row) if name == first else Entry(f"models.{name}", why_not=f"its role here, {role}, takes the row {first}")
+        yield (
+            Entry(f"models.{name}", role, row)
+            if name == first
+            else Entry(f"models.{name}", why_not=f"its role here, {role}, takes the row {first}")
+        )
 
 
 def profile_of(keys: Mapping[str, object]) -> Iterator[Entry]:
     """Convert a repository's ``profile.toml`` into validated values, the check first."""
     stated = {key: value for key, value in keys.items() if value and not key.startswith("env.")}
-    if env := {key[4:]: value.replace("{worktree}", ".") if isinstance(value, str) else value for key, value in keys.items() if key.startswith("env.")}:
+    if env := {
+        key[4:]: value.replace("{worktree}", ".") if isinstance(value, str) else value
+        for key, value in keys.items()
+        if key.startswith("env.")
+    }:
         stated["env"] = env
     if isinstance(passed := stated.get("test_passed"), str):
         stated["test_passed"] = re.sub(r"\\(\W)", r"\1", passed.strip("^$"))
@@ -167,7 +191,12 @@ def profile_of(keys: Mapping[str, object]) -> Iterator[Entry]:
         try:
             key = key_of(origin)
         except Usage:
-            yield Entry(origin, why_not="put its command into .hivemesh/setup in the repository" if origin == "setup" else _NO_COUNTERPART)
+            yield Entry(
+                origin,
+                why_not="put its command into .hivemesh/setup in the repository"
+                if origin == "setup"
+                else _NO_COUNTERPART,
+            )
             continue
         if key == "test_passed" and re.search(r"\\\w|(?<!\\)[][()|*+?]", str(keys[origin])):
             yield Entry(origin, why_not="a regular expression; here it is plain text")
@@ -190,7 +219,7 @@ def read_lessons_untrusted(data: bytes) -> tuple[list[OldLesson], int]:
         raise Usage(f"it has more than {LINES_MAX} lines or lessons")
     for raw in filter(bytes.strip, data.split(b"\n")):
         try:
-            line = json.loads(raw) if len(raw) <= LETTER_BYTES_MAX else None
+            line = json.loads(raw) if len(raw) <= DOCUMENT_BYTES_MAX else None
         except (ValueError, RecursionError):
             line = None
         match line:
@@ -199,7 +228,9 @@ def read_lessons_untrusted(data: bytes) -> tuple[list[OldLesson], int]:
                 damaged += None in drafts
                 for lesson in filter(None, drafts):
                     found.setdefault(lesson.id, lesson)
-            case {"type": "verdict", "id": str(id_), "approved": bool(approved)} if (known := found.get(id_)) and not known.is_approved:
+            case {"type": "verdict", "id": str(id_), "approved": bool(approved)} if (
+                known := found.get(id_)
+            ) and not known.is_approved:
                 found[id_] = known._replace(is_approved=True) if approved else None
             case {"type": "retired", "id": str(id_)} if id_ in found:
                 found[id_] = None
@@ -214,12 +245,18 @@ def _drafted(item: object) -> OldLesson | None:
             # Verdicts name a lesson by this hash of the words of its title.
             words = " ".join(re.findall(r"[^\W_]+", title.lower()))
             text = " ".join(f"{title.rstrip('.:')}: {body}"[:_TEXT_CHARS_MAX].encode(errors="replace").decode().split())
-            return OldLesson(f"l-{hashlib.sha256(words.encode()).hexdigest()[:16]}", text, tuple(one for one in files if isinstance(one, str)))
+            return OldLesson(
+                f"l-{hashlib.sha256(words.encode()).hexdigest()[:16]}",
+                text,
+                tuple(one for one in files if isinstance(one, str)),
+            )
     return None
 
 
 def folder_name(project: str) -> str:
-    """Return the name under which anthrex keeps the files of a checkout: its last name, and the FNV-1a hash of its path."""
+    """Return the name under which anthrex keeps the files of a checkout: its last name, and the FNV-1a hash of its
+    path.
+    """
     value = 0x811C9DC5
     for byte in os.fsencode(project):
         value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF

@@ -19,29 +19,23 @@ from hive.unit import Topic
 from mesh.base.db import Connection
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.readonly_db import WholeFile
-from node.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
-from node.agents.pricing import PRICES
+from node.base.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
+from node.base.agents.pricing import PRICES
+from node.base.config.gate_rules import InvalidRule, format_rule
+from node.base.home.lock import lock_holder
+from node.base.system.disk import make_folders, replace_file
+from node.base.system.files import read_plain
 from node.cli.agents.rules import OWN_FILES
 from node.cli.client import call
 from node.cli.console import Console
-from node.cli.imports.claudectl_files import (
-    FILE_BYTES_MAX,
-    OldLesson,
-    lessons_untrusted,
-    price_lines,
-    project_names,
-)
+from node.cli.imports.claudectl_files import FILE_BYTES_MAX, OldLesson, lessons_untrusted, price_lines, project_names
 from node.cli.imports.plan import Item, Plan, rule_item, setting_item
 from node.cli.node.autostart import ensure_node
 from node.cli.node.offline_change import open_change
-from node.config.claudectl_settings import read_settings
-from node.gate.learned import lesson_lines
-from node.gate.rules.claudectl_import import Part, convert_untrusted
-from node.gate.rules.grammar import InvalidRule, format_rule
-from node.home.lock import lock_holder
-from node.roles.address import check_not_reserved, parse_role_untrusted
-from node.system.files import read_plain
-from node.update.attempt import write_durably
+from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
+from node.hooks.gate.learned import lesson_lines
+from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
+from node.hooks.gate.rules.claudectl_settings import read_settings
 
 FOLDER = "~/.claudectl"
 ROLES_MAX = 200
@@ -67,7 +61,12 @@ Listing = Callable[[str], Any]
 
 def declare(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this source."""
-    parser.add_argument("file", metavar="FILE", nargs="?", help="read only this file: a project's .claudectl.toml, or the JSON of claudectl hive export")
+    parser.add_argument(
+        "file",
+        metavar="FILE",
+        nargs="?",
+        help="read only this file: a project's .claudectl.toml, or the JSON of claudectl hive export",
+    )
 
 
 def plan(arguments: argparse.Namespace, console: Console) -> Plan:
@@ -81,43 +80,66 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     readers: dict[Path, Callable[[Path], list[Item]]] = {}
     if arguments.file is not None:
         is_toml = arguments.file.lower().endswith(".toml")
-        readers[Path(os.path.expanduser(arguments.file))] = partial(_settings, console) if is_toml else partial(_lessons, console, listed, None, "")
+        readers[Path(os.path.expanduser(arguments.file))] = (
+            partial(_settings, console) if is_toml else partial(_lessons, console, listed, None, "")
+        )
     else:
         # The mode that was switched last wins over the settings, so it comes first.
         readers |= {folder / "brain" / name: partial(_mode, console) for name in _MODES}
         readers |= {Path(os.path.expanduser(name)): partial(_settings, console) for name in OWN_FILES}
         readers[folder / "bus/bus.db"] = partial(_roles, console, listed)
-        own = (read_plain(folder / "relay/identity", 256, follow=True) or os.uname().nodename.encode()).decode(errors="replace").strip()
+        own = (
+            (read_plain(folder / "relay/identity", 256, follow=True) or os.uname().nodename.encode())
+            .decode(errors="replace")
+            .strip()
+        )
         readers[folder / "brain/preferences.json"] = partial(_lessons, console, listed, own, "")
         paths = sorted(folder.glob("brain/preferences/*.json"))
-        names = project_names(read_plain(folder / "brain/decisions.jsonl", FILE_BYTES_MAX, follow=True) or b"") if paths else {}
-        readers |= {path: partial(_lessons, console, listed, own, names.get(path.stem, path.stem)) for path in paths[:PROJECTS_MAX]}
+        names = (
+            project_names(read_plain(folder / "brain/decisions.jsonl", FILE_BYTES_MAX, follow=True) or b"")
+            if paths
+            else {}
+        )
+        readers |= {
+            path: partial(_lessons, console, listed, own, names.get(path.stem, path.stem))
+            for path in paths[:PROJECTS_MAX]
+        }
         readers |= dict.fromkeys(paths[PROJECTS_MAX:][:1], _one_too_many)
         readers[folder / "hive/knowledge.jsonl"] = partial(_lessons, console, listed, own, "")
     files = [path for path in readers if os.path.lexists(path) and (arguments.file is None or os.path.isfile(path))]
     if not files:
-        missing = f"there is no file {arguments.file}" if arguments.file is not None else f"neither {OWN_FILES[0]} nor {FOLDER} has anything of claudectl"
+        missing = (
+            f"there is no file {arguments.file}"
+            if arguments.file is not None
+            else f"neither {OWN_FILES[0]} nor {FOLDER} has anything of claudectl"
+        )
         raise Usage(missing, hint="name a file: hivemesh import claudectl FILE")
     items: list[Item] = []
     for path in files:
         if not os.path.isfile(path):
             items.append(Item("file", path.name, note="it is no ordinary file, or a link to none"))
         elif len(items) >= LESSONS_MAX:
-            items.append(Item("file", path.name, note=f"{LESSONS_MAX} entries were read before it; to read it alone, name it"))
+            items.append(
+                Item("file", path.name, note=f"{LESSONS_MAX} entries were read before it; to read it alone, name it")
+            )
         else:
             items += readers[path](path)
     items = list(map(_without_secrets, _first_of_each(items)))
-    return Plan(list(map(str, files)), items, _ADVICE if any(item.kind == "rule" and item.write for item in items) else "")
+    return Plan(
+        list(map(str, files)), items, _ADVICE if any(item.kind == "rule" and item.write for item in items) else ""
+    )
 
 
-def _listed(console: Console, may_start: bool, verb: str) -> Any:
+def _listed(console: Console, may_start: bool, operation: str) -> Any:
     """Start a node that has run before, since what it keeps must not be replaced unasked."""
     if lock_holder(console.home) is None and console.home.identity_dir.exists():
         if may_start:
             ensure_node(console)
         else:
-            console.note(f"the node is down, so its {'roles' if verb == 'role.list' else 'lessons'} are not compared")
-    return [] if lock_holder(console.home) is None else call(console.home, verb, timeout_s=60)
+            console.note(
+                f"the node is down, so its {'roles' if operation == 'role.list' else 'lessons'} are not compared"
+            )
+    return [] if lock_holder(console.home) is None else call(console.home, operation, timeout_s=60)
 
 
 def _one_too_many(path: Path) -> list[Item]:
@@ -129,30 +151,51 @@ def _first_of_each(items: list[Item]) -> list[Item]:
     first: dict[tuple[str, str], Item] = {}
     for at, item in enumerate(items):
         found = item.kind in _SUBJECTS and re.match(_SUBJECTS[item.kind], item.text)
-        if found and (winner := first.setdefault((item.kind, found[1]), item)) is not item and (item.kind == "setting" or winner.text != item.text):
-            items[at] = Item(item.kind, item.origin, note=f"{winner.origin} sets the same" if item.kind == "setting" else f"{winner.origin} says otherwise")
+        if (
+            found
+            and (winner := first.setdefault((item.kind, found[1]), item)) is not item
+            and (item.kind == "setting" or winner.text != item.text)
+        ):
+            items[at] = Item(
+                item.kind,
+                item.origin,
+                note=f"{winner.origin} sets the same" if item.kind == "setting" else f"{winner.origin} says otherwise",
+            )
     return items
 
 
 def _without_secrets(item: Item) -> Item:
-    """Hide secrets in what is listed. The question before a yes keeps the whole line, because nothing that runs may be hidden there."""
+    """Hide secrets in what is listed. The question before a yes keeps the whole line, because nothing that runs may be
+    hidden there.
+    """
     item = item._replace(origin=redact_secrets(item.origin), note=redact_secrets(item.note))
     if item.kind != "rule" or (text := redact_secrets(item.text)) == item.text:
         return item
-    return item._replace(text=text, command=item.command.partition(" rules add ")[0] + " rules add -" if item.command else "", question=item.question or item.text)
+    return item._replace(
+        text=text,
+        command=item.command.partition(" rules add ")[0] + " rules add -" if item.command else "",
+        question=item.question or item.text,
+    )
 
 
 def _mode(console: Console, path: Path) -> list[Item]:
     key, words = _MODES[path.name]
     word = words.get((read_plain(path, 64, follow=True) or b"").decode(errors="replace").strip())
-    return [setting_item(console, path.name, key, word, needs_yes=word == "auto") if word else Item("setting", path.name, note="it names no mode")]
+    return [
+        setting_item(console, path.name, key, word, needs_yes=word == "auto")
+        if word
+        else Item("setting", path.name, note="it names no mode")
+    ]
 
 
 def _settings(console: Console, path: Path) -> list[Item]:
     keys = read_settings(path)
     try:
         parts = convert_untrusted({key: value for key, value in keys.items() if not key.startswith("models.")})
-        return [*(_item(part, console) for part in parts), *(_price(console, name, lines) for name, lines in price_lines(keys))]
+        return [
+            *(_item(part, console) for part in parts),
+            *(_price(console, name, lines) for name, lines in price_lines(keys)),
+        ]
     except Usage as error:
         raise Usage(f"{path}: {error.message}; nothing was imported", hint=error.hint) from None
 
@@ -182,7 +225,8 @@ def _price(console: Console, name: str, lines: list[str]) -> Item:
         with open_change(console):
             text = "".join(f"{line}\n" for line in (*(line for line in read() if not is_replaced(line)), *lines))
             try:
-                write_durably(Path(os.path.realpath(path)), text.encode(errors="surrogateescape"))
+                make_folders(os.path.dirname(real := os.path.realpath(path)))
+                replace_file(real, text.encode(errors="surrogateescape"), durable=True, mode=0o666)
             except OSError as error:
                 raise OurFault(f"{path} cannot be written: {error.strerror}") from None
 
@@ -191,12 +235,23 @@ def _price(console: Console, name: str, lines: list[str]) -> Item:
     text = f"prices of {', '.join(sorted(models))}: {lines[0].partition(' ')[2]}"
     if sorted(stated) == sorted(lines):
         return Item("model", f"models.{name}", text)
-    return Item("model", f"models.{name}", text, "replaces the price that is known here" if is_known else "", write, is_known, console.advice("hivemesh import claudectl"))
+    return Item(
+        "model",
+        f"models.{name}",
+        text,
+        "replaces the price that is known here" if is_known else "",
+        write,
+        is_known,
+        console.advice("hivemesh import claudectl"),
+    )
 
 
 def _roles(console: Console, listed: Listing, path: Path) -> list[Item]:
     def select(database: Connection) -> list[Any]:
-        has_pid = any(re.search(r"\bpid\b", str(sql)) for (sql,) in database.execute("SELECT sql FROM sqlite_schema WHERE name = 'roles'"))
+        has_pid = any(
+            re.search(r"\bpid\b", str(sql))
+            for (sql,) in database.execute("SELECT sql FROM sqlite_schema WHERE name = 'roles'")
+        )
         columns = f"substr(role, 1, 200), substr(cwd_selector, 1, 4096), {'pid IS NOT NULL' if has_pid else 0}"
         return list(database.execute(f"SELECT {columns} FROM roles ORDER BY role LIMIT ?", (ROLES_MAX + 1,)))
 
@@ -207,7 +262,15 @@ def _roles(console: Console, listed: Listing, path: Path) -> list[Item]:
         return [Item("role", path.name, note="its table of roles cannot be read")]
     more = [Item("role", "further roles", note=f"only {ROLES_MAX} are read")] if rows[ROLES_MAX:] else []
     of_one = "it is one session's; type /role NAME there"
-    return [*(Item("role", f"role {str(name)[:40]}", note=of_one) if pid else _role(console, listed, str(name), str(selector)) for name, selector, pid in rows[:ROLES_MAX]), *more]
+    return [
+        *(
+            Item("role", f"role {str(name)[:40]}", note=of_one)
+            if pid
+            else _role(console, listed, str(name), str(selector))
+            for name, selector, pid in rows[:ROLES_MAX]
+        ),
+        *more,
+    ]
 
 
 def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
@@ -220,7 +283,10 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
     if not os.path.isabs(folder) or not os.path.isdir(folder):
         return Item("role", origin, note="its folder does not exist")
     folder = os.path.realpath(folder)
-    text, bound = f"sessions in {folder} are {role}", {row["role"] for row in listed("role.list") if row["cwd"] == folder}
+    text, bound = (
+        f"sessions in {folder} are {role}",
+        {row["role"] for row in listed("role.list") if row["cwd"] == folder},
+    )
     if role in bound:
         return Item("role", origin, text)
 
@@ -229,11 +295,15 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
         call(console.home, "role.bind", {"role": role, "folder": folder}, timeout_s=60)
 
     command = console.advice("hivemesh role bind ") + shlex.join([role, "--cwd", folder])
-    return Item("role", origin, text, f"the folder has the role {min(bound)} now" if bound else "", write, bool(bound), command)
+    return Item(
+        "role", origin, text, f"the folder has the role {min(bound)} now" if bound else "", write, bool(bound), command
+    )
 
 
 def _lessons(console: Console, listed: Listing, own: str | None, project: str, path: Path) -> list[Item]:
-    """Plan the lessons of a file; ``own`` is this machine's name in claudectl, or None for a file that the user named."""
+    """Plan the lessons of a file; ``own`` is this machine's name in claudectl, or None for a file that the
+    user named.
+    """
     try:
         if (data := read_plain(path, FILE_BYTES_MAX + 1, follow=True)) is None:
             raise Usage("it cannot be read")
@@ -246,7 +316,10 @@ def _lessons(console: Console, listed: Listing, own: str | None, project: str, p
 
 
 def _planned(console: Console, listed: Listing, own: str | None, found: list[OldLesson]) -> Iterator[Item]:
-    stances = {(row["scope"], row["tool"], row["pattern"]): row["stance"] if row["state"] == "accepted" else "" for row in listed("hive.lessons")}
+    stances = {
+        (row["scope"], row["tool"], row["pattern"]): row["stance"] if row["state"] == "accepted" else ""
+        for row in listed("hive.lessons")
+    }
     for old in found:
         if (statement := old.statement) is None:
             yield Item("lesson", old.origin, note=old.note)
@@ -260,7 +333,11 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
         if old.conditions:
             yield _conditional(console, old, statement, topic)
             continue
-        text = f"{statement.verdict} {topic.tool}({topic.pattern}) in {topic.scope}" if statement.verdict else f"tell agents in {topic.scope}: {piece.text}"
+        text = (
+            f"{statement.verdict} {topic.tool}({topic.pattern}) in {topic.scope}"
+            if statement.verdict
+            else f"tell agents in {topic.scope}: {piece.text}"
+        )
         stance = stances.get((topic.scope, topic.tool, topic.pattern))
         if stance and (stance == statement.verdict or not statement.verdict):
             yield Item("lesson", old.origin, text)
@@ -270,14 +347,29 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
         needs_yes = statement.verdict != "deny" or is_foreign or bool(stance)
         words = [f"--{statement.verdict}", topic.tool, topic.pattern] if statement.verdict else ["--", piece.text]
         scope = [f"--{name}={value}" for name in ("project", "language") if (value := getattr(statement, name))]
-        yield Item("lesson", old.origin, text, note, partial(_teach, console, statement), needs_yes, console.advice("hivemesh hive learn ") + shlex.join([*scope, *words]))
+        yield Item(
+            "lesson",
+            old.origin,
+            text,
+            note,
+            partial(_teach, console, statement),
+            needs_yes,
+            console.advice("hivemesh hive learn ") + shlex.join([*scope, *words]),
+        )
 
 
 def _conditional(console: Console, old: OldLesson, statement: Statement, topic: Topic) -> Item:
-    """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition do."""
+    """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition
+    do.
+    """
     lines = lesson_lines(topic, statement.verdict)
     if lines and statement.verdict == "deny" and topic.tool == "Bash":
-        lines = [format_rule("ask", {"command": topic.pattern.removesuffix(" *")} | ({"project": topic.project} if topic.project else {}))]
+        lines = [
+            format_rule(
+                "ask",
+                {"command": topic.pattern.removesuffix(" *")} | ({"project": topic.project} if topic.project else {}),
+            )
+        ]
     if not lines:
         return Item("lesson", old.origin, note="it has a condition, and no rule may cover such calls in its scope")
     note = "a rule, which holds in every mode of the gate" + f"; from {old.peer}" * bool(old.peer)
@@ -289,5 +381,7 @@ def _conditional(console: Console, old: OldLesson, statement: Statement, topic: 
 
 def _teach(console: Console, statement: Statement) -> None:
     ensure_node(console)
-    args = {name: getattr(statement, name) for name in ("text", "verdict", "tool", "subject", "project", "language")} | {"class": statement.class_}
+    args = {
+        name: getattr(statement, name) for name in ("text", "verdict", "tool", "subject", "project", "language")
+    } | {"class": statement.class_}
     call(console.home, "hive.teach", {name: value for name, value in args.items() if value})

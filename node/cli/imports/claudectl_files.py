@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from hive.knowledge.by_hand import Statement
 from hive.unit import CLASSES
 from mesh.base.errors import Usage
-from node.agents.pricing import PRICES, parse_prices_untrusted
+from node.base.agents.pricing import PRICES, parse_prices_untrusted
 
 FILE_BYTES_MAX = 8 << 20
 """Bytes of a file of lessons; a longer one is skipped."""
@@ -21,13 +21,24 @@ _UTF_16 = (b"\xff\xfe", b"\xfe\xff")
 _VERDICTS = {"approve": "approve", "auto_execute": "approve", "deny": "deny"}
 _TEXTS = {"insight": "suggestion", "promoted_rule": "rule"}
 _OTHERS = {
-    **dict.fromkeys(("skill", "command", "hook_config"), "skills, commands and hooks that you installed stay in ~/.claude"),
-    **dict.fromkeys(("tool_accuracy", "temporal", "approach_outcome", "approach_cluster"), "statistics are counted anew from your sessions"),
+    **dict.fromkeys(
+        ("skill", "command", "hook_config"), "skills, commands and hooks that you installed stay in ~/.claude"
+    ),
+    **dict.fromkeys(
+        ("tool_accuracy", "temporal", "approach_outcome", "approach_cluster"),
+        "statistics are counted anew from your sessions",
+    ),
 }
 _LABELS = {
-    "cost_below": "cost<${value}", "cost_above": "cost>${value}", "context_above": "ctx>{value}%", "hour_range": "{start}:00-{end}:00",
-    "no_errors": "no errors", "has_errors": "errors", "no_file_conflict": "no conflict", "has_file_conflict": "conflict",
-}  # fmt: skip
+    "cost_below": "cost<${value}",
+    "cost_above": "cost>${value}",
+    "context_above": "ctx>{value}%",
+    "hour_range": "{start}:00-{end}:00",
+    "no_errors": "no errors",
+    "has_errors": "errors",
+    "no_file_conflict": "no conflict",
+    "has_file_conflict": "conflict",
+}
 """Conditions of a preference, written as those of a unit are."""
 _PAIRS = {
     r"cost<\$(\d{1,7}(?:\.\d{1,6})?)": r"cost_usd_below=\1",
@@ -59,7 +70,8 @@ class OldLesson(NamedTuple):
 
 
 def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
-    """Read ``preferences.json``, ``knowledge.jsonl`` or the list of ``hive export``; ``project`` is that of the preferences.
+    """Read ``preferences.json``, ``knowledge.jsonl`` or the list of ``hive export``; ``project`` is that of the
+    preferences.
 
     Raises:
         Usage: It is too long, or has no entry that is JSON.
@@ -71,8 +83,19 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
     if isinstance(whole, dict) and isinstance(patterns := whole.get("patterns"), list):
         scope = {"type": "project", "value": project} if project else {}
         named = enumerate(patterns[: UNITS_MAX + 1], 1)
-        whole = [{"id": f"{project[:24]} preference {number}".strip(), "scope": scope, "content": {**_table(one), "type": "pattern"}} for number, one in named]
-    units = whole if isinstance(whole, list) else [_json(line) for line in re.split(rb"[\r\n]+", data.strip(), maxsplit=UNITS_MAX) if line.strip()]
+        whole = [
+            {
+                "id": f"{project[:24]} preference {number}".strip(),
+                "scope": scope,
+                "content": {**_table(one), "type": "pattern"},
+            }
+            for number, one in named
+        ]
+    units = (
+        whole
+        if isinstance(whole, list)
+        else [_json(line) for line in re.split(rb"[\r\n]+", data.strip(), maxsplit=UNITS_MAX) if line.strip()]
+    )
     if len(units) > UNITS_MAX:
         raise Usage(f"it has more than {UNITS_MAX} entries")
     if units and not any(isinstance(unit, dict) for unit in units):
@@ -106,7 +129,11 @@ def _lesson(number: int, unit: Mapping[str, Any]) -> OldLesson:
         return OldLesson(origin, note="its scope is not universal, a project or a language")
     if kind in _TEXTS:
         text = _text(content, _TEXTS[kind]) or _text(content, "summary")
-        return OldLesson(origin, Statement(text, project=project, language=language, class_=class_ if class_ in CLASSES else ""), peer=peer)
+        return OldLesson(
+            origin,
+            Statement(text, project=project, language=language, class_=class_ if class_ in CLASSES else ""),
+            peer=peer,
+        )
     verdict, subject = _VERDICTS.get(_text(content, "preferred_action")), _text(content, "command_pattern")
     if kind != "pattern" or verdict is None:
         return OldLesson(origin, note=_OTHERS.get(kind, "it is neither a verdict nor a text"))
@@ -114,23 +141,46 @@ def _lesson(number: int, unit: Mapping[str, Any]) -> OldLesson:
     conditions = tuple(map(_pair, stated)) if isinstance(stated, list) and len(stated) <= len(_PAIRS) else ("",)
     # There it is the last call that failed, here one of the last ten, which would allow more.
     if "" in conditions or (verdict == "approve" and _PAIRS["errors"] in conditions):
-        return OldLesson(origin, note="no rule can state its condition; the gate learns conditions from your next answers")
+        return OldLesson(
+            origin, note="no rule can state its condition; the gate learns conditions from your next answers"
+        )
     if subject in ("", "*"):
         return OldLesson(origin, note="it covers a whole tool; for that, write a rule with tool=")
-    return OldLesson(origin, Statement("", verdict, _text(content, "tool"), subject, project, language, class_=class_ if class_ in CLASSES else ""), "", peer, conditions)
+    return OldLesson(
+        origin,
+        Statement(
+            "", verdict, _text(content, "tool"), subject, project, language, class_=class_ if class_ in CLASSES else ""
+        ),
+        "",
+        peer,
+        conditions,
+    )
 
 
 def _pair(condition: object) -> str:
     """Write a condition as a pair of a rule; empty if there is none for it."""
     if isinstance(condition, dict):
-        numbers = {name: f"{value:.6f}".rstrip("0").rstrip(".") for name, value in condition.items() if type(value) in (int, float) and abs(value) < 1e12}
+        numbers = {
+            name: f"{value:.6f}".rstrip("0").rstrip(".")
+            for name, value in condition.items()
+            if type(value) in (int, float) and abs(value) < 1e12
+        }
         with suppress(KeyError):
             condition = _LABELS[_text(condition, "type")].format_map(numbers)
-    return next((found.expand(pair) for label, pair in _PAIRS.items() if isinstance(condition, str) and (found := re.fullmatch(label, condition, re.ASCII))), "")
+    return next(
+        (
+            found.expand(pair)
+            for label, pair in _PAIRS.items()
+            if isinstance(condition, str) and (found := re.fullmatch(label, condition, re.ASCII))
+        ),
+        "",
+    )
 
 
 def project_names(log: bytes) -> dict[str, str]:
-    """Find the projects in the log of decisions by the names of their files of preferences, which have ``_`` for a dot; unclear ones are left out."""
+    """Find the projects in the log of decisions by the names of their files of preferences, which have ``_`` for a dot;
+    unclear ones are left out.
+    """
     names: dict[str, set[str]] = {}
     for name in {found.decode().lower() for found in re.findall(rb'"project": ?"([\w. -]{1,64})"', log)}:
         names.setdefault(re.sub("[. ]", "_", name), set()).add(name)
@@ -138,19 +188,32 @@ def project_names(log: bytes) -> dict[str, str]:
 
 
 def price_lines(keys: Mapping[str, object]) -> Iterator[tuple[str, list[str]]]:
-    """Yield each ``[models.NAME]`` with its lines of ``prices.txt``; a short name such as ``opus`` has one for each model that it stood for.
+    """Yield each ``[models.NAME]`` with its lines of ``prices.txt``; a short name such as ``opus`` has one for each
+    model that it stood for.
 
     Raises:
         Usage: A price is no number that the file takes.
     """
-    names = list(dict.fromkeys(key.removeprefix("models.").rpartition(".")[0] for key in keys if key.startswith("models.")))
+    names = list(
+        dict.fromkeys(key.removeprefix("models.").rpartition(".")[0] for key in keys if key.startswith("models."))
+    )
     for name in names:
         values = [keys.get(f"models.{name}.{key}") for key in (*_PRICE_KEYS, "context_max")]
-        words = [f"{value:.6f}".rstrip("0").rstrip(".") if isinstance(value, (int, float)) and abs(value) < 1e12 else "-" if value is None else "?" for value in values]
+        words = [
+            f"{value:.6f}".rstrip("0").rstrip(".")
+            if isinstance(value, (int, float)) and abs(value) < 1e12
+            else "-"
+            if value is None
+            else "?"
+            for value in values
+        ]
         models = [model for model in PRICES.models if _short(model) == name.lower() and model not in names] or [name]
         lines = [" ".join([model, *words[:5], *(words[5:] if values[5] else ())]) for model in models]
         if name.split() != [name] or "#" in name or parse_prices_untrusted("\n".join(lines).encode(), PRICES)[1]:
-            raise Usage(f"models.{name[:40]} has an invalid name or number", hint="prices are dollars for a million tokens, without quotes")
+            raise Usage(
+                f"models.{name[:40]} has an invalid name or number",
+                hint="prices are dollars for a million tokens, without quotes",
+            )
         yield name, lines
 
 

@@ -7,17 +7,19 @@ import importlib
 from collections import Counter
 
 from mesh.base.errors import MeshError
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.imports.plan import Item, Plan
-from node.control.caller import refuse_agents_here
-from node.home.lock import lock_holder
 
 SOURCES = {
     "claudectl": "take over claudectl's settings, rules, policy, roles, lessons and models",
     "anthrex": "take over anthrex's settings, models, profiles and lessons",
 }
-"""Help by source. Each is a module here with ``declare(parser)`` for its own arguments, and ``plan(arguments, console)``."""
+"""Help by source. Each is a module here with ``declare(parser)`` for its own arguments, and
+``plan(arguments, console)``.
+"""
 _STATES = ("new", "ask", "added", "present", "off", "skipped", "failed")
 
 
@@ -38,7 +40,9 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         call(console.home, "rules.import")
     plan: Plan = arguments.plan(arguments, console)
     items = _distinct(plan.items)
-    states = [("ask" if item.needs_yes else "new") if item.write else "present" if item.text else "skipped" for item in items]
+    states = [
+        ("ask" if item.needs_yes else "new") if item.write else "present" if item.text else "skipped" for item in items
+    ]
     if not console.as_json:
         _show(plan.files, items, states, console)
     if not arguments.dry_run:
@@ -50,7 +54,13 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
                 states[at], items[at] = _write(item, console)
     if console.as_json:
         rows = [
-            {"kind": item.kind, "origin": item.origin, "state": state, "text": item.text or None, "note": item.note or None}
+            {
+                "kind": item.kind,
+                "origin": item.origin,
+                "state": state,
+                "text": item.text or None,
+                "note": item.note or None,
+            }
             | {"command": item.command or None if state in ("ask", "off") else None}
             for item, state in zip(items, states, strict=True)
         ]
@@ -93,7 +103,8 @@ def _write(item: Item, console: Console) -> tuple[str, Item]:
         if not console.may_ask():
             return "off", item
         console.warn(shown(f"{item.origin}: {item.question or item.text}"), quotes=True)
-        if not Console(console.home.data_dir, console.environ).ask(f"Take this {item.kind} over?"):  # A console without --yes.
+        # A console without --yes.
+        if not Console(console.home.data_dir, console.environ).ask(f"Take this {item.kind} over?"):
             return "off", item
     try:
         item.write()
@@ -111,5 +122,10 @@ def _sum_up(items: list[Item], states: list[str], console: Console) -> None:
             if item.command.endswith(" -"):
                 console.line(f"{'':9}and paste the line, with its URL or secret in place of what is hidden")
     counts = Counter(states)
-    console.line(", ".join(f"{counts[state]} {'to ask about' if state == 'ask' else state}" for state in _STATES if counts[state]) or "there is nothing to take over")
+    console.line(
+        ", ".join(
+            f"{counts[state]} {'to ask about' if state == 'ask' else state}" for state in _STATES if counts[state]
+        )
+        or "there is nothing to take over"
+    )
     console.flush()

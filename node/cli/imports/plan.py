@@ -7,16 +7,16 @@ import shlex
 from collections.abc import Callable
 from typing import NamedTuple
 
-from node.api.rules import own_lines
+from node.base.config.file import read_keys
+from node.base.config.gate_rules import masked, parse_rule_untrusted
+from node.base.config.settings import parse_setting, set_setting
+from node.base.home.lock import lock_holder
 from node.cli.agents.rules import add_rule
 from node.cli.client import call
 from node.cli.console import Console
 from node.cli.node.offline_change import open_change
-from node.config.file import read_keys
-from node.config.settings import parse_setting, set_setting
-from node.gate.rules.claudectl_import import Part
-from node.gate.rules.grammar import masked, parse_rule_untrusted
-from node.home.lock import lock_holder
+from node.hooks.gate.rules.claudectl_import import Part
+from node.inbox.notices.rule_handlers import own_lines
 
 
 class Item(NamedTuple):
@@ -64,10 +64,14 @@ def rule_item(console: Console, origin: str, line: str, note: str = "") -> Item:
     # The question shows the host of a URL, and hides nothing that a shell would run.
     rest = r"\S*" if rule.pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
     question = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", line)
-    return Item("rule", origin, text, note, lambda: add_rule(line, console), Part(origin, line).needs_yes, command, question)
+    return Item(
+        "rule", origin, text, note, lambda: add_rule(line, console), Part(origin, line).needs_yes, command, question
+    )
 
 
-def setting_item(console: Console, origin: str, key: str, value: str, note: str = "", *, needs_yes: bool = False) -> Item:
+def setting_item(
+    console: Console, origin: str, key: str, value: str, note: str = "", *, needs_yes: bool = False
+) -> Item:
     """Plan a setting, given as for ``config set``; to replace a value that the user has set needs a yes.
 
     Raises:

@@ -6,6 +6,7 @@ import argparse
 from importlib import import_module
 
 from mesh.base.errors import Usage, outside
+from mesh.base.quantities import plain_usd
 from node.cli.console import Console, shown
 
 TYPE_CHECKING = False
@@ -40,7 +41,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name in ("jobs", "goals"):
         _add_list(parser)
         return
-    from node.cli.jobs import results, stats
+    from node.cli.jobs import diff_accept_apply, stats
 
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
     _add_starts(commands)
@@ -48,19 +49,34 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     show = _command(commands, "show", "show a job: its steps, their checks, and what it needs", "job_show.show")
     _add_id(show)
     show.add_argument("--log", action="store_true", help="print every transition and verdict")
-    show.add_argument("--document", metavar="plan|spec|brainstorm|report", choices=("plan", "spec", "brainstorm", "report"), help="print this document instead")
-    show.add_argument("--diff", action="store_true", help="print the change instead; with --document, its change since the version before")
+    show.add_argument(
+        "--document",
+        metavar="plan|spec|brainstorm|report",
+        choices=("plan", "spec", "brainstorm", "report"),
+        help="print this document instead",
+    )
+    show.add_argument(
+        "--diff",
+        action="store_true",
+        help="print the change instead; with --document, its change since the version before",
+    )
     show.add_argument("--version", metavar="N", type=int, help="the document as it stood at its gate for the Nth time")
     show.add_argument("--findings", action="store_true", help="also print what another agent found in the document")
     _add_orders(commands)
-    results.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
-    results.register_accept(commands.add_parser("accept", help="commit a job's work to your branch, or to a new one"))
-    results.register_apply(commands.add_parser("apply", help="add a job's work to your work tree, not committed"))
+    diff_accept_apply.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
+    diff_accept_apply.register_accept(
+        commands.add_parser("accept", help="commit a job's work to your branch, or to a new one")
+    )
+    diff_accept_apply.register_apply(
+        commands.add_parser("apply", help="add a job's work to your work tree, not committed")
+    )
     discard = _command(commands, "discard", "throw a job's work away", "job_orders.discard")
     _add_id(discard)
     discard.add_argument("--reason", metavar="TEXT", default="", help="why; later jobs learn from it")
     _add_pull_requests(commands)
-    stats.register_stats(commands.add_parser("stats", help="count this repository's finished steps, their times and costs"))
+    stats.register_stats(
+        commands.add_parser("stats", help="count this repository's finished steps, their times and costs")
+    )
 
 
 def _command(commands: Any, name: str, about: str, act: str) -> argparse.ArgumentParser:
@@ -90,7 +106,16 @@ def _lazy(act: str) -> Callable[[argparse.Namespace, Console], int]:
 def print_problems(error: PlanError, console: Console) -> None:
     """Print a plan's problems one a line, as a compiler does, so that editors can jump to them."""
     if console.as_json:
-        console.json({"error": {"kind": error.kind, "message": error.message, "hint": console.advice(error.hint), "problems": error.problems}})
+        console.json(
+            {
+                "error": {
+                    "kind": error.kind,
+                    "message": error.message,
+                    "hint": console.advice(error.hint),
+                    "problems": error.problems,
+                }
+            }
+        )
         return
     for problem in error.problems:
         console.warn(shown(problem), quotes=True)
@@ -99,13 +124,19 @@ def print_problems(error: PlanError, console: Console) -> None:
 
 
 def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
-    more = {"JOB": "", "JOB[/STEP]": ", and the name of a step", "JOB[/GATE]": "; with several gates open, also the name of one"}
+    more = {
+        "JOB": "",
+        "JOB[/STEP]": ", and the name of a step",
+        "JOB[/GATE]": "; with several gates open, also the name of one",
+    }
     parser.add_argument("id", metavar=metavar, help=f"id of the job, or the start of the id{more[metavar]}")
 
 
 def _add_list(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="also finished jobs beyond the newest 50")
-    parser.add_argument("--state", metavar="STATE", type=str.lower, choices=STATES, help=f"only jobs in this state: {', '.join(STATES)}")
+    parser.add_argument(
+        "--state", metavar="STATE", type=str.lower, choices=STATES, help=f"only jobs in this state: {', '.join(STATES)}"
+    )
     parser.add_argument("--here", action="store_true", help="only the jobs of this machine")
     parser.set_defaults(act=_lazy("job_show.list_jobs"))
 
@@ -116,13 +147,25 @@ def _add_starts(commands: Any) -> None:
     start = _command(commands, "start", "have an agent plan a goal, and others carry it out", "job_start.start")
     start.add_argument("text", metavar="TEXT", nargs="*", help="the goal, in quotes; - reads it from stdin")
     start.add_argument("--plan", metavar="FILE", help="take this plan instead of a goal")
-    start.add_argument("--design", metavar="auto|large|full|off", choices=("auto", "large", "full", "off"), help="full: approaches and a specification before the plan; large: the same unless the goal is small; off: no planner")
+    start.add_argument(
+        "--design",
+        metavar="auto|large|full|off",
+        choices=("auto", "large", "full", "off"),
+        help=(
+            "full: approaches and a specification before the plan; large: the same unless the goal is small; off: "
+            "no planner"
+        ),
+    )
     start.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")
     start.add_argument("--plan-only", action="store_true", help="print the plan as a file, and run none of its steps")
     add = _command(commands, "add", "run one prompt as a job, with checks and retries", "job_start.add")
-    add.add_argument("text", metavar="PROMPT", nargs="*", help="what the agent should do, in quotes; - reads it from stdin")
+    add.add_argument(
+        "text", metavar="PROMPT", nargs="*", help="what the agent should do, in quotes; - reads it from stdin"
+    )
     add.add_argument("--prompt", metavar="TEXT", help="the same as PROMPT")
-    add.add_argument("--verify", metavar="CMD", action="append", help="a command that must pass on the result; repeatable")
+    add.add_argument(
+        "--verify", metavar="CMD", action="append", help="a command that must pass on the result; repeatable"
+    )
     for option, metavar, about in (
         ("--name", "NAME", "name of the step"),
         ("--cwd", "DIR", "its folder, which also chooses the repository"),
@@ -135,11 +178,18 @@ def _add_starts(commands: Any) -> None:
     add.add_argument("--timeout-min", metavar="45", type=float, help="minutes of one attempt")
     for parser in (run, start, add):
         parser.add_argument("--on", metavar="NODE", help="let this machine keep the job, so that this one may sleep")
-        parser.add_argument("--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable")
+        parser.add_argument(
+            "--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable"
+        )
         parser.add_argument("--after", metavar="JOB", help="follow up this job, which must be accepted")
-        parser.add_argument("--deliver", metavar="local|pr", choices=("local", "pr"), help="pr: a pull request for each stage; default: as the profile says")
+        parser.add_argument(
+            "--deliver",
+            metavar="local|pr",
+            choices=("local", "pr"),
+            help="pr: a pull request for each stage; default: as the profile says",
+        )
         parser.add_argument("--parallel", metavar="N", type=int, help="steps at one time")
-        parser.add_argument("--budget-usd", metavar="5", type=float, help="money for the whole job")
+        parser.add_argument("--budget-usd", metavar="5", type=_usd, help="money for the whole job")
         parser.add_argument("--dry-run", action="store_true", help="show what would run, and start nothing")
         parser.add_argument("--detach", action="store_true", help="print the id of the job and return")
     check = _command(commands, "check", "say what is wrong with a task file or a plan", "job_file.check")
@@ -149,13 +199,22 @@ def _add_starts(commands: Any) -> None:
     init.add_argument("--force", action="store_true", help="overwrite the file")
 
 
+def _usd(text: str) -> float:
+    try:
+        return float(plain_usd(text))
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"{text[:40]!r} is not an amount of dollars such as 5 or 2.50") from None
+
+
 def _add_pull_requests(commands: Any) -> None:
     _add_id(_command(commands, "prs", "show the pull request of each stage", "pull_requests.run"))
     _add_id(_command(commands, "deliver", "offer what is merged so far as a pull request, now", "pull_requests.run"))
     watch = _command(commands, "watch", "resume or stop the watching of a job's pull requests", "pull_requests.run")
     _add_id(watch)
     watch.add_argument("--off", action="store_true", help="stop: push, poll and mend nothing")
-    _add_id(_command(commands, "comment", "post a job's states and verdicts on its pull requests", "pull_requests.comment"))
+    _add_id(
+        _command(commands, "comment", "post a job's states and verdicts on its pull requests", "pull_requests.comment")
+    )
 
 
 def _add_orders(commands: Any) -> None:
@@ -175,8 +234,13 @@ def _add_orders(commands: Any) -> None:
     edit.add_argument("--gate", metavar="KIND", help=_GATE)
     change = _command(commands, "change", "replace the plan of a job; finished steps stay", "job_orders.change")
     _add_id(change)
-    change.add_argument("file", metavar="FILE", help="the whole new plan, or a list of [[edit]] tables; - reads it from stdin")
-    for verb, about, metavar in (("say", "send words to a job's lead, or to steps: JOB/a,b, JOB/stage:2, JOB/running", "JOB[/STEP]"), ("more", "have a finished job do more, in a new round", "JOB")):
+    change.add_argument(
+        "file", metavar="FILE", help="the whole new plan, or a list of [[edit]] tables; - reads it from stdin"
+    )
+    for verb, about, metavar in (
+        ("say", "send words to a job's lead, or to steps: JOB/a,b, JOB/stage:2, JOB/running", "JOB[/STEP]"),
+        ("more", "have a finished job do more, in a new round", "JOB"),
+    ):
         parser = _command(commands, verb, about, "job_orders.with_text")
         _add_id(parser, metavar)
         parser.add_argument("text", metavar="TEXT", nargs="+", help="in quotes; - reads it from stdin")
@@ -184,11 +248,19 @@ def _add_orders(commands: Any) -> None:
         parser = _command(commands, verb, about, "job_orders.on_step")
         _add_id(parser, "JOB[/STEP]")
         parser.add_argument("step", metavar="STEP", nargs="?", default="", help=argparse.SUPPRESS)
-        parser.add_argument("--reason", metavar="TEXT", default="", help=_REASONS.get(verb, "why; it stands in the job's log"))
-    finish = _command(commands, "finish", "end a job with the steps that have begun, and drop the others", "job_orders.on_step")
+        parser.add_argument(
+            "--reason", metavar="TEXT", default="", help=_REASONS.get(verb, "why; it stands in the job's log")
+        )
+    finish = _command(
+        commands, "finish", "end a job with the steps that have begun, and drop the others", "job_orders.on_step"
+    )
     _add_id(finish)
     finish.set_defaults(step="", reason="")
-    promote = _command(commands, "promote", "have a lead plan the rest of a job that began as one step", "job_orders.promote")
+    promote = _command(
+        commands, "promote", "have a lead plan the rest of a job that began as one step", "job_orders.promote"
+    )
     _add_id(promote)
-    promote.add_argument("text", metavar="TEXT", nargs="*", help="what is to be planned; default: what the goal still needs")
+    promote.add_argument(
+        "text", metavar="TEXT", nargs="*", help="what is to be planned; default: what the goal still needs"
+    )
     promote.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")

@@ -1,4 +1,6 @@
-"""Task files on the command line: reading one, finding its repository, ``job check`` and ``job init``. None needs a node."""
+"""Task files on the command line: reading one, finding its repository, ``job check`` and ``job init``. None needs a
+node.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.table import print_table
-from node.jobs.plan.document import LETTER_BYTES_MAX
+from node.jobs.plan.document import DOCUMENT_BYTES_MAX
 from node.jobs.plan.errors import quoted
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.plan import Plan, StepPlan
@@ -69,16 +71,23 @@ def read_file(path: str) -> bytes:
     """
     try:
         if path == "-":
-            return sys.stdin.buffer.read(LETTER_BYTES_MAX + 1)
+            return sys.stdin.buffer.read(DOCUMENT_BYTES_MAX + 1)
         with open(path, "rb") as file:
-            return file.read(LETTER_BYTES_MAX + 1)
+            return file.read(DOCUMENT_BYTES_MAX + 1)
     except OSError as error:
-        hint = "" if os.path.lexists(path) else 'for a goal in words: hivemesh job start "TEXT"' if " " in path else "write one: hivemesh job init"
+        hint = (
+            ""
+            if os.path.lexists(path)
+            else 'for a goal in words: hivemesh job start "TEXT"'
+            if " " in path
+            else "write one: hivemesh job init"
+        )
         raise Usage(f"{path[:200]}: {error.strerror}", hint=hint) from None
 
 
 def load_plan(data: bytes, path: str, console: Console) -> PlanFile:
-    """Parse and check the plan of a new job. Its ``cwd`` values count from the current folder, and may choose another repository.
+    """Parse and check the plan of a new job. Its ``cwd`` values count from the current folder, and may choose another
+    repository.
 
     Raises:
         PlanError: With all its problems.
@@ -124,12 +133,22 @@ class _Folders:
             # Outside of a repository a file can still be checked.
             return "" if path == self._here else os.path.relpath(path, self._here)
         if top is None:
-            raise Usage(f"the 'cwd' {quoted(cwd)} " + ("is in no git repository; run git init there" if os.path.isdir(path) else "does not exist on this machine"))
+            raise Usage(
+                f"the 'cwd' {quoted(cwd)} "
+                + (
+                    "is in no git repository; run git init there"
+                    if os.path.isdir(path)
+                    else "does not exist on this machine"
+                )
+            )
         if self._top is None and top != self._home:
             self.notes.append(f"the job's repository is {top}")
         self._top = self._top or top
         if top != self._top:
-            raise Usage(f"the 'cwd' {quoted(cwd)} is in another repository than the tasks before it; a job has one, so make two files")
+            raise Usage(
+                f"the 'cwd' {quoted(cwd)} is in another repository than the tasks before it; "
+                "a job has one, so make two files"
+            )
         if not os.path.isdir(path):
             self.notes.append(f"the folder {os.path.relpath(path, top)} does not exist yet")
         return "" if path == top else os.path.relpath(path, top)
@@ -146,11 +165,9 @@ def _top_of(folder: str) -> str | None:
 def check(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job check``."""
     found = load_plan(read_file(arguments.file), arguments.file, console)
-    if console.as_json:
-        console.json(_as_json(found))
-    else:
-        console.line(f"{shown(found.name)}: ok, {counted(len(found.plan.steps), 'step')}")
-    return 0
+    return console.show(
+        _as_json(found), lambda *_: console.line(f"{shown(found.name)}: ok, {counted(len(found.plan.steps), 'step')}")
+    )
 
 
 def show_dry_run(found: PlanFile, console: Console) -> int:
@@ -164,9 +181,22 @@ def show_dry_run(found: PlanFile, console: Console) -> int:
     for key, value in plan.profile.items():
         console.text(f"profile: {shown(key)} = {shown(value)}")
     steps = {step.name: step for step in plan.steps}
-    ordered = [steps[name] for name in TopologicalSorter({name: step.after for name, step in steps.items()}).static_order() if name in steps]
-    rows = [(step.name, list(step.after), step.cwd, step.budget_usd and f"${step.budget_usd:.2f}", _doer(step)) for step in ordered]
-    print_table(console, ("STEP", "AFTER", "FOLDER", "BUDGET", "BY"), rows, empty="the plan has only parts", below=[_details(step) for step in ordered])
+    ordered = [
+        steps[name]
+        for name in TopologicalSorter({name: step.after for name, step in steps.items()}).static_order()
+        if name in steps
+    ]
+    rows = [
+        (step.name, list(step.after), step.cwd, step.budget_usd and f"${step.budget_usd:.2f}", _doer(step))
+        for step in ordered
+    ]
+    print_table(
+        console,
+        ("STEP", "AFTER", "FOLDER", "BUDGET", "BY"),
+        rows,
+        empty="the plan has only parts",
+        below=[_details(step) for step in ordered],
+    )
     console.flush()
     console.note(f"{counted(len(steps), 'step')}; nothing was started")
     return 0
@@ -185,7 +215,10 @@ def _details(step: StepPlan) -> list[str]:
 
 
 def _as_json(found: PlanFile) -> dict[str, object]:
-    steps = [{"step": step.name, "after": [], **{key: value for key, value in to_builtins(step).items() if key != "name"}} for step in found.plan.steps]
+    steps = [
+        {"step": step.name, "after": [], **{key: value for key, value in to_builtins(step).items() if key != "name"}}
+        for step in found.plan.steps
+    ]
     return {"file": found.name, "goal": found.plan.goal or None, "profile": found.plan.profile, "steps": steps}
 
 
@@ -196,7 +229,9 @@ def init(arguments: argparse.Namespace, console: Console) -> int:
         with open(arguments.file, "w" if arguments.force else "x", encoding="utf-8") as file:
             file.write(EXAMPLE.replace("FILE", shown(named)))
     except FileExistsError:
-        raise Refused(f"{arguments.file} exists already", reason="exists", hint="name another file, or add --force") from None
+        raise Refused(
+            f"{arguments.file} exists already", reason="exists", hint="name another file, or add --force"
+        ) from None
     except OSError as error:
         raise OurFault(f"{arguments.file} cannot be written: {error.strerror}") from None
     if console.as_json:

@@ -69,7 +69,10 @@ def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
                     give_up_s = time.monotonic() + RESTART_S
                     progress.say("this machine's node stopped; waiting for its restart")
                 elif time.monotonic() > give_up_s:
-                    raise NodeGone("this machine's node stopped; the job goes on when it runs again", hint=f"hivemesh up -d, then hivemesh wait {named[:12]}") from None
+                    raise NodeGone(
+                        "this machine's node stopped; the job goes on when it runs again",
+                        hint=f"hivemesh up -d, then hivemesh wait {named[:12]}",
+                    ) from None
             time.sleep(RESTART_LOOK_S)
     except KeyboardInterrupt:
         progress.line.interrupt()
@@ -112,18 +115,33 @@ class _Progress:
             self._console.show_event(event)
             return
         job = event["job"]
-        entries = [(entry["at"], entry["step"], entry["text"]) for entry in notable(job) if entry["step"] or not entry["text"].startswith(_OF_STATE)]
+        entries = [
+            (entry["at"], entry["step"], entry["text"])
+            for entry in notable(job)
+            if entry["step"] or not entry["text"].startswith(_OF_STATE)
+        ]
         if self._seen is None:
             self._seen = set(entries[:-REPEATED_MAX])
         width = min(24, max((len(step["step"]) for step in job["steps"]), default=0))
         for entry in entries:
             if entry not in self._seen and not self._console.as_json:
-                self.say(f"{shown(entry[1]):<{width}}  {shown(entry[2])}" if entry[1] else shown(entry[2]), width + 4 if entry[1] else 2)
+                self.say(
+                    f"{shown(entry[1]):<{width}}  {shown(entry[2])}" if entry[1] else shown(entry[2]),
+                    width + 4 if entry[1] else 2,
+                )
         self._seen = set(entries)
         # Reasons for which a task does not start, such as an approval on its machine, are not in the log.
-        waits = [step["reason"] for step in job["steps"] if step["state"] in ("running", "checking")] + [job["reason"]] * (job["state"] not in ENDED)
+        waits = [step["reason"] for step in job["steps"] if step["state"] in ("running", "checking")] + [
+            job["reason"]
+        ] * (job["state"] not in ENDED)
         for reason in dict.fromkeys(waits):
-            if reason and reason not in self._told and not job["needs_person"] and not self._console.as_json and not any(reason in entry[2] for entry in entries):
+            if (
+                reason
+                and reason not in self._told
+                and not job["needs_person"]
+                and not self._console.as_json
+                and not any(reason in entry[2] for entry in entries)
+            ):
                 self._told.add(reason)
                 self.say(self._console.advice(shown(reason)))
         self.line.show(f"{shown(job['state'])}  {summary(job)}")

@@ -50,7 +50,11 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
 
 def _check_kind(job: str, gate: Any, kind: str | None) -> None:
     if kind is not None and (not gate or gate["kind"] != kind):
-        raise Refused(f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {kind[:40]}", reason="state", hint=f"hivemesh job show {job}")
+        raise Refused(
+            f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {kind[:40]}",
+            reason="state",
+            hint=f"hivemesh job show {job}",
+        )
 
 
 def _receivers(console: Console, job: Any, named: str) -> list[str]:
@@ -65,9 +69,15 @@ def _receivers(console: Console, job: Any, named: str) -> list[str]:
         found = [name for name, state in states.items() if state == "running"]
     else:
         stages = {step["name"]: step.get("stage", 1) for step in _plan_of(console, job).get("task", ())}
-        found = [name for name, state in states.items() if f"stage:{stages.get(name)}" == named and state not in ("done", "failed", "skipped", "cancelled")]
+        found = [
+            name
+            for name, state in states.items()
+            if f"stage:{stages.get(name)}" == named and state not in ("done", "failed", "skipped", "cancelled")
+        ]
     if not found:
-        raise Refused(f"no step of the job is meant by {named[:40]!r} now", reason="state", hint=f"hivemesh job show {short(job)}")
+        raise Refused(
+            f"no step of the job is meant by {named[:40]!r} now", reason="state", hint=f"hivemesh job show {short(job)}"
+        )
     return found
 
 
@@ -81,7 +91,9 @@ def _plan_of(console: Console, job: Any) -> dict[str, Any]:
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job say`` or ``job more``."""
     job, _, step = arguments.id.partition("/")
-    return _to_steps(console, {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}, step)
+    return _to_steps(
+        console, {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}, step
+    )
 
 
 def promote(arguments: argparse.Namespace, console: Console) -> int:
@@ -113,7 +125,9 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job retry``, ``override``, ``pause``, ``resume``, ``refresh``, ``finish`` or ``cancel``."""
     job, slash, step = arguments.id.partition("/")
     if slash and (arguments.step or not step):
-        raise Usage(f"job {arguments.verb} takes one step", hint=f'hivemesh job {arguments.verb} JOB/STEP --reason "TEXT"')
+        raise Usage(
+            f"job {arguments.verb} takes one step", hint=f'hivemesh job {arguments.verb} JOB/STEP --reason "TEXT"'
+        )
     args = {"job": job, "step": step or arguments.step, "text": arguments.reason}
     if arguments.verb != "cancel":
         return _to_steps(console, args | {"verb": arguments.verb}, args["step"])
@@ -122,7 +136,9 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job discard``."""
-    job: Any = call(console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S)
+    job: Any = call(
+        console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
+    )
     _report(console, job, "")
     if (copy := job.get("set_aside")) and not console.as_json:
         there = f" on {shown(copy['name'])}, there" if "name" in copy else ""
@@ -137,19 +153,37 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
 
     data, job = read_file(arguments.file), _job(console, arguments.id)
     gate = job["gate"] if job["gate"] and job["gate"]["kind"] == "plan" else None
-    edited = apply_edits_untrusted(data, arguments.file, _plan_of(console, job), is_approved=gate is None) if b"edit" in data else None
+    edited = (
+        apply_edits_untrusted(data, arguments.file, _plan_of(console, job), is_approved=gate is None)
+        if b"edit" in data
+        else None
+    )
     if edited is None:
         return _send_plan(console, job, {"verb": "change"}, data, arguments.file)
     if edited.plan is not None:
-        args = {"job": job["job"], "plan": "data"} | ({"verb": "edit", "digest": gate["digest"]} if gate else {"verb": "change"})
-        job = call(console.home, "job.order", args, timeout_s=ORDER_S, data=_checked(job, json.dumps(edited.plan, default=str).encode(), "the edited plan"))
+        args = {"job": job["job"], "plan": "data"} | (
+            {"verb": "edit", "digest": gate["digest"]} if gate else {"verb": "change"}
+        )
+        job = call(
+            console.home,
+            "job.order",
+            args,
+            timeout_s=ORDER_S,
+            data=_checked(job, json.dumps(edited.plan, default=str).encode(), "the edited plan"),
+        )
     for at, (verb, named, text) in enumerate(edited.orders):
         try:
             for step in _receivers(console, job, named) if _are_several(verb, named) else [named]:
                 order = _stated({"job": job["job"], "step": step, "text": text})
-                job = call(console.home, *(("job.cancel", order) if verb == "cancel" else ("job.order", order | {"verb": verb})), timeout_s=ORDER_S)
+                job = call(
+                    console.home,
+                    *(("job.cancel", order) if verb == "cancel" else ("job.order", order | {"verb": verb})),
+                    timeout_s=ORDER_S,
+                )
         except MeshError as error:
-            applied = ["the change of the plan"] * (edited.plan is not None) + [" ".join(one[:2]).strip() for one in edited.orders[:at]]
+            applied = ["the change of the plan"] * (edited.plan is not None) + [
+                " ".join(one[:2]).strip() for one in edited.orders[:at]
+            ]
             error.hint = f"only this was applied: {', '.join(applied)}" if applied else error.hint
             raise
     return _report(console, job, "the edits are applied")
@@ -162,7 +196,11 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
     named, _, name = arguments.id.partition("/")
     job = _job(console, named)
     if not (gate := _gate(job, name)):
-        raise Refused("no plan of this job waits for you", reason="state", hint=f"to change a job that runs: hivemesh job change {short(job)} FILE")
+        raise Refused(
+            "no plan of this job waits for you",
+            reason="state",
+            hint=f"to change a job that runs: hivemesh job change {short(job)} FILE",
+        )
     _check_kind(named, gate, arguments.gate)
     document = gate["kind"] if gate["kind"] in ("brainstorm", "spec") else "plan"
     path = arguments.file or _edit_copy(console, job, document)
@@ -192,20 +230,30 @@ def _edit_copy(console: Console, job: Any, document: str) -> str | None:
 
     editor = console.environ.get("VISUAL") or console.environ.get("EDITOR") or ("vi" if console.may_ask() else "")
     if not editor:
-        raise Usage("there is no terminal for an editor", hint=f"hivemesh job show {short(job)} --document {document} > FILE, then hivemesh job edit {short(job)} FILE")
+        raise Usage(
+            "there is no terminal for an editor",
+            hint=(
+                f"hivemesh job show {short(job)} --document {document} > FILE, then hivemesh job edit {short(job)} FILE"
+            ),
+        )
     found: Any = call(console.home, "job.show", {"job": job["job"], "document": document})
     try:
         handle, path = tempfile.mkstemp(".toml" if document == "plan" else ".md", f"{document}-")
         with open(handle, "wb") as file:
             file.write(found["text"].encode())
-        code = subprocess.run(["/bin/sh", "-c", f'{editor} "$1"', "sh", path], env=console.environ, check=False).returncode
+        code = subprocess.run(
+            ["/bin/sh", "-c", f'{editor} "$1"', "sh", path], env=console.environ, check=False
+        ).returncode
         is_same = Path(path).read_bytes() == found["text"].encode()
     except OSError as error:
         raise OurFault(f"the {document} cannot be edited: {error.strerror}") from None
     if is_same:
         os.unlink(path)
     if code:
-        raise OurFault(f"the editor ended with exit code {code}; nothing was changed", hint="" if is_same else f"your version is in {path}")
+        raise OurFault(
+            f"the editor ended with exit code {code}; nothing was changed",
+            hint="" if is_same else f"your version is in {path}",
+        )
     return None if is_same else path
 
 

@@ -25,16 +25,35 @@ REASON_LINES_MAX = 6
 
 def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job list``."""
-    found: Any = call(console.home, "job.list", {"all": arguments.all, "here": arguments.here} | ({"state": arguments.state} if arguments.state else {}))
+    found: Any = call(
+        console.home,
+        "job.list",
+        {"all": arguments.all, "here": arguments.here} | ({"state": arguments.state} if arguments.state else {}),
+    )
     if console.as_json:
         console.json(found["jobs"])
     else:
-        heads = (Column("JOB"), Column("STATE"), Column("STEPS", 1), Column("COST", 4), Column("AGE", 2), Column("MACHINE", 5), Column("PROJECT", 3, 10), Column("WHAT", 0, 20))
-        empty = f"no job is {arguments.state}" if arguments.state else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job run FILE'
+        heads = (
+            Column("JOB"),
+            Column("STATE"),
+            Column("STEPS", 1),
+            Column("COST", 4),
+            Column("AGE", 2),
+            Column("MACHINE", 5),
+            Column("PROJECT", 3, 10),
+            Column("WHAT", 0, 20),
+        )
+        empty = (
+            f"no job is {arguments.state}"
+            if arguments.state
+            else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job run FILE'
+        )
         print_table(console, heads, [_row(job) for job in found["jobs"]], empty="" if found["unreachable"] else empty)
         console.flush()
         if waiting := [job for job in found["jobs"] if job.get("inbox")]:
-            console.note(f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}")
+            console.note(
+                f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}"
+            )
     warn_unheard(console, found["unreachable"], "jobs")
     return 0
 
@@ -42,7 +61,16 @@ def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
 def _row(job: Any) -> tuple[object, ...]:
     done = sum(step["state"] == "done" for step in job["steps"])
     since = job["created"] and age(time.time() - datetime.fromisoformat(job["created"]).timestamp())
-    return (job["job"][:12], job["state"], f"{done}/{len(job['steps'])}", money(job["cost_usd"]), since, job["name"], job["project"], job["title"])
+    return (
+        job["job"][:12],
+        job["state"],
+        f"{done}/{len(job['steps'])}",
+        money(job["cost_usd"]),
+        since,
+        job["name"],
+        job["project"],
+        job["title"],
+    )
 
 
 def show(arguments: argparse.Namespace, console: Console) -> int:
@@ -53,32 +81,40 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.version is not None or arguments.findings:
         raise Usage("--version and --findings need --document")
     if arguments.diff:
-        from node.cli.jobs.results import show_diff
+        from node.cli.jobs.diff_accept_apply import show_diff
 
         return show_diff(console, named, step)
     found: Any = call(console.home, "job.show", {"job": named})
     if step and all(one["step"] != step for one in found["steps"]):
         raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
-    if console.as_json:
-        console.json(found)
-    else:
-        _print_head(found, console)
-        _print_steps(found, console, is_whole=arguments.log)
-        _print_log(found, console, is_whole=arguments.log)
-        for line in waiting_lines(found, console):
-            console.text(line)
-        console.flush()
-        if ways := next_steps(found, console):
-            for line in ("", *ways):
-                console.note(line, quotes=True)
-    return 0
+    return console.show(found, _print_job, arguments)
+
+
+def _print_job(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    _print_head(found, console)
+    _print_steps(found, console, is_whole=arguments.log)
+    _print_log(found, console, is_whole=arguments.log)
+    for line in waiting_lines(found, console):
+        console.text(line)
+    console.flush()
+    if ways := next_steps(found, console):
+        for line in ("", *ways):
+            console.note(line, quotes=True)
 
 
 def _show_document(job: str, arguments: argparse.Namespace, console: Console) -> int:
     def read(version: int | None) -> Any:
-        found: Any = call(console.home, "job.show", {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}))
+        found: Any = call(
+            console.home,
+            "job.show",
+            {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}),
+        )
         if "version" not in found and (version is not None or arguments.diff or arguments.findings):
-            raise Refused("the job's machine has an older version, which keeps no versions of documents", reason="version", hint="hivemesh update --all")
+            raise Refused(
+                "the job's machine has an older version, which keeps no versions of documents",
+                reason="version",
+                hint="hivemesh update --all",
+            )
         return found
 
     found = read(arguments.version)
@@ -88,7 +124,9 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
         number = found["version"] or 1
         found = read(number)
         old, new = (text.splitlines() for text in (read(number - 1)["text"] if number > 1 else "", found["text"]))
-        lines = unified_diff(old, new, f"version {number - 1}" if number > 1 else "nothing", f"version {number}", n=len(old), lineterm="")
+        lines = unified_diff(
+            old, new, f"version {number - 1}" if number > 1 else "nothing", f"version {number}", n=len(old), lineterm=""
+        )
         found["diff"] = "".join(f"{line}\n" for line in lines)
     if console.as_json:
         console.json(found)
@@ -97,7 +135,11 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
     if found.get("diff") == "":
         console.note("the text is that of the version before")
     if arguments.findings:
-        for line in ("", f"Findings:{'' if found['findings'] else ' none'}", *(f"- {one}" for one in found["findings"])):
+        for line in (
+            "",
+            f"Findings:{'' if found['findings'] else ' none'}",
+            *(f"- {one}" for one in found["findings"]),
+        ):
             console.text(shown(line), indent=2)
     return 0
 
@@ -109,7 +151,11 @@ def _print_head(job: Any, console: Console) -> None:
         "goal" if job["planned"] else "name": job["text"],
         "state": job["state"] + (f": {job['reason']}" if job["reason"] else ""),
         "progress": summary(job),
-        "base": f"{job['project']}, the work tree{f' on {branch}' if (branch := base['branch']) else ''} as it was at the start" + ("; the branch has moved since" if base.get("moved") else ""),
+        "base": (
+            f"{job['project']}, the work tree{f' on {branch}' if (branch := base['branch']) else ''} as it was at the "
+            "start"
+        )
+        + ("; the branch has moved since" if base.get("moved") else ""),
         "started": local_time(job["created"]),
         "lead": job.get("reply"),
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",
@@ -125,9 +171,27 @@ def _print_head(job: Any, console: Console) -> None:
 def _print_steps(job: Any, console: Console, *, is_whole: bool) -> None:
     if not job["steps"]:
         return
-    heads = (Column("STEP", 0, 16), Column("STATE"), Column("TRY", 2), Column("MACHINE", 3), Column("AGENT", 6, 8), Column("COST", 4), Column("TASK", 5), Column("WHAT", 1, 16))
+    heads = (
+        Column("STEP", 0, 16),
+        Column("STATE"),
+        Column("TRY", 2),
+        Column("MACHINE", 3),
+        Column("AGENT", 6, 8),
+        Column("COST", 4),
+        Column("TASK", 5),
+        Column("WHAT", 1, 16),
+    )
     rows = [
-        (one["step"], one["state"], one["attempt"] or None, one["name"], one["agent"], money(one["cost_usd"]), (one["task"] or "")[:8], one["title"])
+        (
+            one["step"],
+            one["state"],
+            one["attempt"] or None,
+            one["name"],
+            one["agent"],
+            money(one["cost_usd"]),
+            (one["task"] or "")[:8],
+            one["title"],
+        )
         for one in job["steps"]
     ]
     head, *lines = table_lines(heads, rows, columns=console.columns, colour=console.coloured)
@@ -140,20 +204,39 @@ def _print_steps(job: Any, console: Console, *, is_whole: bool) -> None:
 
 def _details(step: Any, *, is_whole: bool) -> list[str]:
     """Return the lines below a step: why it is in its state, its checks and the findings of its review."""
-    lines = [step["reason"]] if step["reason"] else [f"after {', '.join(step['after'])}"] if step["state"] == "waiting" and step["after"] else []
+    lines = (
+        [step["reason"]]
+        if step["reason"]
+        else [f"after {', '.join(step['after'])}"]
+        if step["state"] == "waiting" and step["after"]
+        else []
+    )
     for check in step["checks"]:
         if not is_whole and check["attempt"] != step["attempt"]:
             continue
         attempt = f"try {check['attempt']}: " * is_whole
-        lines.append(f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  {check['kind']}: {' '.join(check['text'].split())}".removesuffix(": "))
+        lines.append(
+            (
+                f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  {check['kind']}: "
+                f"{' '.join(check['text'].split())}"
+            ).removesuffix(": ")
+        )
         if check["verdict"] != "pass" or is_whole:
-            reasons = [line for reason in check["reasons"] for line in reason.expandtabs(4).split("\n") if line.strip() and line != step["reason"]]
+            reasons = [
+                line
+                for reason in check["reasons"]
+                for line in reason.expandtabs(4).split("\n")
+                if line.strip() and line != step["reason"]
+            ]
             lines += [f"  | {line}" for line in (reasons if is_whole else reasons[-REASON_LINES_MAX:])]
     if step["message"] and (is_whole or step["owns"] == []):
         lines += [f"> {line}" for line in step["message"].expandtabs(4).split("\n")]
     for finding in step["findings"]:
         place = ":".join(str(part) for part in (finding["file"], finding["line"]) if part)
-        lines.append(f"{finding['weight']}{', about the brief' * (finding['about'] == 'brief')}: {place}{' ' * bool(place)}{' '.join(finding['text'].split())}")
+        lines.append(
+            f"{finding['weight']}{', about the brief' * (finding['about'] == 'brief')}: "
+            f"{place}{' ' * bool(place)}{' '.join(finding['text'].split())}"
+        )
     return lines
 
 
@@ -164,8 +247,13 @@ def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:
     if len(entries) < len(notable(job)):
         console.line(console.advice(f"the whole log: hivemesh job show {short(job)} --log"))
     for entry in entries:
-        console.text(f"{_clock(entry['at'])}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}", indent=10)
+        console.text(
+            f"{_clock(entry['at'])}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}",
+            indent=10,
+        )
 
 
 def _clock(at: str | float) -> str:
-    return time.strftime("%H:%M:%S", time.localtime(datetime.fromisoformat(at).timestamp() if isinstance(at, str) else at))
+    return time.strftime(
+        "%H:%M:%S", time.localtime(datetime.fromisoformat(at).timestamp() if isinstance(at, str) else at)
+    )

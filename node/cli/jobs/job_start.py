@@ -39,7 +39,9 @@ def add(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("job add takes one prompt", hint='hivemesh job add "PROMPT" --verify "COMMAND"')
     prompt = read_text(arguments.text or [arguments.prompt], arguments, console)
     keys = ("name", "cwd", "agent", "model", "role", "budget_usd", "max_retries", "timeout_min", "verify")
-    step = {"name": "task", "prompt": prompt} | {key: getattr(arguments, key) for key in keys if getattr(arguments, key) is not None}
+    step = {"name": "task", "prompt": prompt} | {
+        key: getattr(arguments, key) for key in keys if getattr(arguments, key) is not None
+    }
     whole = {"name": arguments.name or prompt.strip().split("\n")[0][:80], "task": [step]}
     try:
         found = load_plan(json.dumps(whole, ensure_ascii=False).encode(errors="surrogateescape"), "job add", console)
@@ -59,8 +61,15 @@ def start(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.plan is not None:
         return _start_plan(load_plan(read_file(arguments.plan), arguments.plan, console), args, arguments, console)
     if arguments.dry_run:
-        raise Usage("a goal has no steps yet that --dry-run could show", hint="to see its plan and run nothing, use --plan-only")
-    return _start(args | {"cwd": current_folder(), "text": read_text(arguments.text, arguments, console)}, None, arguments, console)
+        raise Usage(
+            "a goal has no steps yet that --dry-run could show", hint="to see its plan and run nothing, use --plan-only"
+        )
+    return _start(
+        args | {"cwd": current_folder(), "text": read_text(arguments.text, arguments, console)},
+        None,
+        arguments,
+        console,
+    )
 
 
 def _start_plan(found: PlanFile, args: dict[str, object], arguments: argparse.Namespace, console: Console) -> int:
@@ -78,10 +87,13 @@ def _warn_without_model(found: PlanFile, console: Console) -> None:
     name = next((step.name for step in found.plan.steps if any(one.kind == "model" for one in step.verify)), None)
     if name is None:
         return
-    from node.config.settings import load_settings
+    from node.base.config.settings import load_settings
 
     if not load_settings(console.home, console.environ).brain_url:
-        console.warn(f"warning: a verifier of {shown(name)} asks a model, and none is set up, so the step will wait for you: hivemesh config set brain.url URL")
+        console.warn(
+            f"warning: a verifier of {shown(name)} asks a model, and none is set up, so the step will wait for you: "
+            "hivemesh config set brain.url URL"
+        )
 
 
 def _options(arguments: argparse.Namespace) -> dict[str, object]:
@@ -94,7 +106,11 @@ def _options(arguments: argparse.Namespace) -> dict[str, object]:
 
 
 def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Namespace, console: Console) -> int:
-    args = {key: value for key, value in (args | _options(arguments) | {"yes": console.yes}).items() if value not in (None, False)}
+    args = {
+        key: value
+        for key, value in (args | _options(arguments) | {"yes": console.yes}).items()
+        if value not in (None, False)
+    }
     job = _call_with_questions(args, data, console)
     for note in job.pop("notes", ()):
         console.note(shown(note))
@@ -125,7 +141,13 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
             return call(console.home, "job.start", args, timeout_s=None, on_event=console.show_event, data=data)
         except NodeError as refusal:
             agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
-            if not agreed or agreed in args or console.yes or not console.may_ask() or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
+            if (
+                not agreed
+                or agreed in args
+                or console.yes
+                or not console.may_ask()
+                or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}")
+            ):
                 raise
             args[agreed] = True
 
@@ -142,5 +164,7 @@ def _print_plan(job: Any, console: Console) -> int:
         return 0
     print_document(found["text"], console)
     console.flush()
-    console.note(f"to run it: hivemesh job show {short(job)} --document plan > plan.toml, then hivemesh job run plan.toml")
+    console.note(
+        f"to run it: hivemesh job show {short(job)} --document plan > plan.toml, then hivemesh job run plan.toml"
+    )
     return 0

@@ -7,10 +7,10 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
+from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, age, columns_of, shown
 from node.cli.text_width import width_of, wrapped
-from node.control.protocol import PROMPT_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,7 +23,14 @@ ENDED = frozenset({"ready", "accepted", "discarded", "failed", "cancelled"})
 ITEMS_MAX = 3
 """Inbox items of a job that are printed in full."""
 _PASSING = frozenset({"waiting", "ready", "running", "checking"})
-_COUNTED = {"running": "running", "checking": "in checks", "needs_human": "need you", "failed": "failed", "skipped": "skipped", "cancelled": "cancelled"}
+_COUNTED = {
+    "running": "running",
+    "checking": "in checks",
+    "needs_human": "need you",
+    "failed": "failed",
+    "skipped": "skipped",
+    "cancelled": "cancelled",
+}
 
 
 def short(job: Any) -> str:
@@ -38,7 +45,9 @@ def standing(job: Any) -> str:
 
 def lacks_profile(job: Any) -> bool:
     """Return whether a job waits only for the profile of its repository."""
-    return bool(job["state"] == "waiting" and job["planned"] and not job["inbox"] and not job["gate"] and not job["steps"])
+    return bool(
+        job["state"] == "waiting" and job["planned"] and not job["inbox"] and not job["gate"] and not job["steps"]
+    )
 
 
 def money(usd: float | None) -> str | None:
@@ -50,10 +59,20 @@ def summary(job: Any) -> str:
     """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
     counts = Counter(step["state"] for step in job["steps"])
     total = len(job["steps"])
-    parts = [f"{counts['done']} of {total} step{'s' * (total != 1)} done" if total else "no steps" + " yet" * (job["state"] not in ENDED)]
-    parts += [f"{counts[state]} {word.replace('need', 'needs') if counts[state] == 1 else word}" for state, word in _COUNTED.items() if counts[state]]
+    parts = [
+        f"{counts['done']} of {total} step{'s' * (total != 1)} done"
+        if total
+        else "no steps" + " yet" * (job["state"] not in ENDED)
+    ]
+    parts += [
+        f"{counts[state]} {word.replace('need', 'needs') if counts[state] == 1 else word}"
+        for state, word in _COUNTED.items()
+        if counts[state]
+    ]
     if job["cost_usd"] or job["budget_usd"]:
-        parts.append(f"{money(job['cost_usd'] or 0)}" + (f" of {money(job['budget_usd'])}" if job["budget_usd"] else ""))
+        parts.append(
+            f"{money(job['cost_usd'] or 0)}" + (f" of {money(job['budget_usd'])}" if job["budget_usd"] else "")
+        )
     if job["left_s"] is not None and not job["needs_person"]:
         parts.append(f"about {age(job['left_s'])} left")
     return ", ".join(parts)
@@ -81,7 +100,11 @@ def waiting_lines(job: Any, console: Console) -> list[str]:
             found: Any = call(console.home, "inbox", {"id": item, "whole_bytes": 1 << 20})
         except MeshError:
             found = []
-        own = item_lines(console, _without_repeat(found[0]), datetime.now(UTC)) if found else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
+        own = (
+            item_lines(console, _without_repeat(found[0]), datetime.now(UTC))
+            if found
+            else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
+        )
         lines += ["", *map(shown, own)]
     if len(job["inbox"]) > ITEMS_MAX:
         lines += ["", console.advice(f"{len(job['inbox']) - ITEMS_MAX} more: hivemesh inbox")]
@@ -102,11 +125,19 @@ def next_steps(job: Any, console: Console) -> list[str]:
     awaits_proposal = lacks_profile(job) and "profile edit" not in (job["reason"] or "")
     ways = [
         ("approve" in allowed, "go on", f"job approve {named}"),
-        ("changes" in allowed, "or have it changed" if "approve" in allowed else "tell the planner", f'job changes {named} "TEXT"'),
+        (
+            "changes" in allowed,
+            "or have it changed" if "approve" in allowed else "tell the planner",
+            f'job changes {named} "TEXT"',
+        ),
         ("resume" in allowed, "go on", f"job resume {named}"),
         (job["state"] == "failed" and "retry" in allowed, "try again", f"job retry {named}"),
         (job["state"] in ("ready", "failed") and has_work, "see the change", f"job diff {named}"),
-        (job["state"] == "ready" and not has_work, "nothing was changed; read what it found", f"job show {named} --document report"),
+        (
+            job["state"] == "ready" and not has_work,
+            "nothing was changed; read what it found",
+            f"job show {named} --document report",
+        ),
         (job.get("deliver") == "pr" and has_work, "its pull requests", f"job prs {named}"),
         ("accept" in allowed and has_work and job.get("deliver") != "pr", "commit it", f"job accept {named}"),
         (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
@@ -138,7 +169,10 @@ def read_text(words: Sequence[str], arguments: argparse.Namespace, console: Cons
     else:
         data = " ".join(words).encode(errors="surrogateescape")
     if len(data) > PROMPT_BYTES_MAX:
-        raise Usage(f"the text is longer than {PROMPT_BYTES_MAX} bytes", hint="write it to a file in this tree, and name the file in the text")
+        raise Usage(
+            f"the text is longer than {PROMPT_BYTES_MAX} bytes",
+            hint="write it to a file in this tree, and name the file in the text",
+        )
     try:
         text = data.decode("utf-8-sig").strip()
     except UnicodeDecodeError as error:

@@ -18,39 +18,53 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--refresh", action="store_true", help="ask the installed agents for their models again")
     parser.set_defaults(act=_show)
     inner = parser.add_subparsers(metavar="set|reset")
-    change, reset = inner.add_parser("set", help="change the row of a role"), inner.add_parser("reset", help="remove the row of a role")
+    change, reset = (
+        inner.add_parser("set", help="change the row of a role"),
+        inner.add_parser("reset", help="remove the row of a role"),
+    )
     for one in (change, reset):
         one.add_argument("role", metavar="ROLE", help=_ROLE)
         one.add_argument("--repo", action="store_true", help="only for this repository")
-    change.add_argument("model", metavar="AGENT:MODEL", nargs="?", help="such as claude:opus; codex:default is the model that Codex is set to use")
+    change.add_argument(
+        "model",
+        metavar="AGENT:MODEL",
+        nargs="?",
+        help="such as claude:opus; codex:default is the model that Codex is set to use",
+    )
     change.add_argument("--effort", metavar="E", help='such as low, medium or high; "" for the agent\'s own')
-    change.add_argument("--fallback", metavar="AGENT:MODEL", help='taken if a step struggles or the quota is used up; "" for none')
+    change.add_argument(
+        "--fallback", metavar="AGENT:MODEL", help='taken if a step struggles or the quota is used up; "" for none'
+    )
     change.set_defaults(act=_set, reset=False)
     reset.set_defaults(act=_set, reset=True, model=None, effort=None, fallback=None)
 
 
 def _print_rows(console: Console, rows: Any) -> None:
     heads = ("ROLE", Column("MODEL", least=16), "EFFORT", Column("FALLBACK", least=16), "FROM")
-    print_table(console, heads, [[row[name] for name in ("role", "model", "effort", "fallback", "from")] for row in rows], empty="")
+    print_table(
+        console,
+        heads,
+        [[row[name] for name in ("role", "model", "effort", "fallback", "from")] for row in rows],
+        empty="",
+    )
     console.flush()
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     rows: Any = call(console.home, "models.show", {"cwd": current_folder(), "refresh": arguments.refresh})
-    if console.as_json:
-        console.json(rows)
-        return 0
+    return console.show(rows, _print_models)
+
+
+def _print_models(console: Console, rows: Any) -> None:
     _print_rows(console, rows)
-    console.note(f"choices: {shown(', '.join(rows[0]['choices']))}" if rows[0]["choices"] else "no agent is installed here, so there are no choices to list")
+    console.note(
+        f"choices: {shown(', '.join(rows[0]['choices']))}"
+        if rows[0]["choices"]
+        else "no agent is installed here, so there are no choices to list"
+    )
     console.note("a dash leaves it to the agent; to change a row: hivemesh models set ROLE AGENT:MODEL")
-    return 0
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("role", "model", "effort", "fallback", "repo", "reset")}
-    rows: Any = call(console.home, "models.set", {"cwd": current_folder(), **args})
-    if console.as_json:
-        console.json(rows)
-    else:
-        _print_rows(console, rows)
-    return 0
+    return console.show(call(console.home, "models.set", {"cwd": current_folder(), **args}), _print_rows)

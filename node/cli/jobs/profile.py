@@ -31,17 +31,27 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     detect.add_argument("--detach", action="store_true", help="do not wait for the result")
     detect.set_defaults(act=_detect)
     inner.add_parser("show", help="list the keys, each with its proof").set_defaults(act=_show)
-    inner.add_parser("use", aliases=["confirm"], help="use the proposal, and start the jobs that wait for it").set_defaults(act=_use)
+    inner.add_parser(
+        "use", aliases=["confirm"], help="use the proposal, and start the jobs that wait for it"
+    ).set_defaults(act=_use)
     inner.add_parser("reject", help="drop the proposal, and end the jobs that wait for it").set_defaults(act=_reject)
     edit = inner.add_parser("edit", help="set a key; a command is stored only if it passes")
-    edit.add_argument("key", metavar="KEY", help="check, test_one, test_passed, affected, source, protected, hub, generated, deliver or env")
-    edit.add_argument("value", metavar="VALUE", help='a command, patterns with commas, or NAME=VALUE for env; "" removes it')
+    edit.add_argument(
+        "key",
+        metavar="KEY",
+        help="check, test_one, test_passed, affected, source, protected, hub, generated, deliver or env",
+    )
+    edit.add_argument(
+        "value", metavar="VALUE", help='a command, patterns with commas, or NAME=VALUE for env; "" removes it'
+    )
     edit.add_argument("--anyway", action="store_true", help="store a command without running it")
     edit.set_defaults(act=_edit)
 
 
 def _call(console: Console, word: str, **args: object) -> Any:
-    return call(console.home, f"profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event)
+    return call(
+        console.home, f"profile.{word}", {"cwd": current_folder(), **args}, timeout_s=None, on_event=console.show_event
+    )
 
 
 def status_text(found: _Found) -> str:
@@ -115,7 +125,9 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _detect(arguments: argparse.Namespace, console: Console) -> int:
-    return _print(console, _call(console, "detect", detach=arguments.detach), keys="" if arguments.detach else "changed")
+    return _print(
+        console, _call(console, "detect", detach=arguments.detach), keys="" if arguments.detach else "changed"
+    )
 
 
 def _use(arguments: argparse.Namespace, console: Console) -> int:
@@ -135,21 +147,36 @@ def _reject(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _edit(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.key in ("check", "test_one", "single_test", "affected") and arguments.value.strip() and not arguments.anyway:
+    if (
+        arguments.key in ("check", "test_one", "single_test", "affected")
+        and arguments.value.strip()
+        and not arguments.anyway
+    ):
         if not console.ask("Run the command on your machines, and store it if it passes?", default=True):
             raise Refused("nothing was stored", reason="declined")
         if not console.as_json:
             console.note("running it in a fresh tree")
     found = _call(console, "edit", key=arguments.key, value=arguments.value, anyway=arguments.anyway)
-    if console.as_json:
-        console.json(found)
-    elif found["stored"]:
+    console.show(found, _print_edited, arguments)
+    return 0 if found["stored"] else 1
+
+
+def _print_edited(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    if found["stored"]:
         value = next(row["used"] for row in found["keys"] if row["key"] == found["key"])
-        console.text(shown(f"{found['key']} = {value_text(value)}" + (f"; {proof_text(found['checked'])}" if found["checked"] else "")))
+        console.text(
+            shown(
+                f"{found['key']} = {value_text(value)}"
+                + (f"; {proof_text(found['checked'])}" if found["checked"] else "")
+            )
+        )
         if not found["checked"] and not arguments.anyway and found["key"] == "test_one" and value:
             console.note("it was not run, because the name of no test is known")
     else:
         _print_tail(console, found["checked"], 0)
         console.flush()
-        console.warn(f"nothing was stored: the command {shown(proof_text(found['checked']).replace('not run', 'was not run'))}; to store it all the same, add --anyway")
-    return 0 if found["stored"] else 1
+        console.warn(
+            "nothing was stored: the command "
+            f"{shown(proof_text(found['checked']).replace('not run', 'was not run'))}; "
+            "to store it all the same, add --anyway"
+        )

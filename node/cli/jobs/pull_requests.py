@@ -13,11 +13,13 @@ from node.cli.table import print_table
 
 def run(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job prs``, ``job deliver`` or ``job watch``, which all end with the list."""
-    found: Any = call(console.home, f"job.{arguments.verb}", {"job": arguments.id, **({"off": True} if getattr(arguments, "off", False) else {})}, timeout_s=None)
-    if console.as_json:
-        console.json(found)
-    else:
-        _print(found, console)
+    found: Any = call(
+        console.home,
+        f"job.{arguments.verb}",
+        {"job": arguments.id, **({"off": True} if getattr(arguments, "off", False) else {})},
+        timeout_s=None,
+    )
+    console.show(found, lambda *_: _print(found, console))
     return 1 if found["trouble"] and arguments.verb != "prs" else 0
 
 
@@ -29,14 +31,25 @@ def comment(arguments: argparse.Namespace, console: Console) -> int:
     for one in () if console.as_json else found["statuses"]:
         console.line(shown(one["url"]))
         console.flush()
-        console.note(f"status of {shown(one['commit'][:12])}: {one['state']}" if one["state"] else f"no commit status: {shown(one['text'])}")
+        console.note(
+            f"status of {shown(one['commit'][:12])}: {one['state']}"
+            if one["state"]
+            else f"no commit status: {shown(one['text'])}"
+        )
     return 0
 
 
 def _print(found: Any, console: Console) -> None:
-    rows = [(one["stage"], one["state"], one["ci"] if one["state"] == "open" else None, one["url"] or one["title"]) for one in found["prs"]]
+    rows = [
+        (one["stage"], one["state"], one["ci"] if one["state"] == "open" else None, one["url"] or one["title"])
+        for one in found["prs"]
+    ]
     print_table(
-        console, ("STAGE", "STATE", "CI", "PULL REQUEST"), rows, empty=f"no stage is finished yet; its pull requests go to {shown(found['repository'])}", below=[()] * len(rows)
+        console,
+        ("STAGE", "STATE", "CI", "PULL REQUEST"),
+        rows,
+        empty=f"no stage is finished yet; its pull requests go to {shown(found['repository'])}",
+        below=[()] * len(rows),
     )
     console.flush()
     for one in found["prs"]:

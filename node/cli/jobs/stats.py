@@ -12,7 +12,16 @@ from node.cli.console import Console, age, shown
 from node.cli.limits.spend import dollars, token_count
 from node.cli.table import Column, print_table
 
-_HEADS = (Column("CLASS", 0, 12), "STEPS", "MERGED", Column("FIRST TRY", 1), Column("MEDIAN", 1), Column("TOKENS", 3), Column("COST", 2), Column("FLAKY", 1))
+_HEADS = (
+    Column("CLASS", 0, 12),
+    "STEPS",
+    "MERGED",
+    Column("FIRST TRY", 1),
+    Column("MEDIAN", 1),
+    Column("TOKENS", 3),
+    Column("COST", 2),
+    Column("FLAKY", 1),
+)
 
 
 def register_stats(parser: argparse.ArgumentParser) -> None:
@@ -24,18 +33,24 @@ def register_stats(parser: argparse.ArgumentParser) -> None:
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "job.stats", {"by": arguments.by, "cwd": None if arguments.all else os.getcwd()})
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_stats, arguments)
+
+
+def _print_stats(console: Console, found: Any, arguments: argparse.Namespace) -> None:
     rows = []
     for row in found:
         rows.append((row["class"], *_cells(row), row["flaky"]))
         rows += [(f"  {_name(part)}", *_cells(part), "") for part in row["by"] if arguments.by]
-    print_table(console, _HEADS, rows, empty="no step has finished yet" + ("" if arguments.all else "; for all repositories: hivemesh job stats --all"))
+    print_table(
+        console,
+        _HEADS,
+        rows,
+        empty="no step has finished yet"
+        + ("" if arguments.all else "; for all repositories: hivemesh job stats --all"),
+    )
     for row in found:
         for one in row["flaky_tests"]:
             console.note(shown(f"flaky {one['count']}x in {row['class']}: {one['test']}"))
-    return 0
 
 
 def _name(part: Mapping[str, Any]) -> str:
@@ -47,6 +62,10 @@ def _name(part: Mapping[str, Any]) -> str:
 def _cells(row: Mapping[str, Any]) -> tuple[object, ...]:
     pct, median_s, cost = row["first_try_pct"], row["median_s"], row["cost_usd"]
     return (
-        row["tasks"], row["merged"], None if pct is None else f"{pct}%", None if median_s is None else age(median_s),
-        token_count(row["tokens"]), None if cost is None else dollars(cost),
-    )  # fmt: skip
+        row["tasks"],
+        row["merged"],
+        None if pct is None else f"{pct}%",
+        None if median_s is None else age(median_s),
+        token_count(row["tokens"]),
+        None if cost is None else dollars(cost),
+    )

@@ -6,12 +6,13 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
+from node.base.operations.unheard import unheard_note
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
-from node.control.unheard import unheard_note
 
 _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
 
@@ -20,13 +21,20 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``hold``, ``drain`` or ``undrain``."""
     parser.set_defaults(act=_hold, word=_WORDS.get(name), reason=None, all=False, release=False)
     if name == "hold":
-        parser.add_argument("word", nargs="?", choices=_WORDS, metavar="on|off|status", help="start nothing new, start again, or show the holds (the default)")
+        parser.add_argument(
+            "word",
+            nargs="?",
+            choices=_WORDS,
+            metavar="on|off|status",
+            help="start nothing new, start again, or show the holds (the default)",
+        )
     if name != "undrain":
         parser.add_argument("--reason", metavar="R", help="a reason, which is shown with each task that waits")
     scope = parser.add_mutually_exclusive_group()
     scope.add_argument("--here", action="store_true", help="only this machine")
     scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
     scope.add_argument("--session", metavar="ID", help="pause this session at its next tool call")
+    scope.add_argument("--sessions", action="store_true", help="the fleet, and also every session")
     if name == "hold":
         scope.add_argument("--all", action="store_true", help="the same as on")
         parser.add_argument("--release", action="store_true", help="the same as off")
@@ -43,17 +51,46 @@ def _word(arguments: argparse.Namespace) -> str:
 
 def _hold(arguments: argparse.Namespace, console: Console) -> int:
     word = _word(arguments)
-    found: Any = call(console.home, f"hold.{word}", {name: getattr(arguments, name) for name in ("here", "project", "session", "reason")})
-    if console.as_json:
-        console.json(found)
-        return 0
+    args = {name: getattr(arguments, name) for name in ("here", "project", "sessions", "reason")}
+    args["session"] = arguments.session and session_named(console, arguments.session)
+    found = hold_on(console, args) if word == "on" else call(console.home, f"hold.{word}", args)
+    console.show(found, _print_holds, word)
+    if arguments.session and arguments.word is None and word == "status" and not console.as_json:
+        console.note(f"nothing was changed; to pause it: hivemesh stop {shown(arguments.session)}")
+    return 0
+
+
+def hold_on(console: Console, args: Mapping[str, object]) -> Any:
+    """Set a hold.
+
+    Raises:
+        Refused: The running node is from before ``sessions``, and has ignored that argument.
+    """
+    found: Any = call(console.home, "hold.on", args)
+    if args.get("sessions") and not found.pop("sessions", False):
+        raise Refused(
+            "the fleet is on hold, but the running node is too old to pause all sessions",
+            reason="version",
+            hint="restart the node: hivemesh down, then hivemesh up -d",
+        )
+    return found
+
+
+def _print_holds(console: Console, found: Any, word: str) -> None:
     if word == "off":
         _print_ended(console, found)
     for hold in found["holds"]:
         console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
     if word == "status" and not found["holds"]:
-        unheard = unheard_note([one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]], "holds")
-        console.text(shown(unheard) or ("nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"))
+        unheard = unheard_note(
+            [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]], "holds"
+        )
+        console.text(
+            shown(unheard)
+            or (
+                "nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"
+            )
+        )
     for one in found["paused"]:
         console.text(f"session {shown(one['session'][:8])} is paused by {shown(one['source'])}", indent=2)
     if found["waiting"]:
@@ -65,17 +102,24 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
         _print_quota(console, found)
     console.flush()
     _print_advice(console, found, word)
-    return 0
 
 
 def _subject(hold: Mapping[str, Any]) -> str:
-    names = {"fleet": "the fleet", "machine": "this machine", "project": f"project {hold['project']}", "session": f"session {(hold['session'] or '')[:8]}"}
+    names = {
+        "fleet": "the fleet",
+        "machine": "this machine",
+        "project": f"project {hold['project']}",
+        "session": f"session {(hold['session'] or '')[:8]}",
+    }
     return shown(names[hold["scope"]])
 
 
 def _hold_text(hold: Mapping[str, Any]) -> str:
     reason = f'; reason: "{shown(hold["reason"])}"' if hold["reason"] else ""
-    return f"on hold: {_subject(hold)}, set {'by an agent ' * hold['by_agent']}on {shown(hold['by'])} at {local_time(hold['since'])}{reason}"
+    return (
+        f"on hold: {_subject(hold)}, set {'by an agent ' * hold['by_agent']}on {shown(hold['by'])} at "
+        f"{local_time(hold['since'])}{reason}"
+    )
 
 
 def _print_ended(console: Console, found: Mapping[str, Any]) -> None:
@@ -98,17 +142,31 @@ def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
 
     notes = any(map(note, machines))
     heads = [Column("MACHINE", least=10), Column("STATE"), *[Column("NOTE")] * notes]
-    print_table(console, heads, [[one["name"], one["state"], *[note(one) or None] * notes] for one in machines], empty="")
+    print_table(
+        console, heads, [[one["name"], one["state"], *[note(one) or None] * notes] for one in machines], empty=""
+    )
 
 
 def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
     rows = [
-        (one["agent"], one["login"], one["window"], f"{one['used_pct']:.0f} %", local_time(one["at"]), one["braked_until"] and local_time(one["braked_until"]))
+        (
+            one["agent"],
+            one["login"],
+            one["window"],
+            f"{one['used_pct']:.0f} %",
+            local_time(one["at"]),
+            one["braked_until"] and local_time(one["braked_until"]),
+        )
         for one in found["quota"]
     ]
     if rows:
         console.line()
-        print_table(console, ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "BRAKED UNTIL"), rows, empty="")
+        print_table(
+            console,
+            ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "BRAKED UNTIL"),
+            rows,
+            empty="",
+        )
     for sentence in found["unmeasured"]:
         console.text(shown(sentence), indent=2)
 

@@ -22,7 +22,9 @@ _Row = Mapping[str, Any]
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
-    parser.add_argument("--since", metavar="WHEN", default="away", help="away (the default), an age such as 8h, or a date or time")
+    parser.add_argument(
+        "--since", metavar="WHEN", default="away", help="away (the default), an age such as 8h, or a date or time"
+    )
     parser.set_defaults(act=_report)
 
 
@@ -32,21 +34,17 @@ def _report(arguments: argparse.Namespace, console: Console) -> int:
         try:
             args["since_ms"] = parse_since_ms(arguments.since, now_ms)
         except Usage as fault:
-            raise Usage(fault.message, hint="write away, 8h, 2d or 2027-01-31T08:00") from None
+            raise Usage(fault.message, hint="write 8h, 2d, yesterday, 2027-01-31T08:00 or `away`") from None
         if args["since_ms"] > now_ms:
-            raise Usage(f"--since {arguments.since[:40]!r} is in the future", hint="write away, or an age such as 8h")
-    report: Any = call(console.home, "report", args)
-    if console.as_json:
-        console.json(report)
-    else:
-        _print(console, report, None)
-    return 0
+            raise Usage(f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 8h, or `away`")
+    return console.show(call(console.home, "report", args), _print, None)
 
 
 def show_on_return(console: Console) -> bool:
     """Print the report of an absence that none has told of yet, if anything happened; returns whether it did.
 
-    It never fails, so that the command that was asked for runs: the node may be down or older, and refuses it to agents.
+    It never fails, so that the command that was asked for runs: the node may be down or older, and refuses it to
+    agents.
     """
     if not console.on_terminal or console.quiet:
         return False
@@ -78,12 +76,20 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
             yield from (f"  and {len(rows) - rows_max} more", "    hivemesh report")
 
     here, spent = report["node"], report["spent_usd"]
-    yield f"Since {datetime.fromisoformat(report['from']).astimezone():%a %b %d %H:%M %Z}, on {shown(', '.join(report['checked']))}"
-    waits = [(f"{_place(row)}  {_cut(row['what'] if row.get('mode') == 'decision' else row['command'] or row['what'])}",) for row in report["waits"]]
+    yield (
+        f"Since {datetime.fromisoformat(report['from']).astimezone():%a %b %d %H:%M %Z}, "
+        f"on {shown(', '.join(report['checked']))}"
+    )
+    waits = [
+        (f"{_place(row)}  {_cut(row['what'] if row.get('mode') == 'decision' else row['command'] or row['what'])}",)
+        for row in report["waits"]
+    ]
     yield from section("Waits for you", waits)
     yield from ["    hivemesh inbox"] if waits else []
     yield from section("Done", [(_head(row), _figures(row), _apply(row, here)) for row in reversed(report["done"])])
-    yield from section("Stopped", [(_head(row), shown(row["why"]), _apply(row, here)) for row in reversed(report["stopped"])])
+    yield from section(
+        "Stopped", [(_head(row), shown(row["why"]), _apply(row, here)) for row in reversed(report["stopped"])]
+    )
     yield ""
     if not (waits or report["done"] or report["stopped"] or report["unheard"]):
         yield "Nothing waits for you, was done or has stopped."
@@ -97,7 +103,11 @@ def _cut(text: str) -> str:
 
 
 def _place(row: _Row) -> str:
-    return shown("  ".join(filter(None, (row["name"], row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))))
+    return shown(
+        "  ".join(
+            filter(None, (row["name"], row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))
+        )
+    )
 
 
 def _head(row: _Row) -> str:
@@ -110,4 +120,10 @@ def _figures(row: _Row) -> str:
 
 
 def _apply(row: _Row, here: str) -> str:
-    return "" if not row["apply"] else row["apply"] if row["node"] == here else f"on {shown(row['name'])}, type there: {row['apply']}"
+    return (
+        ""
+        if not row["apply"]
+        else row["apply"]
+        if row["node"] == here
+        else f"on {shown(row['name'])}, type there: {row['apply']}"
+    )

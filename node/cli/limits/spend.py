@@ -20,21 +20,25 @@ SINCE = "7d"
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
-    parser.add_argument("--since", metavar="WHEN", default=SINCE, help=f"an age such as 24h, or a date or time; default: {SINCE}")
-    parser.add_argument("--by", choices=("project", "node", "model", "day"), default="project", help="one row for each; default: project")
+    parser.add_argument(
+        "--since", metavar="WHEN", default=SINCE, help=f"an age such as 24h, or a date or time; default: {SINCE}"
+    )
+    parser.add_argument(
+        "--by",
+        choices=("project", "node", "model", "day"),
+        default="project",
+        help="one row for each; default: project",
+    )
     parser.set_defaults(act=_spend)
 
 
 def _spend(arguments: argparse.Namespace, console: Console) -> int:
     now_ms = int(1000 * time.time())
     if (since_ms := parse_since_ms(arguments.since, now_ms)) > now_ms:
-        raise Usage(f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date")
-    found: Any = call(console.home, "spend", {"since_ms": since_ms, "by": arguments.by})
-    if console.as_json:
-        console.json(found)
-    else:
-        print_spend(console, found)
-    return 0
+        raise Usage(
+            f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date"
+        )
+    return console.show(call(console.home, "spend", {"since_ms": since_ms, "by": arguments.by}), print_spend)
 
 
 def dollars(usd: float, *, at_least: bool = False) -> str:
@@ -46,28 +50,54 @@ def dollars(usd: float, *, at_least: bool = False) -> str:
 
 def token_count(count: int) -> str:
     """Format a number of tokens."""
-    unit, letter = next(((unit, letter) for unit, letter in ((10**9, "B"), (10**6, "M"), (10**3, "k")) if count >= unit * 0.99995), (0, ""))
+    unit, letter = next(
+        ((unit, letter) for unit, letter in ((10**9, "B"), (10**6, "M"), (10**3, "k")) if count >= unit * 0.99995),
+        (0, ""),
+    )
     return f"{count / unit:.1f}{letter}" if unit else str(count)
 
 
 def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     """Print the rows, the total, the limits, and whatever is missing."""
     since = f"since {local_time(found['since'])}" + (f" in {shown(found['project'])}" if found["project"] else "")
-    cells = [(dollars(row["usd"], at_least=row["approximate"]), token_count(row["tokens"]), str(row["sessions"])) for row in found["rows"]]
+    cells = [
+        (dollars(row["usd"], at_least=row["approximate"]), token_count(row["tokens"]), str(row["sessions"]))
+        for row in found["rows"]
+    ]
     heads = ("COST", "TOKENS", "SESSIONS")
     widths = [max(map(len, column)) for column in zip(heads, *cells, strict=True)]
     rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
-    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty="" if rows or found["unheard"] else role_note(console, "the use") or f"no agent has used anything {since}")
+    print_table(
+        console,
+        [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)],
+        rows,
+        empty=""
+        if rows or found["unheard"]
+        else role_note(console, "the use") or f"no agent has used anything {since}",
+    )
     if rows:
         console.line()
-        console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} tokens {since}")
+        console.text(
+            f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} "
+            f"tokens {since}"
+        )
     if found["limits"]:
         console.line()
-        print_table(console, [Column("LIMIT", least=20), "USED", "REACHED IN"], [_limit_row(one) for one in found["limits"]], empty="")
+        print_table(
+            console,
+            [Column("LIMIT", least=20), "USED", "REACHED IN"],
+            [_limit_row(one) for one in found["limits"]],
+            empty="",
+        )
     for warning in found["warnings"]:
         console.warn(shown(warning))
     if found["unpriced"]:
-        console.note(shown(f"no price for {', '.join(found['unpriced'])}; on the machine that used it, add a line to {found['prices_file']}:"))
+        console.note(
+            shown(
+                f"no price for {', '.join(found['unpriced'])}; on the machine that used it, "
+                f"add a line to its prices.txt (here {found['prices_file']}):"
+            )
+        )
         console.note("  MODEL INPUT OUTPUT CACHE_READ WRITE_5M WRITE_1H  (dollars a million tokens)")
     if away := [name for name in found["unheard"] if name not in found["too_old"]]:
         warn_unheard(console, away, "the latest use")

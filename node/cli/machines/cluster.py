@@ -21,8 +21,16 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     add.add_argument("name", metavar="NAME", help="its name in run, delegate and --on")
     add.add_argument("--partition", metavar="P", help="the partition of its jobs")
     add.add_argument("--account", metavar="A", help="the account that they are charged to")
-    add.add_argument("--option", action="append", default=[], metavar="TEXT", help='further options of sbatch, such as "--gres=gpu:1 --mem=8G"')
-    add.add_argument("--folder", metavar="DIR", help="a folder that its machines share with this one (default: ~/.hivemesh-cluster)")
+    add.add_argument(
+        "--option",
+        action="append",
+        default=[],
+        metavar="TEXT",
+        help='further options of sbatch, such as "--gres=gpu:1 --mem=8G"',
+    )
+    add.add_argument(
+        "--folder", metavar="DIR", help="a folder that its machines share with this one (default: ~/.hivemesh-cluster)"
+    )
     add.set_defaults(act=_add)
     # The value of --option begins with dashes, which argparse accepts only of what it takes for a negative number.
     add._negative_number_matcher = re.compile(r"-")
@@ -34,33 +42,54 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _add(arguments: argparse.Namespace, console: Console) -> int:
     folder = arguments.folder and os.path.abspath(arguments.folder)
-    args = {"name": arguments.name, "partition": arguments.partition, "account": arguments.account, "options": arguments.option, "folder": folder}
-    found: Any = call(console.home, "cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text"))))
-    if console.as_json:
-        console.json(found)
-        return 0
+    args = {
+        "name": arguments.name,
+        "partition": arguments.partition,
+        "account": arguments.account,
+        "options": arguments.option,
+        "folder": folder,
+    }
+    found: Any = call(
+        console.home, "cluster.add", args, timeout_s=None, on_event=lambda event: console.note(shown(event.get("text")))
+    )
+    return console.show(found, _print_added)
+
+
+def _print_added(console: Console, found: Any) -> None:
     console.text(f"added {found['name']}; its tasks work in {shown(found['folder'])}", indent=2)
-    console.text(f"they run WITHOUT A SANDBOX: {shown(found['sandbox_reason'])}" if found["sandbox_reason"] else f"sandbox: {found['sandbox']}", indent=2)
+    console.text(
+        f"they run WITHOUT A SANDBOX: {shown(found['sandbox_reason'])}"
+        if found["sandbox_reason"]
+        else f"sandbox: {found['sandbox']}",
+        indent=2,
+    )
     console.flush()
     console.note(f"try it: hivemesh run {found['name']} -- hostname")
-    return 0
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "cluster.list")
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "cluster.list"), _print_clusters)
+
+
+def _print_clusters(console: Console, found: Any) -> None:
     heads = ("NAME", "GATEWAY", "STATE", Column("PARTITION", 1), Column("TASKS", 1), Column("SANDBOX", 2))
-    rows = [["-" if one[key] is None else shown(str(one[key])) for key in ("name", "gateway", "state", "partition", "tasks", "sandbox")] for one in found]
+    rows = [
+        [
+            "-" if one[key] is None else shown(str(one[key]))
+            for key in ("name", "gateway", "state", "partition", "tasks", "sandbox")
+        ]
+        for one in found
+    ]
     print_table(console, heads, rows, empty="no clusters; on a machine with sbatch: hivemesh cluster add slurm NAME")
-    return 0
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "cluster.remove", {"name": arguments.name})
-    if console.as_json:
-        console.json(found)
-    else:
-        console.text(f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they expire (tasks.keep_d)", indent=2)
-    return 0
+    return console.show(
+        found,
+        lambda *_: console.text(
+            f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they "
+            "expire (tasks.keep_d)",
+            indent=2,
+        ),
+    )

@@ -1,7 +1,7 @@
 """``invite --ssh``: installs this version on another machine, starts its node and joins it to this mesh.
 
-Every step looks first at what the machine already has, so the command can be repeated. The invite never leaves this process
-except to the stdin of ``hivemesh join`` there, and it is revoked if the machine did not join.
+Every step looks first at what the machine already has, so the command can be repeated. The invite never leaves this
+process except to the stdin of ``hivemesh join`` there, and it is revoked if the machine did not join.
 """
 
 from __future__ import annotations
@@ -18,17 +18,20 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage
 from node import VERSION
+from node.base.system.ssh import Output, SshConnection, open_ssh
+from node.base.system.wheel import Wheel, build_wheel
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.node.service import judge
 from node.cli.table import machine
-from node.system.ssh import Output, SshConnection, open_ssh
-from node.system.wheel import Wheel, build_wheel
 
 INVITE_TTL = "1h"
 """How long the invite is valid, if this process is killed and cannot revoke it; the installation must end before."""
 SCRIPT = Path(__file__).with_name("remote_setup.sh")
-_NO_DOWNLOAD = re.compile(r"No matching distribution|NewConnectionError|name resolution|Network is unreachable|timed out|dns error|error sending request")
+_NO_DOWNLOAD = re.compile(
+    r"No matching distribution|NewConnectionError|name resolution|Network is unreachable|timed out|dns error|error "
+    r"sending request"
+)
 _ENDED = ("expelled", "expired")
 
 
@@ -41,12 +44,20 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
         console: The console.
     """
     others = {
-        "--uses": arguments.uses != 1, "--ttl": arguments.ttl is not None, "--code": arguments.code, "--words": arguments.words,
-        "--qr": arguments.qr, "--no-addresses": arguments.no_addresses, "--approve": arguments.approve,
-    }  # fmt: skip
+        "--uses": arguments.uses != 1,
+        "--ttl": arguments.ttl is not None,
+        "--code": arguments.code,
+        "--words": arguments.words,
+        "--qr": arguments.qr,
+        "--no-addresses": arguments.no_addresses,
+        "--approve": arguments.approve,
+    }
     for option, given in others.items():
         if given:
-            raise Usage(f"{option} cannot be combined with --ssh, which creates and uses the invite itself", hint="hivemesh invite --ssh USER@HOST")
+            raise Usage(
+                f"{option} cannot be combined with --ssh, which creates and uses the invite itself",
+                hint="hivemesh invite --ssh USER@HOST",
+            )
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection, _open_invite(invite, console) as link:
         added = RemoteMachine(connection, console).add(link, mine="for" not in invite)
     if console.as_json:
@@ -56,7 +67,9 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
 
 @contextmanager
 def _open_invite(args: Mapping[str, object], console: Console) -> Iterator[Mapping[str, Any]]:
-    """Create an invite, and revoke it at the end if no machine joined with it, also after Ctrl-C or a closed terminal."""
+    """Create an invite, and revoke it at the end if no machine joined with it, also after Ctrl-C or a
+    closed terminal.
+    """
     ends = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     for number in ends:
         if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
@@ -79,7 +92,10 @@ def _revoke_unused(invite: str, console: Console) -> None:
         if state["uses_left"]:
             call(console.home, "invite.revoke", {"id": invite})
     except MeshError as error:
-        console.warn(f"warning: the invite was not revoked: {shown(error.message)}; to revoke it: hivemesh invite revoke {shown(invite)}")
+        console.warn(
+            f"warning: the invite was not revoked: {shown(error.message)}; to revoke it: "
+            f"hivemesh invite revoke {shown(invite)}"
+        )
 
 
 def choose_installation(found: Mapping[str, str], wheel: Wheel) -> str:
@@ -149,20 +165,34 @@ class RemoteMachine:
             added = self._join(invite)
         if not console.as_json:
             how_now = "joined" if joined else "is already in this mesh"
-            console.text(f"{shown(machine(added))} {how_now}, a machine of {shown(added['owner'])}: {shown(', '.join(added['roles']))}")
+            console.text(
+                f"{shown(machine(added))} {how_now}, a machine of {shown(added['owner'])}: "
+                f"{shown(', '.join(added['roles']))}"
+            )
         if joined:
             if mine and status["runs"] == "ask":
                 self._offer_tasks(shown(added["name"]), status["sandbox"])
             if invite["ephemeral_s"] is None:
                 self._offer_service()
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
-        return {"ssh": self._host, **fields, "version": status["node"]["version"], "installed": bool(how), "started": started, "joined": joined}
+        return {
+            "ssh": self._host,
+            **fields,
+            "version": status["node"]["version"],
+            "installed": bool(how),
+            "started": started,
+            "joined": joined,
+        }
 
     def update(self) -> bool:
-        """Install this version in place of an older one, for ``update --ssh``; returns False if there is nothing to do."""
+        """Install this version in place of an older one, for ``update --ssh``; returns False if there is
+        nothing to do.
+        """
         found, _ = self._survey()
         if not self._command:
-            raise Usage(f"{self._host} has no hivemesh", hint=f"to add that machine: hivemesh invite --ssh {quote(self._host)}")
+            raise Usage(
+                f"{self._host} has no hivemesh", hint=f"to add that machine: hivemesh invite --ssh {quote(self._host)}"
+            )
         return bool(self._install(found))
 
     def _survey(self) -> tuple[Mapping[str, str], Mapping[str, Any] | None]:
@@ -175,10 +205,14 @@ class RemoteMachine:
         output = self._run("survey")
         found = output.replies
         if "system" not in found:
-            raise OurFault(f"{self._host} does not run shell commands over ssh", hint=f"check it: ssh {quote(self._host)} uname")
+            raise OurFault(
+                f"{self._host} does not run shell commands over ssh", hint=f"check it: ssh {quote(self._host)} uname"
+            )
         self._command, self._home = found.get("command", ""), found.get("home", "")
         python = f"Python {found['python']}" if found.get("python") else "no Python"
-        self._console.note(f"it has {shown(found['system'])}, {shown(python)}, {shown(found.get('version') or 'no hivemesh')}")
+        self._console.note(
+            f"it has {shown(found['system'])}, {shown(python)}, {shown(found.get('version') or 'no hivemesh')}"
+        )
         status = self._read_status(output) if self._command else None
         if status is not None:
             self._check_mesh(status)
@@ -241,7 +275,11 @@ class RemoteMachine:
         if how == "install" and "installer" not in found:
             raise self._no_installer(found)
         size = str(len(wheel.content))
-        words = [found["installer"], wheel.name, size, wheel.build] if how == "install" else [self._command, wheel.name, size]
+        words = (
+            [found["installer"], wheel.name, size, wheel.build]
+            if how == "install"
+            else [self._command, wheel.name, size]
+        )
         other = "another build of " if _numbers(found.get("version", "")) == _numbers(VERSION) else ""
         self._console.note(f"copying {other}hivemesh {VERSION} ({len(wheel.content) / 1e6:.1f} MB)")
 
@@ -255,24 +293,40 @@ class RemoteMachine:
         self._command = output.replies.get("command", self._command)
         self._judge(output)
         if "path" in output.replies:
-            self._advise("terminals there do not find hivemesh yet; to add it to PATH, there", shown(output.replies["path"]))
+            self._advise(
+                "terminals there do not find hivemesh yet; to add it to PATH, there", shown(output.replies["path"])
+            )
         return how
 
     def _no_installer(self, found: Mapping[str, str]) -> MeshError:
         if found.get("lacks") == "venv":
-            return OurFault(f"{self._host} lacks Python's venv module", hint=f"ssh -t {quote(self._host)} sudo apt install python3-venv")
+            return OurFault(
+                f"{self._host} lacks Python's venv module",
+                hint=f"ssh -t {quote(self._host)} sudo apt install python3-venv",
+            )
         there = f"has Python {found['python']}" if found.get("python") else "has no Python"
-        return OurFault(f"{self._host} {there}; hivemesh needs 3.11 or newer", hint="install a newer Python there, or uv, which brings one")
+        return OurFault(
+            f"{self._host} {there}; hivemesh needs 3.11 or newer",
+            hint="install a newer Python there, or uv, which brings one",
+        )
 
     def _not_installed(self, lines: Sequence[str]) -> MeshError:
         text = "\n".join(lines)
         for line in [*lines][-5:]:
             self._console.note(f"  {shown(line)}", quotes=True)
         if "No space left" in text:
-            return OurFault(f"the disk of {self._host} is full; nothing was installed", hint=f"ssh {quote(self._host)} df -h")
+            return OurFault(
+                f"the disk of {self._host} is full; nothing was installed", hint=f"ssh {quote(self._host)} df -h"
+            )
         if _NO_DOWNLOAD.search(text):
-            return OurFault(f"{self._host} cannot download the packages that hivemesh needs", hint="check its network, and the package index in its pip configuration")
-        return OurFault(f"hivemesh could not be installed on {self._host}; nothing was changed there", hint="the lines above are from the installer")
+            return OurFault(
+                f"{self._host} cannot download the packages that hivemesh needs",
+                hint="check its network, and the package index in its pip configuration",
+            )
+        return OurFault(
+            f"hivemesh could not be installed on {self._host}; nothing was changed there",
+            hint="the lines above are from the installer",
+        )
 
     def _check_mesh(self, status: Mapping[str, Any]) -> Mapping[str, Any] | None:
         """Check that the machine may join.
@@ -291,7 +345,9 @@ class RemoteMachine:
             raise Refused(f"{self._host} is this machine", reason="member", hint="name another machine")
         if status["mesh"]["id"] == own["mesh"]["id"]:
             peers: Any = call(self._console.home, "peers")
-            return next((row for row in peers if row["node"] == status["node"]["id"] and row["state"] not in _ENDED), None)
+            return next(
+                (row for row in peers if row["node"] == status["node"]["id"] and row["state"] not in _ENDED), None
+            )
         others = status["mesh"]["members"] - 1
         if others:
             raise Refused(
@@ -307,11 +363,17 @@ class RemoteMachine:
         except NodeError as error:
             if error.kind == "unreachable":
                 addresses = ", ".join(invite["addresses"]) or "any address"
-                hint = "connect both to a VPN, or forward a port and set its address: hivemesh config set advertise HOST:PORT"
+                hint = (
+                    "connect both to a VPN, or forward a port and set its address: "
+                    "hivemesh config set advertise HOST:PORT"
+                )
                 own: Any = call(self._console.home, "status")
                 if own["mesh"]["members"] == 1:
                     # This machine may still reach the other one, as a laptop does a server.
-                    hint = f"let this machine join that one instead: {self._there('invite').replace(' -t ', ' ', 1)} | hivemesh join -"
+                    hint = (
+                        f"let this machine join that one instead: {self._there('invite').replace(' -t ', ' ', 1)} | "
+                        "hivemesh join -"
+                    )
                 raise Unreachable(f"{self._host} did not reach this machine at {addresses}", hint=hint) from None
             if error.reason == "in_a_mesh":
                 error.hint = f"to leave it: {self._there('leave')}"
@@ -320,7 +382,11 @@ class RemoteMachine:
 
     def _offer_tasks(self, name: str, sandbox: str) -> None:
         """Ask whether the user's other machines may run tasks there; without a terminal, print how to allow it."""
-        about = "It has no sandbox: they can do everything that you can." if sandbox == "none" else "They run in a sandbox and cannot read your files."
+        about = (
+            "It has no sandbox: they can do everything that you can."
+            if sandbox == "none"
+            else "They run in a sandbox and cannot read your files."
+        )
         self._offer(
             f"May your other machines run tasks on {name} without asking each time? {about}",
             "tasks of your other machines wait there for your approval; to run them without asking",
@@ -330,7 +396,12 @@ class RemoteMachine:
 
     def _offer_service(self) -> None:
         """Ask whether the node there shall start at boot; without a terminal, print how to do it."""
-        found = self._offer("Start its node at every boot?", "to start its node at every boot", ("service", "install", "--yes"), default=True)
+        found = self._offer(
+            "Start its node at every boot?",
+            "to start its node at every boot",
+            ("service", "install", "--yes"),
+            default=True,
+        )
         if found is not None:
             _, state, problem, fix, _ = judge(found)
             if state != "ok":

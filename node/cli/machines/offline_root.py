@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 from mesh.base.errors import NotRunning, OurFault, Refused, Usage
+from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.hidden_input import hidden_input
-from node.control.caller import refuse_agents_here
 
 TYPED_BACK = 2
 """Number of words that the user must type back before the key is deleted from this machine."""
@@ -22,9 +22,16 @@ INPUT_CHARS_MAX = 4096
 def declare(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``mesh root``."""
     inner = parser.add_subparsers(metavar="export|sign|apply", required=True)
-    inner.add_parser("export", help="show the root key as 24 words, and delete it from this machine").set_defaults(act=_export)
+    inner.add_parser("export", help="show the root key as 24 words, and delete it from this machine").set_defaults(
+        act=_export
+    )
     sign = inner.add_parser("sign", help="read the 24 words from stdin, and sign an order into a file")
-    sign.add_argument("deed", metavar="expel|admin|rotation", choices=("expel", "admin", "rotation"), help="expel a machine, make it an admin, or approve an admin's new key")
+    sign.add_argument(
+        "deed",
+        metavar="expel|admin|rotation",
+        choices=("expel", "admin", "rotation"),
+        help="expel a machine, make it an admin, or approve an admin's new key",
+    )
     sign.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
     sign.add_argument("--out", metavar="FILE", required=True, help="file to write; it is not secret")
     sign.set_defaults(act=_sign)
@@ -36,14 +43,22 @@ def declare(parser: argparse.ArgumentParser) -> None:
 def _export(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import write_words
     from mesh.replica.keystore import forget_root, read_key
-    from node.daemon.offline_root import check_root, open_replica
+    from node.machines.offline_root import check_root, open_replica
 
     refuse_agents_here("mesh root export", console.home, creates=False)
     path = console.home.identity_dir / "root.key"
     if not path.exists():
-        raise Refused("the root key is not on this machine", reason="no_root_key", hint="it was exported, or it is on the machine that founded this mesh")
+        raise Refused(
+            "the root key is not on this machine",
+            reason="no_root_key",
+            hint="it was exported, or it is on the machine that founded this mesh",
+        )
     if not console.yes and not console.may_ask():
-        raise Refused("the words must be written down by a person", reason="needs_yes", hint="run the command in a terminal, or add --yes if you keep its output safe")
+        raise Refused(
+            "the words must be written down by a person",
+            reason="needs_yes",
+            hint="run the command in a terminal, or add --yes if you keep its output safe",
+        )
     with open_replica(console.home) as (identity, database, _):
         key = read_key(path)
         check_root(key, identity)
@@ -53,7 +68,9 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
         else:
             console.line("the root key of this mesh; write it down, it is shown only now:")
             for at in range(0, len(words), 6):
-                console.line("  " + "  ".join(f"{number:2} {word}" for number, word in enumerate(words[at : at + 6], at + 1)))
+                console.line(
+                    "  " + "  ".join(f"{number:2} {word}" for number, word in enumerate(words[at : at + 6], at + 1))
+                )
         console.flush()
         if not console.yes:
             _type_back(words)
@@ -72,12 +89,16 @@ def _type_back(words: list[str]) -> None:
         with hidden_input(f"type word {number + 1}: "):
             typed = sys.stdin.readline(INPUT_CHARS_MAX)
         if typed.strip().lower() != words[number]:
-            raise Refused("this word is wrong; the key stays on this machine", reason="not_written_down", hint="run the command again, and write the words down")
+            raise Refused(
+                "this word is wrong; the key stays on this machine",
+                reason="not_written_down",
+                hint="run the command again, and write the words down",
+            )
 
 
 def _sign(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import read_words, write_file
-    from node.daemon.offline_root import check_root, open_replica, sign_for
+    from node.machines.offline_root import check_root, open_replica, sign_for
 
     refuse_agents_here("mesh root sign", console.home, creates=False)
     with hidden_input("the 24 words of the root key, on one line (hidden): "):
@@ -90,12 +111,15 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     try:
         Path(arguments.out).write_text(text)
     except OSError as error:
-        raise OurFault(f"{arguments.out} cannot be written: {error.strerror}", hint="choose another file with --out") from None
-    if console.as_json:
-        console.json({"file": arguments.out, "records": 1})
-    else:
-        console.line(f"signed; apply it on any machine of the mesh: hivemesh mesh root apply {shown(arguments.out)}")
-    return 0
+        raise OurFault(
+            f"{arguments.out} cannot be written: {error.strerror}", hint="choose another file with --out"
+        ) from None
+    return console.show(
+        {"file": arguments.out, "records": 1},
+        lambda *_: console.line(
+            f"signed; apply it on any machine of the mesh: hivemesh mesh root apply {shown(arguments.out)}"
+        ),
+    )
 
 
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
@@ -106,25 +130,24 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         with open(arguments.file, "rb") as file:
             text = file.read(FILE_BYTES_MAX + 1).decode("ascii", "replace")
     except OSError as error:
-        raise Usage(f"{arguments.file} cannot be read: {error.strerror}", hint="give the file that `hivemesh mesh root sign` wrote") from None
+        raise Usage(
+            f"{arguments.file} cannot be read: {error.strerror}",
+            hint="give the file that `hivemesh mesh root sign` wrote",
+        ) from None
     if len(text) > FILE_BYTES_MAX:
         raise Usage("this file is not signed by the root key", hint="create one: hivemesh mesh root sign")
     try:
         found = call(console.home, "mesh.root.apply", {"file": text})
     except NotRunning:
         found = _apply_here(text, console)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line("applied; this machine passes it on to the other members")
-    return 0
+    return console.show(found, lambda *_: console.line("applied; this machine passes it on to the other members"))
 
 
 def _apply_here(text: str, console: Console) -> object:
     import trio
 
     from mesh.records.offline_root import read_file_untrusted
-    from node.daemon.offline_root import apply_records, open_replica
+    from node.machines.offline_root import apply_records, open_replica
 
     with open_replica(console.home) as (identity, _, replica):
         records = read_file_untrusted(text, identity.mesh, replica.members_now.root)

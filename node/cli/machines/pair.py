@@ -13,8 +13,8 @@ from typing import Any
 from mesh.base.errors import Refused
 from node.cli.client import Conversation, stream
 from node.cli.console import Console, shown
-from node.cli.machines.answer_from import settle_answer_from
-from node.cli.machines.invites import settle_runs, start_node
+from node.cli.machines.answer_from_question import settle_answer_from
+from node.cli.machines.invite_and_join import settle_runs, start_node
 
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""
@@ -40,16 +40,23 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
     except KeyboardInterrupt:
         console.warn("stopped")
         return 130
-    if console.as_json:
-        console.json(found)
-    elif found["role"] == "issuer":
-        console.line(f"{shown(found['name'])} joined, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}")
-    else:
-        console.line(f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}; invited by {shown(found['via'])}")
+    console.show(found, _print_paired)
     if found["role"] == "joiner":
         settle_runs(console)
         settle_answer_from(console)
     return 0
+
+
+def _print_paired(console: Console, found: Any) -> None:
+    if found["role"] == "issuer":
+        console.line(
+            f"{shown(found['name'])} joined, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}"
+        )
+    else:
+        console.line(
+            f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
+            f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
+        )
 
 
 def _run_dialog(console: Console) -> object:
@@ -90,7 +97,11 @@ class _Screen:
         """Print an event and its question."""
         kind, name, say = event.get("kind"), shown(event.get("name")), self._console.warn
         if kind == "looking":
-            say(f"looking for another machine on this LAN for two minutes, visible there as {name}. On the other machine, run: hivemesh pair", quotes=True)
+            say(
+                f"looking for another machine on this LAN for two minutes, visible there as {name}. "
+                "On the other machine, run: hivemesh pair",
+                quotes=True,
+            )
         elif kind == "found":
             self._show_found(event, name)
         elif kind == "waiting":
@@ -113,7 +124,9 @@ class _Screen:
         warning = f"   warning: {shown(event['warning'])}" if event.get("warning") else ""
         where = shown(", ".join(event["addresses"][:2]))
         self._console.warn(f"  {event['number']}  {name}   {where}{warning}", quotes=True)
-        self._prompt("which machine is it? Enter for 1, or Ctrl-C: " if self._found == 1 else "which machine is it? Its number: ")
+        self._prompt(
+            "which machine is it? Enter for 1, or Ctrl-C: " if self._found == 1 else "which machine is it? Its number: "
+        )
 
     def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
         self.preset = ""

@@ -20,11 +20,9 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
     plan: Any = call(console.home, "mesh.promote.plan", {"node": arguments.node})
     name = shown(plan["name"])
     if plan.get("already"):
-        if console.as_json:
-            console.json(plan)
-        else:
-            console.line(f"{name} is already promoted: it can invite, approve, expel and renew")
-        return 0
+        return console.show(
+            plan, lambda *_: console.line(f"{name} is already promoted: it can invite, approve, expel and renew")
+        )
     if not console.as_json:
         console.note(f"{name} of {shown(plan['owner'])}: {shown(plan['fingerprint'])}")
         console.note("compare this fingerprint with the one that the machine shows, there: hivemesh mesh identity")
@@ -35,8 +33,4 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
     if not console.ask(f"Promote {name}?"):
         raise Refused(f"{name} was not promoted", reason="needs_yes", hint="to confirm, answer y or add --yes")
     found: Any = call(console.home, "mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(f"promoted {name}")
-    return 0
+    return console.show(found, lambda *_: console.line(f"promoted {name}"))

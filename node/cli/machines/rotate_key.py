@@ -6,8 +6,8 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Refused, Usage
+from mesh.base.quantities import parse_duration_s
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, shown
 
@@ -24,7 +24,12 @@ def declare_rotate(parser: argparse.ArgumentParser) -> None:
 def declare_approve(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``mesh approve``."""
     parser.add_argument("node", metavar="NODE", help="name or fingerprint of the machine with the new key")
-    parser.add_argument("--key", metavar="FINGERPRINT", default="", help="which new key, if there are several: the start of its fingerprint")
+    parser.add_argument(
+        "--key",
+        metavar="FINGERPRINT",
+        default="",
+        help="which new key, if there are several: the start of its fingerprint",
+    )
     parser.set_defaults(act=_approve)
 
 
@@ -44,29 +49,45 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
         _show_event(console, event)
 
     try:
-        found: Any = call(console.home, "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show)
+        found: Any = call(
+            console.home, "mesh.rotate", {"timeout_s": timeout_s}, timeout_s=timeout_s + ANSWER_S, on_event=show
+        )
     except KeyboardInterrupt:
-        console.note("stopped; `hivemesh status` shows which key is in use. The new key can still be approved. To continue: hivemesh mesh rotate-key")
+        console.note(
+            "stopped; `hivemesh status` shows which key is in use. The new key can still be approved. To continue: "
+            "hivemesh mesh rotate-key"
+        )
         return 130
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_rotated)
+
+
+def _print_rotated(console: Console, found: Any) -> None:
     console.line(f"{shown(found['name'])} now has the key {shown(found['fingerprint'])}")
-    console.note("the old key is no longer valid. Links reconnect by themselves; open invites of this machine have ended")
-    return 0
+    console.note(
+        "the old key is no longer valid. Links reconnect by themselves; open invites of this machine have ended"
+    )
 
 
 def _show_event(console: Console, event: Mapping[str, object]) -> None:
     """Print what the rotation waits for."""
     if event.get("kind") == "let_in":
-        console.note(f"approved by {shown(event.get('by'))}" + ("; waiting until another machine knows the new key" if event.get("asks") else ""))
+        console.note(
+            f"approved by {shown(event.get('by'))}"
+            + ("; waiting until another machine knows the new key" if event.get("asks") else "")
+        )
     elif event.get("kind") == "asked":
         console.note(f"the new key: {shown(event.get('fingerprint'))}")
         name = shown(event.get("name"))
         if event.get("let_in_by") == "root":
-            console.note(f"approve it with the root key: hivemesh mesh root sign rotation {name} --out FILE; hivemesh mesh root apply FILE")
+            console.note(
+                f"approve it with the root key: hivemesh mesh root sign rotation {name} --out FILE; "
+                "hivemesh mesh root apply FILE"
+            )
         else:
-            console.note(f"waiting for the approval. Compare the new key on an admin machine, there: hivemesh mesh approve {name}")
+            console.note(
+                "waiting for the approval. Compare the new key on an admin machine, there: "
+                f"hivemesh mesh approve {name}"
+            )
 
 
 def _approve(arguments: argparse.Namespace, console: Console) -> int:
@@ -76,13 +97,14 @@ def _approve(arguments: argparse.Namespace, console: Console) -> int:
         console.note(f"{shown(plan['name'])} of {shown(plan['owner'])} requests to replace its key")
         console.note(f"  present  {shown(plan['old_fingerprint'])}")
         console.note(f"  new      {shown(plan['fingerprint'])}")
-        console.note("a thief of the present key can request this too: compare the new key with the one that the machine shows")
+        console.note(
+            "a thief of the present key can request this too: compare the new key with the one that the machine shows"
+        )
     if not console.ask(f"Approve the new key of {shown(plan['name'])}?"):
         raise Refused("the new key was not approved", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    found: Any = call(console.home, "mesh.approve", {**args, "key": plan["fingerprint"]})
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(f"approved the new key of {shown(found['name'])}")
-        console.note(f"if {shown(found['name'])} no longer waits for the approval, run there: hivemesh mesh rotate-key")
-    return 0
+    return console.show(call(console.home, "mesh.approve", {**args, "key": plan["fingerprint"]}), _print_approved)
+
+
+def _print_approved(console: Console, found: Any) -> None:
+    console.line(f"approved the new key of {shown(found['name'])}")
+    console.note(f"if {shown(found['name'])} no longer waits for the approval, run there: hivemesh mesh rotate-key")

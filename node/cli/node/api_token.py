@@ -1,4 +1,6 @@
-"""Hands a token that the user has chosen to a starting node, by way of files, so that it is in no argument of the node."""
+"""Hands a token that the user has chosen to a starting node, by way of files, so that it is in no argument
+of the node.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from mesh.base.errors import Usage
+from node.base.home.lock import make_home, write_note
+from node.base.home.paths import Home
 from node.cli.console import Console
-from node.home.lock import make_home, write_note
-from node.home.paths import Home
 
 TOKEN_BYTES_MAX = 512
 """Bytes of a token that the user chooses; a longer one is a usage error."""
@@ -21,7 +23,10 @@ _OLD_OPTION = "--auth-token"
 
 def _checked(token: bytes) -> str:
     if len(token) > TOKEN_BYTES_MAX or not re.fullmatch(rb"[\x21-\x7e]+", token):
-        raise Usage(f"the token must be 1 to {TOKEN_BYTES_MAX} ASCII characters without spaces", hint="to make one: openssl rand -hex 24")
+        raise Usage(
+            f"the token must be 1 to {TOKEN_BYTES_MAX} ASCII characters without spaces",
+            hint="to make one: openssl rand -hex 24",
+        )
     return token.decode()
 
 
@@ -50,7 +55,9 @@ def offered_token(home: Home, path: str | None) -> Iterator[None]:
 
 
 def hide_token(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Translate claudectl's ``--auth-token T``. The command starts anew without T, because the node keeps the arguments of its process."""
+    """Translate claudectl's ``--auth-token T``. The command starts anew without T, because the node keeps the arguments
+    of its process.
+    """
     if _OLD_OPTION not in values:
         return rest
     token = _checked(os.fsencode(values[_OLD_OPTION]))
@@ -58,7 +65,10 @@ def hide_token(rest: list[str], values: dict[str, str], console: Console) -> lis
     os.write(writing, token.encode())
     os.close(writing)
     instead = f"--api-token-file=/dev/fd/{reading}"
-    console.warn(f"warning: other users can see {_OLD_OPTION} among a command's arguments for a moment, and it stays in the shell's history; better: --api-token-file FILE")
+    console.warn(
+        f"warning: other users can see {_OLD_OPTION} among a command's arguments for a moment, "
+        "and it stays in the shell's history; better: --api-token-file FILE"
+    )
     words, kept = iter(sys.orig_argv), []
     for word in words:
         if word == _OLD_OPTION:

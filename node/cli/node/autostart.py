@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from mesh.base.errors import OurFault
+from node.base.home.lock import lock_holder
 from node.cli.console import Console
-from node.home.lock import lock_holder
 
 
 def ensure_node(console: Console, options: Sequence[str] = ()) -> None:
@@ -17,7 +17,8 @@ def ensure_node(console: Console, options: Sequence[str] = ()) -> None:
 
 
 def start_node(console: Console, options: Sequence[str]) -> None:
-    """Run ``up -d`` as a command of its own: a forked node would show this one's arguments, such as a prompt, for its whole life.
+    """Run ``up -d`` as a command of its own: a forked node would show this one's arguments, such as a prompt, for its
+    whole life.
 
     Raises:
         NodeError: No node runs afterwards.
@@ -26,14 +27,22 @@ def start_node(console: Console, options: Sequence[str]) -> None:
     import shlex
     import subprocess
 
+    from node.base.system.program import command_line
     from node.cli.client import NodeError
-    from node.system.program import command_line
 
     words = shlex.split(console.advice("hivemesh up -d --json"))[1:]
-    ran = subprocess.run([*command_line(), *words, *options], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    ran = subprocess.run(
+        [*command_line(), *words, *options], stdin=subprocess.DEVNULL, capture_output=True, check=False
+    )
     if ran.returncode and lock_holder(console.home) is None:
         try:
             error = json.loads(ran.stdout)["error"]
         except (ValueError, KeyError):
             error = {"message": "the node did not start", "kind": OurFault.kind, "hint": "to see why: hivemesh up"}
-        raise NodeError(error["message"], kind=error["kind"], hint=error["hint"], exit_code=max(ran.returncode, 1), reason=error.get("reason", ""))
+        raise NodeError(
+            error["message"],
+            kind=error["kind"],
+            hint=error["hint"],
+            exit_code=max(ran.returncode, 1),
+            reason=error.get("reason", ""),
+        )

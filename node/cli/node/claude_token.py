@@ -1,7 +1,7 @@
 """``config claude-token``: stores the token with which Claude Code logs in for tasks.
 
-On macOS its own login is in the keychain, and a service gets no variables of a terminal. The token is never an argument, which
-other users and the shell's history would see.
+On macOS its own login is in the keychain, and a service gets no variables of a terminal. The token is never an
+argument, which other users and the shell's history would see.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ import termios
 from pathlib import Path
 
 from mesh.base.errors import OurFault, Usage
-from node.agents.credentials import subscription_token
+from node.base.agents.credentials import subscription_token
+from node.base.home.lock import make_home
+from node.base.operations.caller import refuse_agents_here
+from node.base.system.disk import replace_file
 from node.cli.console import Console
 from node.cli.hidden_input import hidden_input
-from node.control.caller import refuse_agents_here
-from node.home.lock import make_home
-from node.update.attempt import write_durably
 
 INPUT_BYTES_MAX = 4096
 """Bytes read of the input; a token has about 110."""
@@ -42,28 +42,32 @@ def change_token(console: Console, *, remove: bool) -> int:
         else:
             _store(console, file, _read_token())
     except OSError as error:
-        raise OurFault(f"{file} cannot be changed: {error.strerror}", hint="check the folder's permissions and the disk") from None
-    if console.as_json:
-        console.json({"stored": not remove})
-    else:
-        console.line("no token is stored" if remove else "stored; Claude Code logs in with it in tasks that start from now on")
-    return 0
+        raise OurFault(
+            f"{file} cannot be changed: {error.strerror}", hint="check the folder's permissions and the disk"
+        ) from None
+    return console.show(
+        {"stored": not remove},
+        lambda *_: console.line(
+            "no token is stored" if remove else "stored; Claude Code logs in with it in tasks that start from now on"
+        ),
+    )
 
 
 def _store(console: Console, file: Path, token: str) -> None:
     refuse_agents_here("config claude-token", console.home)  # Records who makes a new home.
     make_home(console.home)
-    before = os.umask(0o077)
-    try:
-        write_durably(file, f"{token}\n".encode())
-    finally:
-        os.umask(before)
+    replace_file(file, f"{token}\n".encode(), durable=True)
 
 
 def _read_token() -> str:
-    token = subscription_token(_read_hidden(sys.stdin.fileno()) if sys.stdin.isatty() else sys.stdin.buffer.read(INPUT_BYTES_MAX))
+    token = subscription_token(
+        _read_hidden(sys.stdin.fileno()) if sys.stdin.isatty() else sys.stdin.buffer.read(INPUT_BYTES_MAX)
+    )
     if not token:
-        raise Usage("the input is not a token that begins with sk-ant-oat; nothing was stored", hint="get one with `claude setup-token`, and paste only the token")
+        raise Usage(
+            "the input is not a token that begins with sk-ant-oat; nothing was stored",
+            hint="get one with `claude setup-token`, and paste only the token",
+        )
     return token
 
 
@@ -76,7 +80,10 @@ def _read_hidden(terminal: int) -> bytes:
         modes[3] &= ~termios.ICANON
         modes[6][termios.VMIN], modes[6][termios.VTIME] = 1, 0
         termios.tcsetattr(terminal, termios.TCSANOW, modes)
-        while len(data) < INPUT_BYTES_MAX and select.select([terminal], [], [], PASTE_S if data.endswith(b"\n") or not data else None)[0]:
+        while (
+            len(data) < INPUT_BYTES_MAX
+            and select.select([terminal], [], [], PASTE_S if data.endswith(b"\n") or not data else None)[0]
+        ):
             if not (piece := os.read(terminal, INPUT_BYTES_MAX)):
                 break
             data += piece

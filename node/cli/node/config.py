@@ -5,16 +5,16 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from node.base.config.lost_settings import lost_warnings
+from node.base.config.setting import check_value, read_typed
+from node.base.config.settings import CHANGES, load_settings, parse_setting, setting_of, value_of
+from node.base.config.settings_form import read_form, save_form, without_secrets
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.offline_change import open_change
 from node.cli.table import Column, print_table
-from node.config.form import read_form, save_form, without_secrets
-from node.config.last_used import lost_warnings
-from node.config.setting import check_value, read_typed
-from node.config.settings import CHANGES, load_settings, parse_setting, setting_of, value_of
-from node.control.caller import refuse_agents_here
-from node.home.lock import lock_holder
 
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
 _OF_THE_HOOK = ("rules", "danger")
@@ -31,21 +31,28 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     for how, about in _CHANGES.items():
         change = inner.add_parser(how, help=about)
         change.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
-        change.add_argument("value", metavar="VALUE", help="the new value; lists with commas, switches as on or off" if how == "set" else "one value")
+        change.add_argument(
+            "value",
+            metavar="VALUE",
+            help="the new value; lists with commas, switches as on or off" if how == "set" else "one value",
+        )
         if how == "set":
-            change.add_argument("--if-hash", metavar="HASH", help="only if the file is unchanged since `config show --json` gave this file_hash")
+            change.add_argument(
+                "--if-hash",
+                metavar="HASH",
+                help="only if the file is unchanged since `config show --json` gave this file_hash",
+            )
         change.set_defaults(act=_change, how=how, if_hash=None)
     inner.add_parser("reload", help="make the node read config.toml again").set_defaults(act=_reload)
-    token = inner.add_parser("claude-token", help="store the token of `claude setup-token` for Claude Code in tasks; read from the terminal or stdin")
+    token = inner.add_parser(
+        "claude-token",
+        help="store the token of `claude setup-token` for Claude Code in tasks; read from the terminal or stdin",
+    )
     token.add_argument("--remove", action="store_true", help="delete the stored token")
     token.set_defaults(act=_claude_token)
 
 
-_CHANGES = {
-    "set": "change a setting",
-    "add": "add one value to a list",
-    "remove": "remove one value from a list",
-}
+_CHANGES = {"set": "change a setting", "add": "add one value to a list", "remove": "remove one value from a list"}
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
@@ -53,26 +60,27 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     rows: list[dict[str, Any]] = [row | {"value": without_secrets(row["key"], row["value"])} for row in found]
     for warning in warnings:
         console.warn(f"warning: {shown(warning)}")
-    if console.as_json:
-        console.json(rows)
-        return 0
+    return console.show(rows, _print_settings)
+
+
+def _print_settings(console: Console, rows: list[dict[str, Any]]) -> None:
     cells = [
-        (row["key"], None if row["value"] is None else _text(row["value"]), "BAD" if row["bad"] else "set" if row["set"] else "default", row["bad"] or row["about"])
+        (
+            row["key"],
+            None if row["value"] is None else _text(row["value"]),
+            "BAD" if row["bad"] else "set" if row["set"] else "default",
+            row["bad"] or row["about"],
+        )
         for row in rows
     ]
     print_table(console, HEADS, cells, empty="")
     console.note(f"file: {shown(console.home.config_file)}")
-    return 0
 
 
 def _get(arguments: argparse.Namespace, console: Console) -> int:
     setting_of(arguments.key)
     value = without_secrets(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
-    if console.as_json:
-        console.json({"key": arguments.key, "value": value})
-    else:
-        console.line(_text(value))
-    return 0
+    return console.show({"key": arguments.key, "value": value}, lambda *_: console.line(_text(value)))
 
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
@@ -83,36 +91,43 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
         found = call(console.home, "config.set", args)
         found = found[0] if isinstance(found, list) else found
     else:
-        # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed when invalid.
+        # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed
+        # when invalid.
         if key != "rules" or how == "set":
             parse_setting(key, value)
         elif how == "add":
             check_value(setting_of(key), [value])
         refuse_agents_here("config set", console.home)
         with open_change(console) as outcome:
-            changed = CHANGES[how](console.home, key, value) if file_hash is None else save_form(console.home, changes, file_hash)[key]
+            changed = (
+                CHANGES[how](console.home, key, value)
+                if file_hash is None
+                else save_form(console.home, changes, file_hash)[key]
+            )
         found = {"key": key, "value": changed, "applied": key in _OF_THE_HOOK and outcome["applied"]}
     assert isinstance(found, dict)
     found["value"] = without_secrets(key, found["value"])
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_changed, arguments, key)
+
+
+def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, key: str) -> None:
     console.line(f"{arguments.key} = {_text(found['value'])}")
     console.note("applied" if found["applied"] else "applies at the next start of the node")
     if key == "brain.url" and found["value"]:
         console.note("to test the model, and to confirm one that is not on this machine: hivemesh gate drill")
-    return 0
 
 
 def _reload(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "config.reload")
     for warning in lost_warnings(console.home):
         console.warn(shown(f"warning: {warning}"))
-    if console.as_json:
-        console.json(found)
-    else:
-        console.note("applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, `sessions.listed_h` and `log.*` apply at the next start")
-    return 0
+    return console.show(
+        found,
+        lambda *_: console.note(
+            "applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, "
+            "`sessions.listed_h` and `log.*` apply at the next start"
+        ),
+    )
 
 
 def _claude_token(arguments: argparse.Namespace, console: Console) -> int:

@@ -1,4 +1,6 @@
-"""Starts the node in the foreground or as a daemon: takes the lock of its home, opens the log and runs the event loop."""
+"""Starts the node in the foreground or as a daemon: takes the lock of its home, opens the log and runs the
+event loop.
+"""
 
 from __future__ import annotations
 
@@ -19,19 +21,19 @@ from functools import partial
 from typing import Any, NoReturn
 
 from mesh.base.errors import Damaged, MeshError, NotRunning, OurFault, mesh_error_in, outside
+from node.base.config.file import Value
+from node.base.config.settings import Settings, load_settings, set_setting
+from node.base.home.last_run import CRASHED, FAILED, HINT, STACKS_FILE, STARTING, STOPPED
+from node.base.home.lock import lock_holder, lock_home, make_home
+from node.base.home.log import open_log
+from node.base.home.paths import Home
+from node.base.operations.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
+from node.base.storage.restore_swap import finish_restore
+from node.base.system.processes import DARWIN
+from node.base.system.program import PACKAGES
 from node.cli.client import answered, call
 from node.cli.console import Console
-from node.config.file import Value
-from node.config.settings import Settings, load_settings, set_setting
-from node.control.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
-from node.daemon.restore_swap import finish_restore
-from node.gate.compiled import read_compiled
-from node.home.last_run import CRASHED, FAILED, HINT, STACKS_FILE, STARTING, STOPPED
-from node.home.lock import lock_holder, lock_home, make_home
-from node.home.log import open_log
-from node.home.paths import Home
-from node.system.processes import DARWIN
-from node.system.program import PACKAGES
+from node.hooks.gate.compiled import read_compiled
 
 READY_S = 30.0
 """Longest wait for a start in the background; then the command fails, while the node may still start."""
@@ -42,8 +44,13 @@ STACKS_BYTES_MAX = 256 * 1024
 DOWN_S = 15.0
 """Longest wait for the end of a stopped node; then the command fails."""
 FILES_MIN = 4_096
-"""A lower soft limit of open files, such as the 256 of macOS, is raised to this for the node and its tasks, as far as the hard limit allows."""
-_DAEMON_CODE = "import sys; sys.path[:] = [sys.argv[2], *sys.path, sys.argv[3]]; from node.cli.node.daemonize import run_daemon; run_daemon(sys.argv[4])"
+"""A lower soft limit of open files, such as the 256 of macOS, is raised to this for the node and its tasks, as far as
+the hard limit allows.
+"""
+_DAEMON_CODE = (
+    "import sys; sys.path[:] = [sys.argv[2], *sys.path, sys.argv[3]]; from node.cli.node.daemonize import run_daemon; "
+    "run_daemon(sys.argv[4])"
+)
 DAEMON = (sys.executable, "-E", "-P", "-c", _DAEMON_CODE, "hivemesh up", str(PACKAGES), str(PACKAGES.parent.parent))
 """Command line of the daemon, with a name for ``ps`` and the module path of the launcher (``node.__main__``)."""
 
@@ -114,7 +121,9 @@ def stop_node(home: Home, on_reply: Callable[[Any], None] = lambda reply: None) 
     except NotRunning:
         if pid is None:
             raise
-        raise OurFault(f"the node (pid {pid}) does not answer; it may be starting or stopping", hint="try again in some seconds") from None
+        raise OurFault(
+            f"the node (pid {pid}) does not answer; it may be starting or stopping", hint="try again in some seconds"
+        ) from None
     deadline_s = time.monotonic() + DOWN_S
     while lock_holder(home) is not None:
         if time.monotonic() > deadline_s:
@@ -135,7 +144,9 @@ def check_overrides(console: Console, overrides: Mapping[str, Value]) -> None:
         refuse_agents_here("up --runs", console.home, creates=False)
     home = console.home
     last_used = set((read_compiled(home.gate_dir) or {}).get("protected", ()))
-    if os.path.realpath(home.data_dir) in last_used and not last_used.issuperset(map(os.path.realpath, (home.config_dir, home.log_dir))):
+    if os.path.realpath(home.data_dir) in last_used and not last_used.issuperset(
+        map(os.path.realpath, (home.config_dir, home.log_dir))
+    ):
         refuse_agents_here("up with other folders than at the last start", home, creates=False)
 
 
@@ -170,7 +181,13 @@ def _detach(home: Home, overrides: Mapping[str, Value], behind: frozenset[Proces
         os.chdir("/")
         _leave_files(writing)
         os.set_inheritable(writing, True)
-        order = {"home": [home.config_dir, home.data_dir, home.log_dir], "one_folder": home.one_folder, "overrides": dict(overrides), "behind": list(behind), "report": writing}
+        order = {
+            "home": [home.config_dir, home.data_dir, home.log_dir],
+            "one_folder": home.one_folder,
+            "overrides": dict(overrides),
+            "behind": list(behind),
+            "report": writing,
+        }
         os.execv(DAEMON[0], [*DAEMON, json.dumps(order)])
     finally:
         os._exit(1)
@@ -194,10 +211,17 @@ def run_daemon(text: str) -> NoReturn:
 
         try:
             behind = frozenset(ProcessKey(*key) for key in order["behind"])
-            _be_node(Console(None, os.environ), home, order["overrides"], behind, lambda facts: report({"ready": facts}), detached=True)
+            _be_node(
+                Console(None, os.environ),
+                home,
+                order["overrides"],
+                behind,
+                lambda facts: report({"ready": facts}),
+                detached=True,
+            )
             code = 0
         except MeshError as error:
-            from node.control.call import error_line
+            from node.base.operations.call import error_line
 
             code = outside(error).exit_code
             report(error_line(error))
@@ -217,17 +241,24 @@ def _leave_files(writing: int) -> None:
 
 
 def _be_node(
-    console: Console, home: Home, overrides: Mapping[str, Value], behind: frozenset[ProcessKey], on_ready: Ready, *, detached: bool
+    console: Console,
+    home: Home,
+    overrides: Mapping[str, Value],
+    behind: frozenset[ProcessKey],
+    on_ready: Ready,
+    *,
+    detached: bool,
 ) -> None:
     """Lock the home, load the settings and run the node."""
     os.umask(0o077)
     _raise_files_limit()
-    os.environ.pop("HIVEMESH_PASSPHRASE", None)  # Left from a restore in this shell; every terminal and agent would inherit it.
+    # Left from a restore in this shell; every terminal and agent would inherit it.
+    os.environ.pop("HIVEMESH_PASSPHRASE", None)
     warnings = make_home(home)
     with lock_home(home):
         finish_restore(home)
         if DARWIN:
-            from node.daemon.relocate import relocate
+            from node.machines.upkeep.relocate import relocate
 
             home, obstacles = relocate(home, console.environ.get("HOME") or os.path.expanduser("~"))
             warnings += obstacles
@@ -249,7 +280,7 @@ def _be_node(
             _run_loop(home, settings, overrides, guard, lambda facts: on_ready(_with_warnings(facts, warnings)))
             log.info(STOPPED)
     if os.path.exists(f"{home.data_dir}/run/restart"):
-        from node.update.restart import restart_if_asked
+        from node.machines.update.restart import restart_if_asked
 
         console.flush()
         restart_if_asked(home, overrides, as_json=console.as_json)
@@ -277,9 +308,15 @@ def _keep_stderr(home: Home) -> None:
 
 
 def _keep_stacks(home: Home) -> None:
-    """Let the interpreter write the stacks of all threads to a file if it crashes, and before SIGUSR1 ends a node that hangs."""
+    """Let the interpreter write the stacks of all threads to a file if it crashes, and before SIGUSR1 ends a node that
+    hangs.
+    """
     with suppress(OSError):  # A node starts with a full disk too.
-        handle = os.open(home.log_file.with_name(STACKS_FILE), os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        handle = os.open(
+            home.log_file.with_name(STACKS_FILE),
+            os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK,
+            0o600,
+        )
         if os.fstat(handle).st_size > STACKS_BYTES_MAX:
             os.ftruncate(handle, 0)
         faulthandler.enable(handle)
@@ -292,31 +329,37 @@ def _with_warnings(facts: dict[str, object], warnings: list[str]) -> dict[str, o
     return facts | {"warnings": [*warnings, *(more if isinstance(more, list) else [])]}
 
 
-def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], guard: CallerGuard, on_ready: Ready) -> None:
+def _run_loop(
+    home: Home, settings: Settings, overrides: Mapping[str, Value], guard: CallerGuard, on_ready: Ready
+) -> None:
     """Run the event loop; from a group of exceptions, the one with a message for the user is raised."""
-    # Modules stay as long as the process: searching them for garbage would only slow the start, the end and every full collection.
+    # Modules stay as long as the process: searching them for garbage would only slow the start, the end and every full
+    # collection.
     gc.disable()
     import trio
 
     from node.app import run_node
 
     gc.freeze()
-    # Closed links and finished requests leave cycles among old objects. By default those pile up for a quarter of an hour or more;
-    # now a full collection is due as soon as the old objects have grown by a quarter, which still keeps its cost linear.
+    # Closed links and finished requests leave cycles among old objects. By default those pile up for a quarter of an
+    # hour or more; now a full collection is due as soon as the old objects have grown by a quarter, which still keeps
+    # its cost
+    # linear.
     gc.set_threshold(*gc.get_threshold()[:2], 0)
     gc.enable()
     log = logging.getLogger(__name__)
     try:
         trio.run(partial(run_node, home, settings, overrides, guard=guard, on_ready=on_ready))
     except (MeshError, BaseExceptionGroup) as error:
-        from node.home.preflight import explain_crash
+        from node.base.home.preflight import explain_crash
 
         known = mesh_error_in(error)
         if known is None or isinstance(known, Damaged):
             known = explain_crash(error, known, home)
         if known is None:
             first: BaseException = error
-            while isinstance(first, BaseExceptionGroup):  # A traceback shows ten levels of groups, and the node has more.
+            # A traceback shows ten levels of groups, and the node has more.
+            while isinstance(first, BaseExceptionGroup):
                 first = first.exceptions[0]
             log.error(CRASHED, exc_info=first)
             raise first from first.__cause__

@@ -36,7 +36,12 @@ def _demo(arguments: argparse.Namespace, console: Console) -> int:
     seconds = time.monotonic() - began_s
     if console.as_json:
         console.json({"steps": rows, "seconds": round(seconds, 2)})
-    say(console.advice(f"\nAll {len(rows)} steps passed in {seconds:.0f} s, and the directory is deleted. Next: hivemesh up -d, then hivemesh invite"))
+    say(
+        console.advice(
+            f"\nAll {len(rows)} steps passed in {seconds:.0f} s, and the directory is deleted. Next: "
+            "hivemesh up -d, then hivemesh invite"
+        )
+    )
     return 0
 
 

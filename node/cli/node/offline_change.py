@@ -8,14 +8,14 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Usage
-from node.api.rules import changes, own_lines, unapplied_edits
+from node.base.config.lost_settings import remember_settings
+from node.base.config.settings import load_settings
+from node.base.home.lock import make_home
+from node.base.system.files import opened_folder
 from node.cli.console import Console, shown
-from node.config.last_used import remember_settings
-from node.config.settings import load_settings
-from node.gate.compiled import read_compiled
-from node.home.lock import make_home
+from node.hooks.gate.compiled import read_compiled
 from node.hooks.rules_file import compile_settings, write_rules_file
-from node.system.files import opened_folder
+from node.inbox.notices.rule_handlers import changes, own_lines, unapplied_edits
 
 
 @contextmanager
@@ -56,14 +56,16 @@ def _lines(console: Console) -> list[str]:
 
 
 def write_journal(console: Console, events: Sequence[tuple[str, str]], **fields: str) -> None:
-    """Write events, each with its masked line, to the journal; a failure is a warning, because the change has happened."""
+    """Write events, each with its masked line, to the journal; a failure is a warning, because the change
+    has happened.
+    """
     if not events:
         return
     from mesh.base.clock import read_clock
     from mesh.base.db import Database
-    from node.home.preflight import emptied
-    from node.journal import store
-    from node.journal.events import stored
+    from node.base.home.preflight import emptied
+    from node.base.journal import store
+    from node.base.journal.events import stored
 
     entries = [store.Entry(read_clock().wall_ms, event, stored({"rule": line, **fields})) for event, line in events]
     try:

@@ -1,4 +1,6 @@
-"""``service``: starts this machine's node at login, as a systemd user service or a launchd agent; or at boot, as a launchd daemon."""
+"""``service``: starts this machine's node at login, as a systemd user service or a launchd agent; or at boot, as a
+launchd daemon.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +15,19 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Usage
+from node.base.config.file import Value
+from node.base.home.lock import lock_holder, make_home, write_note
+from node.base.home.paths import Home
+from node.base.operations.caller import refuse_agents_here
+from node.base.operations.checks import Check
+from node.base.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
+from node.base.system.processes import DARWIN
+from node.base.system.program import installed_command
+from node.base.system.systemd import SystemdService
+from node.base.system.user_service import Definition, service_environment
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.daemonize import READY_S, run_in_background, stop_node
-from node.config.file import Value
-from node.control.caller import refuse_agents_here
-from node.control.checks import Check
-from node.home.lock import lock_holder, make_home, write_note
-from node.home.paths import Home
-from node.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
-from node.system.processes import DARWIN
-from node.system.program import installed_command
-from node.system.systemd import SystemdService
-from node.system.user_service import Definition, service_environment
 
 Service = SystemdService | LaunchdService
 
@@ -42,7 +44,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``service``."""
     inner = parser.add_subparsers(metavar="install|remove|status", required=True)
     install = inner.add_parser("install", help="start the node at login, and run it as a service from now on")
-    install.add_argument("--system", action="store_true", help="macOS: start it at boot, without a login, as a LaunchDaemon; asks for sudo")
+    install.add_argument(
+        "--system",
+        action="store_true",
+        help="macOS: start it at boot, without a login, as a LaunchDaemon; asks for sudo",
+    )
     install.set_defaults(act=_install)
     inner.add_parser("remove", help="no longer start the node at login").set_defaults(act=_remove)
     inner.add_parser("status", help="show whether the node starts at login").set_defaults(act=_status)
@@ -79,10 +85,18 @@ def install_service(console: Console, *, system: bool = False) -> Service:
         MeshError: This user has no service manager, or the service cannot be written.
     """
     if system and not DARWIN:
-        raise Usage("--system is for macOS; here the usual service starts at boot if you let it linger", hint="hivemesh service install")
+        raise Usage(
+            "--system is for macOS; here the usual service starts at boot if you let it linger",
+            hint="hivemesh service install",
+        )
     if system and os.getuid() == 0 and "SUDO_USER" in console.environ:
-        raise Usage("with sudo this would be a node of root", hint=f"run it without sudo; it asks for the password: {INSTALL_DAEMON}")
-    service = LaunchDaemon(_name(console.home), console.environ) if system else find_service(console.home, console.environ)
+        raise Usage(
+            "with sudo this would be a node of root",
+            hint=f"run it without sudo; it asks for the password: {INSTALL_DAEMON}",
+        )
+    service = (
+        LaunchDaemon(_name(console.home), console.environ) if system else find_service(console.home, console.environ)
+    )
     _set_up(console, service)
     if lock_holder(console.home) is None and _run_by_service(console, service) is None:
         console.warn("warning: the service did not start the node; `hivemesh up -d` shows why")
@@ -101,7 +115,10 @@ def _set_up(console: Console, service: Service) -> None:
     before = _status_of(console.home) if restarts else {}
     if restarts:
         stop_node(console.home)
-    if isinstance(service, LaunchDaemon) and (agent := LaunchdService(_name(console.home), console.environ)).file.exists():
+    if (
+        isinstance(service, LaunchDaemon)
+        and (agent := LaunchdService(_name(console.home), console.environ)).file.exists()
+    ):
         agent.remove()
     if restarts:
         _run_anyhow(console, service)
@@ -133,16 +150,27 @@ def _linked(status: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _warn_of_losses(console: Console, service: Service, before: Mapping[str, Any]) -> None:
-    """Name what the node lost by becoming a service: logins that came from the terminal's variables, and under launchd the local network."""
+    """Name what the node lost by becoming a service: logins that came from the terminal's variables, and under launchd
+    the local network.
+    """
     after = _status_of(console.home)
     for agent, why_not in after.get("agents", {}).items():
         if why_not and before.get("agents", {}).get(agent) == "":
             console.warn(f"warning: the service does not get this terminal's keys and tokens. {shown(why_not)}")
     end_s = time.monotonic() + LINKS_S
-    while isinstance(service, LaunchdService) and (lost := [name for node, name in _linked(before).items() if node not in _linked(after)]):
+    while isinstance(service, LaunchdService) and (
+        lost := [name for node, name in _linked(before).items() if node not in _linked(after)]
+    ):
         if time.monotonic() >= end_s:
-            mend = "`hivemesh doctor` shows why" if isinstance(service, LaunchDaemon) else f"macOS may deny it the local network; {LOCAL_NETWORK_MEND}"
-            console.warn(f"warning: as a service the node has no direct link to {shown(', '.join(lost))}, which it had before. {mend}")
+            mend = (
+                "`hivemesh doctor` shows why"
+                if isinstance(service, LaunchDaemon)
+                else f"macOS may deny it the local network; {LOCAL_NETWORK_MEND}"
+            )
+            console.warn(
+                f"warning: as a service the node has no direct link to {shown(', '.join(lost))}, which it had before. "
+                f"{mend}"
+            )
             return
         time.sleep(0.5)
         after = _status_of(console.home)
@@ -199,7 +227,9 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
     if overrides or lock_holder(console.home) is not None or not service.file.exists():
         return run_in_background(console, overrides)
     if isinstance(service, LaunchDaemon) and not service.available().works:
-        console.warn("warning: starting the LaunchDaemon needs sudo, so the node runs in the background until the next boot")
+        console.warn(
+            "warning: starting the LaunchDaemon needs sudo, so the node runs in the background until the next boot"
+        )
         return run_in_background(console, overrides)
     return _run_anyhow(console, service)
 
@@ -232,7 +262,10 @@ def _keep_after_logout(console: Console, service: Service) -> None:
         console.note(f"for a Mac that works without a login at its screen, such as a Mac mini: {INSTALL_DAEMON}")
     if service.lingers() is not False or not (console.yes or console.may_ask()):
         return
-    if not console.ask(f"The node and its tasks end when you log out. Keep them running, and start them at boot ({LINGER})?", default=True):
+    if not console.ask(
+        f"The node and its tasks end when you log out. Keep them running, and start them at boot ({LINGER})?",
+        default=True,
+    ):
         return
     try:
         # It may ask for a password on the terminal; stdout is for the answer only.
@@ -291,7 +324,8 @@ def _show(console: Console, service: Service) -> None:
     console.line(console.advice(shown(found)))
     if facts["installed"]:
         console.line(f"  file  {shown(facts['file'])}")
-        console.line(f"  node  {'runs as this service, pid ' + str(facts['pid']) if facts['pid'] else 'does not run as this service now'}")
+        runs = f"runs as this service, pid {facts['pid']}" if facts["pid"] else "does not run as this service now"
+        console.line(f"  node  {runs}")
     if mend and state != "ok":
         console.note(f"to fix: {mend}")
 
@@ -301,7 +335,9 @@ def _missing(definition: Definition, environ: Mapping[str, str]) -> list[str]:
     program = definition.command[0] if definition.command else "hivemesh"
     path = definition.environ.get("PATH", "")
     gone = [] if os.access(program, os.X_OK) else [program]
-    return gone + [tool for tool in TOOLS if shutil.which(tool, path=environ.get("PATH")) and not shutil.which(tool, path=path)]
+    return gone + [
+        tool for tool in TOOLS if shutil.which(tool, path=environ.get("PATH")) and not shutil.which(tool, path=path)
+    ]
 
 
 def judge(facts: Mapping[str, Any]) -> Check:
@@ -309,11 +345,25 @@ def judge(facts: Mapping[str, Any]) -> Check:
     if not facts["installed"]:
         return Check("service", "ok", "the node does not start at login; `hivemesh service install` changes that")
     if facts["missing"]:
-        return Check("service", "warn", f"the service does not find {', '.join(facts['missing'])}", "in a terminal that finds them: hivemesh service install", "service")
+        return Check(
+            "service",
+            "warn",
+            f"the service does not find {', '.join(facts['missing'])}",
+            "in a terminal that finds them: hivemesh service install",
+            "service",
+        )
     if not facts["enabled"]:
-        return Check("service", "warn", f"{facts['file']} exists, but {facts['manager']} does not start it at login", "hivemesh service install", "service")
+        return Check(
+            "service",
+            "warn",
+            f"{facts['file']} exists, but {facts['manager']} does not start it at login",
+            "hivemesh service install",
+            "service",
+        )
     if facts["linger"] is False:
-        return Check("service", "warn", "the node starts at login, and ends with its tasks when you log out", LINGER, "logout")
+        return Check(
+            "service", "warn", "the node starts at login, and ends with its tasks when you log out", LINGER, "logout"
+        )
     return Check("service", "ok", "the node starts at boot" if facts["linger"] else "the node starts at login")
 
 

@@ -30,26 +30,44 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     try:
         found: Any = call(console.home, "status", timeout_s=STATUS_S)
     except NotRunning as error:
-        from node.home.last_run import read_last_run
+        from node.base.home.last_run import read_last_run
 
         if (last := read_last_run(console.home)) is None:
             raise
         raise NotRunning(f"{error.message}; {last}", hint=error.hint) from None
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_status)
+
+
+def _print_status(console: Console, found: Any) -> None:
     node, mesh = found["node"], found["mesh"]
     console.line(f"{shown(node['name'])}  {shown(node['fingerprint'])}")
     console.text(f"  owner     {shown(node['owner'])}", indent=12)
-    console.text(f"  version   {shown(node['version'])}{'+' + shown(node['build'][:8]) if node.get('build') else ''}, up {age(node['uptime_s'])}", indent=12)
+    console.text(
+        f"  version   {shown(node['version'])}{'+' + shown(node['build'][:8]) if node.get('build') else ''}, "
+        f"up {age(node['uptime_s'])}",
+        indent=12,
+    )
     if (update := found.get("update")) and update["state"] in ("started", "updated"):
-        console.text(f"  update    {shown('{state} by {by} at {at}, from {from} to {to}'.format_map(update))}", indent=12)
-    console.text(f"  mesh      {shown(mesh['id'])}, {counted(mesh['members'], 'machine')}, this one is {shown(', '.join(mesh['roles']))}", indent=12)
+        console.text(
+            f"  update    {shown('{state} by {by} at {at}, from {from} to {to}'.format_map(update))}", indent=12
+        )
+    console.text(
+        f"  mesh      {shown(mesh['id'])}, {counted(mesh['members'], 'machine')}, this one is "
+        f"{shown(', '.join(mesh['roles']))}",
+        indent=12,
+    )
     console.text(f"  listens   {shown(', '.join(found['listen'])) or 'nowhere'}", indent=12)
     console.text(f"  api       {shown(found['api'] or 'off')}", indent=12)
     discovery = found["discovery"]
-    console.text(f"  discovery {'on' if discovery['on'] else 'off'}{shown(': ' + discovery['reason'] if discovery['reason'] else '')}", indent=12)
-    console.text(f"  runs      {shown(found['runs'])}, sandbox {shown(found['sandbox'])}{_because(found.get('sandbox_reason'))}", indent=12)
+    console.text(
+        f"  discovery {'on' if discovery['on'] else 'off'}"
+        f"{shown(': ' + discovery['reason'] if discovery['reason'] else '')}",
+        indent=12,
+    )
+    console.text(
+        f"  runs      {shown(found['runs'])}, sandbox {shown(found['sandbox'])}{_because(found.get('sandbox_reason'))}",
+        indent=12,
+    )
     if found.get("sleep_reason"):
         console.text(f"  sleep     may interrupt tasks: {shown(found['sleep_reason'])}", indent=12)
     for link in found["links"]:
@@ -58,4 +76,3 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         console.text(f"  link      {shown(link['name'])} {how}{rtt}", indent=12)
     for warning in found["warnings"]:
         console.warn(f"warning: {shown(warning)}")
-    return 0

@@ -8,17 +8,17 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import NotRunning, Refused, Usage
+from node.base.config.file import Value
+from node.base.config.settings import parse_setting
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
+from node.base.system.launchd import LaunchDaemon
 from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
 from node.cli.node.api_token import offered_token
 from node.cli.node.daemonize import check_overrides, run_in_foreground, stop_node
 from node.cli.node.service import find_service, offer_service, start_in_background
-from node.cli.terminals.orders import confirm_terminals
-from node.config.file import Value
-from node.config.settings import parse_setting
-from node.control.caller import refuse_agents_here
-from node.home.lock import lock_holder
-from node.system.launchd import LaunchDaemon
+from node.cli.terminals.rename_kill_rm import confirm_terminals
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -29,15 +29,36 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         return
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
     parser.add_argument("--name", metavar="N", help="name of this machine")
-    parser.add_argument("--listen", metavar="HOST:PORT", action="append", help="address for connections from other machines; repeatable")
-    parser.add_argument("--advertise", metavar="HOST:PORT", action="append", help="address to announce instead of the detected ones; repeatable")
-    parser.add_argument("--no-discovery", action="store_true", help="do not announce this machine on the LAN or look for others")
-    parser.add_argument("--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them")
-    parser.add_argument("--no-git", action="store_true", help="do not read the branch and uncommitted work of checkouts")
+    parser.add_argument(
+        "--listen", metavar="HOST:PORT", action="append", help="address for connections from other machines; repeatable"
+    )
+    parser.add_argument(
+        "--advertise",
+        metavar="HOST:PORT",
+        action="append",
+        help="address to announce instead of the detected ones; repeatable",
+    )
+    parser.add_argument(
+        "--no-discovery", action="store_true", help="do not announce this machine on the LAN or look for others"
+    )
+    parser.add_argument(
+        "--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them"
+    )
+    parser.add_argument(
+        "--no-git", action="store_true", help="do not read the branch and uncommitted work of checkouts"
+    )
     parser.add_argument("--log-level", metavar="LEVEL", help="debug, info, warning or error")
-    parser.add_argument("--set", metavar="SETTING=VALUE", action="append", default=[], help="any other setting, for this run only; repeatable")
+    parser.add_argument(
+        "--set",
+        metavar="SETTING=VALUE",
+        action="append",
+        default=[],
+        help="any other setting, for this run only; repeatable",
+    )
     parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the page and the HTTP interface")
-    parser.add_argument("--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one")
+    parser.add_argument(
+        "--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one"
+    )
     parser.set_defaults(act=_up)
 
 
@@ -52,7 +73,9 @@ def _up(arguments: argparse.Namespace, console: Console) -> int:
         "git.enabled": False if arguments.no_git else None,
         "log.level": arguments.log_level,
     }
-    overrides: dict[str, Value] = _settings(arguments.set, console) | {key: value for key, value in options.items() if value is not None}
+    overrides: dict[str, Value] = _settings(arguments.set, console) | {
+        key: value for key, value in options.items() if value is not None
+    }
     check_overrides(console, overrides)
     if not re.fullmatch(r"off|(127(\.\d+){3}|localhost|\[::1\]):\d+", arguments.api or "off"):
         refuse_agents_here("up --api beyond this machine", console.home, creates=False)
@@ -71,7 +94,10 @@ def _settings(pairs: list[str], console: Console) -> dict[str, Value]:
     found: dict[str, Value] = {}
     for key, equals, text in (pair.partition("=") for pair in pairs):
         if not equals or key in ("rules", "policy"):
-            raise Usage("--set takes SETTING=VALUE, of any setting but rules and policy", hint="the settings: hivemesh config show")
+            raise Usage(
+                "--set takes SETTING=VALUE, of any setting but rules and policy",
+                hint="the settings: hivemesh config show",
+            )
         found[key] = parse_setting(key, text)
     if found:
         refuse_agents_here("up --set", console.home, creates=False)
@@ -104,14 +130,20 @@ def show_ready(console: Console, facts: dict[str, Any]) -> None:
 
 def _end_terminals(console: Console) -> None:
     if not confirm_terminals(console, "End them?"):
-        raise Refused("nothing was stopped, because terminals run here", reason="needs_yes", hint="to end them, answer y or add --yes")
+        raise Refused(
+            "nothing was stopped, because terminals run here",
+            reason="needs_yes",
+            hint="to end them, answer y or add --yes",
+        )
     call(console.home, "terminal.close_all")
 
 
 def _end_left_tasks(console: Console) -> bool:
-    """End what still runs in a home whose node cannot start; returns whether there was anything. It needs no list of tasks."""
-    from node.daemon.purge import end_running_tasks, running_tasks
-    from node.home.preflight import stopping_file
+    """End what still runs in a home whose node cannot start; returns whether there was anything. It needs no list of
+    tasks.
+    """
+    from node.base.home.preflight import stopping_file
+    from node.machines.upkeep.purge import end_running_tasks, running_tasks
 
     if not (count := len(running_tasks(console.home))) or not stopping_file(console.home):
         return False
@@ -129,7 +161,9 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
         if keys := reply.get("overridden"):
             console.note(shown(f"given for this run only: {', '.join(keys)}; repeat those options with the next up"))
         if count := reply.get("jobs"):
-            console.note(f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up")
+            console.note(
+                f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up"
+            )
 
     pid = None
     if not (arguments.terminals and lock_holder(console.home) is None and _end_left_tasks(console)):
@@ -144,5 +178,8 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.line("stopped")
         if (service := find_service(console.home, console.environ)).file.exists():
-            console.note(f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; to change that: hivemesh service remove")
+            console.note(
+                f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; "
+                "to change that: hivemesh service remove"
+            )
     return 0

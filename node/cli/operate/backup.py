@@ -11,16 +11,16 @@ from typing import IO, TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node import VERSION
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, counted, shown, size
 from node.cli.operate.passphrase import VARIABLE, read_passphrase
 from node.cli.set_aside import print_set_aside
-from node.control.caller import refuse_agents_here
-from node.home.lock import lock_holder
 
 if TYPE_CHECKING:
-    from node.backup.archive import Entry, Manifest
-    from node.backup.restore import Plan
+    from node.machines.backup.archive import Entry, Manifest
+    from node.machines.backup.restore import Plan
 
 NODE_S = 5.0
 """Longest wait for the node; a backup does not need it."""
@@ -29,22 +29,32 @@ NODE_S = 5.0
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``backup`` and ``restore``."""
     if name == "backup":
-        parser.add_argument("file", metavar="FILE", nargs="?", help="file or folder to write to; default: a new file in this folder")
-        parser.add_argument("--with-owner-key", action="store_true", help="include the key with which you invite your own machines")
-        parser.add_argument("--with-root-key", action="store_true", help="include the key that overrules all admins of the mesh")
+        parser.add_argument(
+            "file", metavar="FILE", nargs="?", help="file or folder to write to; default: a new file in this folder"
+        )
+        parser.add_argument(
+            "--with-owner-key", action="store_true", help="include the key with which you invite your own machines"
+        )
+        parser.add_argument(
+            "--with-root-key", action="store_true", help="include the key that overrules all admins of the mesh"
+        )
     else:
         parser.add_argument("file", metavar="FILE", help="the backup")
-        parser.add_argument("--check", action="store_true", help="only check that the file is whole and the passphrase right")
-    parser.add_argument("--passphrase-file", metavar="F", help=f"read the passphrase from this file; default: {VARIABLE}, else stdin")
+        parser.add_argument(
+            "--check", action="store_true", help="only check that the file is whole and the passphrase right"
+        )
+    parser.add_argument(
+        "--passphrase-file", metavar="F", help=f"read the passphrase from this file; default: {VARIABLE}, else stdin"
+    )
     parser.add_argument("--passphrase", nargs="*", help=argparse.SUPPRESS)
     parser.set_defaults(act=_backup if name == "backup" else _restore)
 
 
-def refuse_agents(console: Console, verb: str) -> Any:
+def refuse_agents(console: Console, operation: str) -> Any:
     """Refuse an agent, also where the node is down or broken; returns the node's answer to the operation, or None."""
-    refuse_agents_here(verb, console.home, creates=False)
+    refuse_agents_here(operation.replace(".", " "), console.home, creates=False)
     try:
-        return call(console.home, verb, timeout_s=NODE_S)
+        return call(console.home, operation, timeout_s=NODE_S)
     except MeshError as error:
         if isinstance(error, NodeError) and error.reason in ("agent_caller", "caller_unknown"):
             raise
@@ -53,13 +63,16 @@ def refuse_agents(console: Console, verb: str) -> Any:
 
 def _refuse_argument(arguments: argparse.Namespace) -> None:
     if arguments.passphrase is not None:
-        raise Usage("a passphrase is never an argument, which other users can see", hint=f"type it when asked, or use --passphrase-file or {VARIABLE}")
+        raise Usage(
+            "a passphrase is never an argument, which other users can see",
+            hint=f"type it when asked, or use --passphrase-file or {VARIABLE}",
+        )
 
 
 def _backup(arguments: argparse.Namespace, console: Console) -> int:
-    from node.backup.archive import Cost, Manifest, new_key
-    from node.backup.create import check_home, write_backup
-    from node.home.files import OWNER_KEY, ROOT_KEY
+    from node.base.home.files import OWNER_KEY, ROOT_KEY
+    from node.machines.backup.archive import Cost, Manifest, new_key
+    from node.machines.backup.create import check_home, write_backup
 
     _refuse_argument(arguments)
     home = console.home
@@ -69,8 +82,15 @@ def _backup(arguments: argparse.Namespace, console: Console) -> int:
     target = _target(console, arguments.file, name)
     key = new_key(read_passphrase(console, arguments.passphrase_file, new=True), Cost())
     manifest = Manifest(VERSION, time.time_ns() // 1_000_000, name)
-    written = write_backup(home, target, key, manifest, owner_key=arguments.with_owner_key, root_key=arguments.with_root_key)
-    found = {"file": str(target), "bytes": written.size, **_described(manifest, written.entries), "warnings": written.warnings}
+    written = write_backup(
+        home, target, key, manifest, owner_key=arguments.with_owner_key, root_key=arguments.with_root_key
+    )
+    found = {
+        "file": str(target),
+        "bytes": written.size,
+        **_described(manifest, written.entries),
+        "warnings": written.warnings,
+    }
     _record(console, running is not None, written.size, owner_key=found["owner_key"], root_key=found["root_key"])
     if console.as_json:
         console.json(found)
@@ -80,15 +100,20 @@ def _backup(arguments: argparse.Namespace, console: Console) -> int:
     console.flush()
     for warning in written.warnings:
         console.warn(f"warning: {shown(warning)}")
-    for file, kind, loss in ((OWNER_KEY, "owner", "invite your own machines"), (ROOT_KEY, "root", "make or overrule admins")):
+    for file, kind, loss in (
+        (OWNER_KEY, "owner", "invite your own machines"),
+        (ROOT_KEY, "root", "make or overrule admins"),
+    ):
         if not found[f"{kind}_key"] and os.path.exists(os.path.join(home.data_dir, file)):
-            console.note(f"the {kind} key is not in it; if it is lost, nobody can {loss}. To include it: --with-{kind}-key")
+            console.note(
+                f"the {kind} key is not in it; if it is lost, nobody can {loss}. To include it: --with-{kind}-key"
+            )
     console.note("nobody can open it without the passphrase; keep both away from this machine")
     return 0
 
 
 def _machine_name(console: Console) -> str:
-    from node.config.settings import load_settings
+    from node.base.config.settings import load_settings
 
     try:
         return load_settings(console.home, console.environ).name
@@ -98,8 +123,8 @@ def _machine_name(console: Console) -> str:
 
 def _target(console: Console, stated: str | None, name: str) -> Path:
     """Choose the file to write; only a backup is ever replaced, and only after a yes."""
-    from node.backup.archive import MAGIC
-    from node.system.files import read_plain
+    from node.base.system.files import read_plain
+    from node.machines.backup.archive import MAGIC
 
     if stated == "-":
         raise Usage("a backup is written to a file, so that it can be checked", hint="hivemesh backup FILE")
@@ -122,7 +147,7 @@ def _record(console: Console, is_running: bool, count: int, *, owner_key: bool, 
     from contextlib import closing
 
     from mesh.base.db import Database
-    from node.journal import store
+    from node.base.journal import store
 
     fields = {"bytes": count, "owner_key": owner_key, "root_key": root_key}
     with suppress(MeshError):
@@ -130,13 +155,17 @@ def _record(console: Console, is_running: bool, count: int, *, owner_key: bool, 
             call(console.home, "backup", fields, timeout_s=NODE_S)
         elif lock_holder(console.home) is None:
             with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
-                database.write_now(lambda connection: store.append(connection, [store.Entry(time.time_ns() // 1_000_000, "backup.made", fields)]))
+                database.write_now(
+                    lambda connection: store.append(
+                        connection, [store.Entry(time.time_ns() // 1_000_000, "backup.made", fields)]
+                    )
+                )
 
 
 def _described(manifest: Manifest, entries: list[Entry]) -> dict[str, Any]:
     from mesh.base.clock import rfc3339
-    from node.backup.contents import summary
-    from node.home.files import OWNER_KEY, ROOT_KEY
+    from node.base.home.files import OWNER_KEY, ROOT_KEY
+    from node.machines.backup.contents import summary
 
     names = [entry.name for entry in entries]
     contains, left_out = summary(names)
@@ -158,7 +187,7 @@ def _print_contents(console: Console, found: dict[str, Any]) -> None:
 
 
 def _open_backup(stated: str) -> IO[bytes]:
-    from node.system.files import open_plain
+    from node.base.system.files import open_plain
 
     handle = open_plain(os.path.expanduser(stated), follow=True)
     if handle is None:
@@ -167,7 +196,7 @@ def _open_backup(stated: str) -> IO[bytes]:
 
 
 def _restore(arguments: argparse.Namespace, console: Console) -> int:
-    from node.backup.archive import read_header_untrusted, read_key, verify
+    from node.machines.backup.archive import read_header_untrusted, read_key, verify
 
     _refuse_argument(arguments)
     home = console.home
@@ -176,19 +205,27 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
         try:
             read_header_untrusted(file)
             if not arguments.check and lock_holder(home) is not None:
-                raise Refused("the node runs, and a restore replaces its files", reason="already_running", hint="stop it first: hivemesh down")
+                raise Refused(
+                    "the node runs, and a restore replaces its files",
+                    reason="already_running",
+                    hint="stop it first: hivemesh down",
+                )
             key = read_key(file, read_passphrase(console, arguments.passphrase_file, new=False))
             manifest, entries = verify(file, key)
         except OSError as error:
-            raise Refused(f"this backup cannot be read: {error.strerror}", reason="damaged_backup", hint="use another copy of it") from None
+            raise Refused(
+                f"this backup cannot be read: {error.strerror}", reason="damaged_backup", hint="use another copy of it"
+            ) from None
         found = _described(manifest, entries)
         if not console.as_json:
             old = age(time.time() - manifest.created_ms / 1000)
-            console.text(f"backup of {shown(manifest.name)}, {old} old, by hivemesh {shown(manifest.version)}; the file is whole")
+            console.text(
+                f"backup of {shown(manifest.name)}, {old} old, by hivemesh {shown(manifest.version)}; the file is whole"
+            )
         if arguments.check:
             console.json(found) if console.as_json else _print_contents(console, found)
             return 0
-        from node.backup.restore import decide, prepare, set_replaced_aside
+        from node.machines.backup.restore import decide, prepare, set_replaced_aside
         from node.tasks.state.set_aside import copy_json
 
         refuse_agents_here("restore", home)
@@ -207,7 +244,10 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _planned(plan: Plan, name: str) -> dict[str, Any]:
-    clone = f"this machine becomes {name}. If {name} still exists, it must never start again, or two machines have one identity"
+    clone = (
+        f"this machine becomes {name}. If {name} still exists, it must never start again, "
+        "or two machines have one identity"
+    )
     return {
         "same_machine": plan.same_machine,
         "rights": [{"change": sign, "area": right.area, "text": right.text} for sign, right in plan.rights],
@@ -226,10 +266,14 @@ def _confirm(console: Console, found: dict[str, Any]) -> None:
     if found["lost_tasks"]:
         lines.append(f"lost, and not started again: {counted(found['lost_tasks'], 'unfinished task')}")
     if found["held_mail"]:
-        lines.append(f"perhaps read since, so sent only if you say so in the inbox: {counted(found['held_mail'], 'message')}")
+        lines.append(
+            f"perhaps read since, so sent only if you say so in the inbox: {counted(found['held_mail'], 'message')}"
+        )
     for line in lines:
         console.warn(line, quotes=True) if console.as_json else console.text(line, indent=12)
-    for line in ["does not come back:"] * bool(found["not_restored"]) + [f"  - {shown(one)}" for one in found["not_restored"]]:
+    for line in ["does not come back:"] * bool(found["not_restored"]) + [
+        f"  - {shown(one)}" for one in found["not_restored"]
+    ]:
         console.warn(line, quotes=True) if console.as_json else console.text(line, indent=4)
     console.flush()
     for warning in found["warnings"]:
@@ -240,7 +284,7 @@ def _confirm(console: Console, found: dict[str, Any]) -> None:
 
 def _apply_rules(console: Console) -> None:
     """Give the restored rules to hooks that are installed, which decide without the node."""
-    from node.config.settings import load_settings
+    from node.base.config.settings import load_settings
     from node.hooks.rules_file import write_rules_file
 
     try:
@@ -254,8 +298,12 @@ def _apply_rules(console: Console) -> None:
 def _print_next(console: Console, plan: Plan, replaced: Path | None) -> None:
     console.text(f"restored; the replaced files stay for 30 days in {shown(replaced)}" if replaced else "restored")
     console.flush()
-    console.note("start the node: hivemesh up -d" if plan.same_machine else "install the hooks and start the node: hivemesh init")
+    console.note(
+        "start the node: hivemesh up -d" if plan.same_machine else "install the hooks and start the node: hivemesh init"
+    )
     if plan.alone:
-        console.note("then check `access list`, and let grants and invites work again: hivemesh doctor --accept-restore")
+        console.note(
+            "then check `access list`, and let grants and invites work again: hivemesh doctor --accept-restore"
+        )
     else:
         console.note("grants, shares and invites wait until it has reached another of the machines")

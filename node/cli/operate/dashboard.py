@@ -11,11 +11,11 @@ import sys
 from typing import Any
 
 from mesh.base.errors import Refused
+from node.base.home.lock import write_note
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
-from node.home.lock import write_note
-from node.web.peer import listener_uid
+from node.web.socket_owner import listener_uid
 
 OPEN_S = 2.0
 """Longest wait for the program that opens a browser; one that runs longer counts as successful."""
@@ -44,8 +44,18 @@ def check_listener(host: str, port: int, proc: str = "/proc") -> None:
         Refused: Another user listens there, or nobody.
     """
     if (uid := listener_uid((host, port), proc)) != os.getuid():
-        who = f"another user (uid {uid})" if uid is not None else "nobody" if sys.platform == "linux" else "no process of yours"
-        raise Refused(f"{who} listens on port {port}, so the page's code is not sent there", reason="listener", hint="see hivemesh status")
+        who = (
+            f"another user (uid {uid})"
+            if uid is not None
+            else "nobody"
+            if sys.platform == "linux"
+            else "no process of yours"
+        )
+        raise Refused(
+            f"{who} listens on port {port}, so the page's code is not sent there",
+            reason="listener",
+            hint="see hivemesh status",
+        )
 
 
 def _opener(console: Console) -> str | None:
@@ -53,16 +63,29 @@ def _opener(console: Console) -> str | None:
     environ = console.environ
     if sys.platform == "darwin":
         return None if environ.get("SSH_CONNECTION") else "open"
-    return shutil.which("xdg-open", path=environ.get("PATH")) if environ.get("DISPLAY") or environ.get("WAYLAND_DISPLAY") else None
+    return (
+        shutil.which("xdg-open", path=environ.get("PATH"))
+        if environ.get("DISPLAY") or environ.get("WAYLAND_DISPLAY")
+        else None
+    )
 
 
 def _open(console: Console, opener: str, url: str) -> bool:
     """Open an address through a file that only this user can read, since everybody can read a program's arguments."""
     path = str(console.home.dashboard_file)
-    write_note(path, f'<!doctype html><meta charset="utf-8"><title>HiveMesh</title><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n')
+    write_note(
+        path,
+        '<!doctype html><meta charset="utf-8"><title>HiveMesh</title><meta http-equiv="refresh" '
+        f'content="0;url={html.escape(url)}">\n',
+    )
     try:
         null = subprocess.DEVNULL
-        return subprocess.Popen([opener, path], stdin=null, stdout=null, stderr=null, env=dict(console.environ), start_new_session=True).wait(OPEN_S) == 0
+        return (
+            subprocess.Popen(
+                [opener, path], stdin=null, stdout=null, stderr=null, env=dict(console.environ), start_new_session=True
+            ).wait(OPEN_S)
+            == 0
+        )
     except subprocess.TimeoutExpired:
         return True
     except OSError:
@@ -82,30 +105,45 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
     if opener is not None and _open(console, opener, found["url"]):
         console.note(f"opened in your browser; if it shows no page, open the address yourself. {once}")
     elif console.environ.get("SSH_CONNECTION"):
-        console.note(f"{once} To open it on your machine, forward the port: ssh -L {found['port']}:127.0.0.1:{found['port']} HOST")
+        console.note(
+            f"{once} To open it on your machine, forward the port: "
+            f"ssh -L {found['port']}:127.0.0.1:{found['port']} HOST"
+        )
     else:
         console.note(once)
     return 0
 
 
 def _token(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "api.token", {"name": arguments.name, "work": arguments.work, "expires": arguments.expires})
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(found["token"])
-        console.note(f"it is shown only now, and has the rights {', '.join(found['rights'])}; to end it: hivemesh dashboard revoke {found['id']}")
-    return 0
+    found: Any = call(
+        console.home, "api.token", {"name": arguments.name, "work": arguments.work, "expires": arguments.expires}
+    )
+    return console.show(found, _print_token)
+
+
+def _print_token(console: Console, found: Any) -> None:
+    console.line(found["token"])
+    console.note(
+        f"it is shown only now, and has the rights {', '.join(found['rights'])}; to end it: "
+        f"hivemesh dashboard revoke {found['id']}"
+    )
 
 
 def _tokens(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "api.tokens")
-    if console.as_json:
-        console.json(found)
-    else:
-        rows = [[one["id"], one["kind"], one["name"], *(at and local_time(at) for at in (one["created_at"], one["expires_at"]))] for one in found]
-        print_table(console, ["ID", "KIND", Column("NAME", 0, 12), Column("MADE", 1), "ENDS"], rows, empty="no tokens yet; to make one: hivemesh dashboard token NAME")
-    return 0
+    return console.show(call(console.home, "api.tokens"), _print_tokens)
+
+
+def _print_tokens(console: Console, found: Any) -> None:
+    rows = [
+        [one["id"], one["kind"], one["name"], *(at and local_time(at) for at in (one["created_at"], one["expires_at"]))]
+        for one in found
+    ]
+    print_table(
+        console,
+        ["ID", "KIND", Column("NAME", 0, 12), Column("MADE", 1), "ENDS"],
+        rows,
+        empty="no tokens yet; to make one: hivemesh dashboard token NAME",
+    )
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:

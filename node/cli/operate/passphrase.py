@@ -1,4 +1,6 @@
-"""The passphrase of a backup: from a file, a variable, a terminal or stdin, and never from the command line, which other users see."""
+"""The passphrase of a backup: from a file, a variable, a terminal or stdin, and never from the command line, which
+other users see.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,10 @@ def first_line_untrusted(data: bytes) -> str:
     text = data.decode("utf-16" if is_wide else "utf-8-sig", "replace")
     line = text.lstrip().replace("\r", "\n").partition("\n")[0].strip()
     if len(line.encode()) > BYTES_MAX or "\ufffd" in line or "\0" in line:
-        raise Usage(f"a passphrase is one line of at most {BYTES_MAX} bytes in UTF-8", hint="for a random one: openssl rand -base64 24")
+        raise Usage(
+            f"a passphrase is one line of at most {BYTES_MAX} bytes in UTF-8",
+            hint="for a random one: openssl rand -base64 24",
+        )
     return line
 
 
@@ -49,9 +54,14 @@ def read_passphrase(console: Console, file: str | None, *, new: bool) -> str:
     else:
         passphrase = first_line_untrusted(_read(file))
     if not passphrase:
-        raise Usage("a backup needs a passphrase", hint=f"type it at a terminal, or give it by --passphrase-file FILE, {VARIABLE} or stdin")
+        raise Usage(
+            "a backup needs a passphrase",
+            hint=f"type it at a terminal, or give it by --passphrase-file FILE, {VARIABLE} or stdin",
+        )
     if new and len(passphrase) < CHARS_MIN:
-        raise Usage(f"the passphrase must have at least {CHARS_MIN} characters", hint="five random words are a good one")
+        raise Usage(
+            f"the passphrase must have at least {CHARS_MIN} characters", hint="five random words are a good one"
+        )
     return passphrase
 
 
@@ -72,4 +82,7 @@ def _read(file: str | None) -> bytes:
             return source.read(4 * BYTES_MAX)
     except OSError as error:
         # Without the name, which may be the passphrase itself.
-        raise Usage(f"the file of --passphrase-file cannot be read: {error.strerror}", hint="name a file whose first line is the passphrase") from None
+        raise Usage(
+            f"the file of --passphrase-file cannot be read: {error.strerror}",
+            hint="name a file whose first line is the passphrase",
+        ) from None

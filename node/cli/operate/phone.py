@@ -25,10 +25,20 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "       hivemesh phone list | revoke DEVICE | revoke --all"
     )
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
-    parser.add_argument("--no-wait", action="store_true", help="do not wait until the code is used; the default if stdout is no terminal")
-    parser.add_argument("--push", metavar="URL", help="notify this ntfy topic of all that enters the inbox; - reads the URL from stdin; off ends it")
+    parser.add_argument(
+        "--no-wait",
+        action="store_true",
+        help="do not wait until the code is used; the default if stdout is no terminal",
+    )
+    parser.add_argument(
+        "--push",
+        metavar="URL",
+        help="notify this ntfy topic of all that enters the inbox; - reads the URL from stdin; off ends it",
+    )
     parser.add_argument("--webhook", action="store_true", help="with --push: the URL is a webhook that takes JSON")
-    parser.add_argument("--content", action="store_true", help="with --push: include the start of the item's text, redacted")
+    parser.add_argument(
+        "--content", action="store_true", help="with --push: include the start of the item's text, redacted"
+    )
     parser.set_defaults(act=_pair_or_push)
     inner = parser.add_subparsers(metavar="[list|revoke]", prog=parser.prog)
     inner.add_parser("list", help="list the paired devices").set_defaults(act=_list)
@@ -41,7 +51,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.push is not None:
         if arguments.name is not None:
-            raise Usage("--push is for all devices, and takes no --name", hint="first pair with: hivemesh phone --name NAME")
+            raise Usage(
+                "--push is for all devices, and takes no --name", hint="first pair with: hivemesh phone --name NAME"
+            )
         return _push(arguments, console)
     if arguments.webhook or arguments.content:
         raise Usage("--webhook and --content need --push URL")
@@ -59,7 +71,9 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     elif not waits:
         _print_code(found, console)
     elif (device := found["device"]) is None:
-        console.warn("the code was not used; check that the phone reaches this address, and get a new one: hivemesh phone")
+        console.warn(
+            "the code was not used; check that the phone reaches this address, and get a new one: hivemesh phone"
+        )
         return 1
     else:
         console.text(shown(f"paired {device['name']} from {device['address']}; it may look, deny, and allow once"))
@@ -87,36 +101,47 @@ def _push(arguments: argparse.Namespace, console: Console) -> int:
         if sys.stdin.isatty():
             console.note("paste the URL, then Enter")
         url = sys.stdin.buffer.readline(URL_CHARS_MAX + 1).decode(errors="replace").strip()
-    asked = {"url": None if arguments.push == "off" else url, "webhook": arguments.webhook, "content": arguments.content}
-    found: Any = call(console.home, "phone.push", asked, on_event=console.show_event)
-    if console.as_json:
-        console.json(found)
-    elif found["rule"] is None:
+    asked = {
+        "url": None if arguments.push == "off" else url,
+        "webhook": arguments.webhook,
+        "content": arguments.content,
+    }
+    return console.show(call(console.home, "phone.push", asked, on_event=console.show_event), _print_push)
+
+
+def _print_push(console: Console, found: Any) -> None:
+    if found["rule"] is None:
         console.line("push is off")
     else:
         console.text(shown(f"sent a test notice, and saved the rule: {found['rule']}"))
         console.flush()
         if not found["opens"]:
             console.note("a tap on a notice opens the page once a phone is paired: hivemesh phone")
-    return 0
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "phone.list", on_event=console.show_event)
-    if console.as_json:
-        console.json(found)
-    else:
-        rows = [(one["id"], one["name"], local_time(one["last_seen"]), one["address"], local_time(one["expires_at"])[:10]) for one in found]
-        print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh phone")
-    return 0
+    return console.show(call(console.home, "phone.list", on_event=console.show_event), _print_devices)
+
+
+def _print_devices(console: Console, found: Any) -> None:
+    rows = [
+        (one["id"], one["name"], local_time(one["last_seen"]), one["address"], local_time(one["expires_at"])[:10])
+        for one in found
+    ]
+    print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh phone")
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     if (arguments.device is None) != arguments.all:
         raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh phone list")
     found: Any = call(console.home, "phone.revoke", {"device": arguments.device})
-    if console.as_json:
-        console.json(found)
-    else:
-        console.text(shown(f"revoked {', '.join(one['name'] for one in found['revoked'])}" if found["revoked"] else "no device was paired"))
-    return 0
+    return console.show(
+        found,
+        lambda *_: console.text(
+            shown(
+                f"revoked {', '.join(one['name'] for one in found['revoked'])}"
+                if found["revoked"]
+                else "no device was paired"
+            )
+        ),
+    )

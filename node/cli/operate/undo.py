@@ -8,14 +8,23 @@ import time
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import OurFault, Usage
+from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
+from node.base.operations.operation import Operation
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table
-from node.control.caller import CallerGuard, read_makers, refuse_agents_here
-from node.gate.work_tree import is_within, resolved
-from node.undo.repository import tree_around
-from node.undo.store import Copy, list_copies, make_room
+from node.hooks.gate.work_tree import is_within, resolved
+from node.hooks.undo.repository import tree_around
+from node.hooks.undo.store import Copy, list_copies, make_room
 
-HEADS = (Column("ID"), Column("AGE"), Column("PROJECT", 1, 10), Column("WHAT", 0, 18), Column("FILES"), Column("BY", 2), Column("PATH", 3))
+HEADS = (
+    Column("ID"),
+    Column("AGE"),
+    Column("PROJECT", 1, 10),
+    Column("WHAT", 0, 18),
+    Column("FILES"),
+    Column("BY", 2),
+    Column("PATH", 3),
+)
 NAMES_SHOWN = 5
 """Names of one copy in the table, unless ``-v`` is given."""
 ID_CHARS_MIN = 4
@@ -23,7 +32,9 @@ ID_CHARS_MIN = 4
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``undo``."""
-    parser.add_argument("id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is set aside first")
+    parser.add_argument(
+        "id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is set aside first"
+    )
     parser.set_defaults(act=_undo)
 
 
@@ -33,15 +44,24 @@ def _undo(arguments: argparse.Namespace, console: Console) -> int:
 
 def _as_json(copy: Copy) -> dict[str, object]:
     return {
-        "id": copy.id, "what": copy.what, "project": copy.project, "path": copy.path, "files": list(copy.files), "by": copy.by,
-        "at": rfc3339(copy.at_ms), "expires_at": rfc3339(copy.expires_at_ms), "files_count": copy.files_count,
-    }  # fmt: skip
+        "id": copy.id,
+        "what": copy.what,
+        "project": copy.project,
+        "path": copy.path,
+        "files": list(copy.files),
+        "by": copy.by,
+        "at": rfc3339(copy.at_ms),
+        "expires_at": rfc3339(copy.expires_at_ms),
+        "files_count": copy.files_count,
+    }
 
 
 def _visible(console: Console) -> list[Copy]:
     """List all copies for a person, and for an agent those of the repository in which its own process runs."""
     copies = list_copies(console.home.undo_dir)
-    agent = CallerGuard(read_makers(console.home)).admit("undo", {}, os.getpid(), lambda: ())
+    agent = CallerGuard(read_makers(console.home)).admit(
+        Operation("undo", "", agents="allowed"), {}, os.getpid(), lambda: ()
+    )
     if agent is None:
         return copies
     # Codex's server runs the commands of all its sessions, so there only the command's folder tells the project.
@@ -49,7 +69,11 @@ def _visible(console: Console) -> list[Copy]:
     if not folder:
         return []
     tree = tree_around(resolved(folder))
-    return [copy for copy in copies if (copy.repository == tree.common_dir if copy.repository else is_within(copy.path, tree.top))]
+    return [
+        copy
+        for copy in copies
+        if (copy.repository == tree.common_dir if copy.repository else is_within(copy.path, tree.top))
+    ]
 
 
 def _list(console: Console) -> int:
@@ -59,7 +83,10 @@ def _list(console: Console) -> int:
     if console.as_json:
         console.json([_as_json(copy) for copy in copies])
         return 0
-    rows = [(copy.id, age((now_ms - copy.at_ms) / 1000), copy.project, copy.what, _names(copy, console), copy.by, copy.path) for copy in copies]
+    rows = [
+        (copy.id, age((now_ms - copy.at_ms) / 1000), copy.project, copy.what, _names(copy, console), copy.by, copy.path)
+        for copy in copies
+    ]
     below = [[os.path.join(copy.path, name) for name in copy.files] for copy in copies] if console.verbose else ()
     print_table(console, HEADS, rows, empty="nothing was set aside on this machine", below=below)
     if copies:
@@ -76,7 +103,7 @@ def _names(copy: Copy, console: Console) -> str:
 
 
 def _put_back(typed: str, console: Console) -> int:
-    from node.undo.restore import restore
+    from node.hooks.undo.restore import restore
 
     refuse_agents_here("undo ID", console.home, creates=False)
     start = typed.strip().lower()
@@ -84,15 +111,24 @@ def _put_back(typed: str, console: Console) -> int:
         raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="hivemesh undo lists them")
     found = [copy for copy in list_copies(console.home.undo_dir) if copy.id.startswith(start)]
     if len(found) != 1:
-        raise Usage(f"{'several copies begin' if found else 'no copy on this machine begins'} with {typed[:40]!r}", hint="hivemesh undo lists them")
+        raise Usage(
+            f"{'several copies begin' if found else 'no copy on this machine begins'} with {typed[:40]!r}",
+            hint="hivemesh undo lists them",
+        )
     copy = found[0]
     done = restore(console.home.undo_dir, copy)
     for note in done.notes:
         console.warn(shown(note))
     if done.replaced:
-        console.warn(f"what was there is set aside ({counted(done.replaced.files_count, 'file')}); to get it back: hivemesh undo {done.replaced.id}")
+        console.warn(
+            f"what was there is set aside ({counted(done.replaced.files_count, 'file')}); to get it back: "
+            f"hivemesh undo {done.replaced.id}"
+        )
     if done.problems:
-        raise OurFault(f"{copy.id} is back only in part: {'; '.join(done.problems)}", hint=f"mend that, then repeat hivemesh undo {copy.id}")
+        raise OurFault(
+            f"{copy.id} is back only in part: {'; '.join(done.problems)}",
+            hint=f"mend that, then repeat hivemesh undo {copy.id}",
+        )
     if console.as_json:
         console.json(_as_json(copy) | {"replaced": done.replaced and done.replaced.id})
         return 0

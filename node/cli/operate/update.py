@@ -14,9 +14,13 @@ from node.cli.console import Console, shown
 EXIT_CODES = {"updated": 0, "same": 0, "asked": 0, "away": 4, "refused": 5, "too_old": 5}
 """Exit code by the state of a machine; the others give 1."""
 _WORDS = {
-    "away": "is not reachable", "refused": "refuses", "failed": "is unchanged, the update failed",
-    "taken_back": "has taken the update back", "declined": "has declined", "unknown": "may still be updating",
-}  # fmt: skip
+    "away": "is not reachable",
+    "refused": "refuses",
+    "failed": "is unchanged, the update failed",
+    "taken_back": "has taken the update back",
+    "declined": "has declined",
+    "unknown": "may still be updating",
+}
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -30,14 +34,19 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _update(arguments: argparse.Namespace, console: Console) -> int:
     if sum((bool(arguments.nodes), arguments.all, arguments.ssh is not None)) != 1:
-        raise Usage("update: name machines, or give one of --all and --ssh", hint="`hivemesh peers` lists them with their versions")
+        raise Usage(
+            "update: name machines, or give one of --all and --ssh",
+            hint="`hivemesh peers` lists them with their versions",
+        )
     if arguments.ssh is not None:
         return _over_ssh(arguments, console)
-    from node.system.wheel import build_wheel
+    from node.base.system.wheel import build_wheel
 
     args = {"nodes": arguments.nodes, "all": arguments.all, "older": arguments.older}
     try:
-        found: Any = call(console.home, "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content)
+        found: Any = call(
+            console.home, "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content
+        )
     except KeyboardInterrupt:
         console.note("\nstopped; an update that has started goes on, and `hivemesh peers` shows the versions")
         raise
@@ -73,23 +82,27 @@ def _show_machine(console: Console, row: Mapping[str, Any]) -> None:
     elif state == "too_old":
         console.text(f"{name} has {before}, which takes no update over the link. Once, type:", indent=2)
         console.line(console.advice(f"  hivemesh update --ssh USER@{name}"))
-        console.text("  or there, in a copy of this version's repository: `uv tool install --force .` (or pipx), `hivemesh down`, `hivemesh up -d`")
+        console.text(
+            "  or there, in a copy of this version's repository: `uv tool install --force .` (or pipx), "
+            "`hivemesh down`, `hivemesh up -d`"
+        )
     else:
         console.text(f"{name} {_WORDS[state]}: " + shown(row["reason"] or "no reason given"), indent=2)
 
 
 def _over_ssh(arguments: argparse.Namespace, console: Console) -> int:
+    from node.base.operations.caller import refuse_agents_here
+    from node.base.system.ssh import open_ssh
     from node.cli.machines.invite_ssh import RemoteMachine
-    from node.control.caller import refuse_agents_here
-    from node.system.ssh import open_ssh
 
     if arguments.older:
-        raise Usage("update: --older cannot be combined with --ssh, which has no way back", hint="hivemesh update NODE --older")
+        raise Usage(
+            "update: --older cannot be combined with --ssh, which has no way back", hint="hivemesh update NODE --older"
+        )
     refuse_agents_here("update", console.home, creates=False)
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:
         is_changed = RemoteMachine(connection, console).update()
-    if console.as_json:
-        console.json({"ssh": arguments.ssh, "installed": is_changed})
-    else:
-        console.text(f"{shown(arguments.ssh)} {'is updated' if is_changed else 'is unchanged'}")
-    return 0
+    return console.show(
+        {"ssh": arguments.ssh, "installed": is_changed},
+        lambda *_: console.text(f"{shown(arguments.ssh)} {'is updated' if is_changed else 'is unchanged'}"),
+    )

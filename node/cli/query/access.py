@@ -7,6 +7,7 @@ import os
 import shlex
 import stat
 import sys
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -17,14 +18,21 @@ from node.cli import client
 from node.cli.console import Console, shown
 from node.cli.query import access_audit, access_explain
 from node.cli.query.local_grants import grant_name, has_grants, open_grants
+from node.cli.since import read_time_ms
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import empty_note
-from node.gate.work_tree import working_folder
+from node.hooks.gate.work_tree import working_folder
 
 HEADS = (
-    Column("GRANT"), Column("PROJECT"), Column("SCOPES", 4), Column("LABEL", 2, 10), Column("EXPIRES", 3), Column("STATE", 1),
-    Column("USES", 5), Column("LAST USE", 6),
-)  # fmt: skip
+    Column("GRANT"),
+    Column("PROJECT"),
+    Column("SCOPES", 4),
+    Column("LABEL", 2, 10),
+    Column("EXPIRES", 3),
+    Column("STATE", 1),
+    Column("USES", 5),
+    Column("LAST USE", 6),
+)
 _GRANT = "its label, the start of its id, or - for its token on stdin"
 _URL = "address at which the outsider reaches the server; default: that of `query serve`"
 
@@ -34,14 +42,22 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(required=True)
     grant = inner.add_parser("grant", help="create a token for questions about one project")
     grant.add_argument("project", metavar="PROJECT", nargs="?", help="name of a project; default: that of --parent")
-    grant.add_argument("--scope", metavar="query|docs", action="append", default=[], help="ask questions (default), read whole documents, or both: query,docs")
-    grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31T18:00:00Z")
+    grant.add_argument(
+        "--scope",
+        metavar="query|docs",
+        action="append",
+        default=[],
+        help="ask questions (default), read whole documents, or both: query,docs",
+    )
+    grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31")
     grant.add_argument("--label", metavar="L", default="", help="a name for the grant, such as who gets the token")
     grant.add_argument("--rate", metavar="N", type=int, help="questions a minute; default: 20")
     grant.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
     grant.add_argument("--parent", metavar="GRANT", help="share the limits of this grant, and end with it")
     grant.add_argument("--url", metavar="URL", help=_URL)
-    grant.add_argument("--no-index", action="store_true", help="has no effect: a project without an index only gets a warning")
+    grant.add_argument(
+        "--no-index", action="store_true", help="has no effect: a project without an index only gets a warning"
+    )
     grant.set_defaults(act=_grant)
     inner.add_parser("list", help="list the grants of all your machines").set_defaults(act=_list)
     show = inner.add_parser("show", help="show the limits and the use of a grant")
@@ -54,7 +70,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
         command.add_argument("grant", metavar="GRANT", help=_GRANT)
         command.set_defaults(act=act)
-    inner.add_parser("reset-clock", help="judge grants by the clock again, after it was wrongly ahead").set_defaults(act=_reset_clock)
+    inner.add_parser("reset-clock", help="judge grants by the clock again, after it was wrongly ahead").set_defaults(
+        act=_reset_clock
+    )
     inner.metavar = "|".join(inner.choices)
 
 
@@ -66,18 +84,27 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the project is missing", hint="hivemesh access grant PROJECT")
     project = None if arguments.project is None else typed_project(arguments.project)
     scopes = {scope_from(name) for given in arguments.scope for name in given.replace(",", " ").split() or [given]}
-    if arguments.expires is not None:
-        expiry_from(arguments.expires)
+    if (expires := arguments.expires) is not None:
+        # Here, since the node may have another time zone.
+        expires = rfc3339(read_time_ms(expires, int(1000 * time.time()))) or expires
+        expiry_from(expires)
     if len(arguments.label.encode(errors="surrogatepass")) > LABEL_BYTES_MAX:
         raise Usage(f"a label has at most {LABEL_BYTES_MAX} bytes")
-    for option, value, most in (("--rate", arguments.rate, RATE_PER_MIN_MAX), ("--per-day", arguments.per_day, PER_DAY_MAX)):
+    for option, value, most in (
+        ("--rate", arguments.rate, RATE_PER_MIN_MAX),
+        ("--per-day", arguments.per_day, PER_DAY_MAX),
+    ):
         if value is not None and not 1 <= value <= most:
             raise Usage(f"{option} must be from 1 to {most}")
     given = {
         # Without "project", a running node from before --parent refuses; else it would create an independent grant.
-        **({"project": project} if arguments.parent is None else {"parent": grant_name(console, arguments.parent), "child_project": project}),
+        **(
+            {"project": project}
+            if arguments.parent is None
+            else {"parent": grant_name(console, arguments.parent), "child_project": project}
+        ),
         "scopes": sorted(scope.removeprefix("project.") for scope in scopes),
-        "expires": arguments.expires,
+        "expires": expires,
         "label": arguments.label,
         "rate_per_min": arguments.rate,
         "per_day": arguments.per_day,
@@ -89,26 +116,42 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _rotate(arguments: argparse.Namespace, console: Console) -> int:
-    return _issue(console, "access.rotate", {"grant": grant_name(console, arguments.grant), "overlap": arguments.overlap, "url": arguments.url})
+    return _issue(
+        console,
+        "access.rotate",
+        {"grant": grant_name(console, arguments.grant), "overlap": arguments.overlap, "url": arguments.url},
+    )
 
 
 def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
     """Have the node create a token, and print it with the commands that use it."""
     try:
-        found: Any = client.call(console.home, operation, {key: value for key, value in given.items() if value is not None}, on_event=console.show_event)
+        found: Any = client.call(
+            console.home,
+            operation,
+            {key: value for key, value in given.items() if value is not None},
+            on_event=console.show_event,
+        )
     except NotRunning as error:
         raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_issued)
+
+
+def _print_issued(console: Console, found: Any) -> None:
     console.line(shown(found["token"]))
     console.flush()
-    console.note(f"grant {shown(found['grant'])}: {shown(found['project'])}, until {local_time(found['expires_at'])}; the token is shown only now")
+    console.note(
+        f"grant {shown(found['grant'])}: {shown(found['project'])}, until {local_time(found['expires_at'])}; "
+        "the token is shown only now"
+    )
     if ends_at := found.get("overlap_ends_at"):
-        console.note("the old token has ended" if ends_at == found["rotated_at"] else f"the old token is valid until {local_time(ends_at)}")
+        console.note(
+            "the old token has ended"
+            if ends_at == found["rotated_at"]
+            else f"the old token is valid until {local_time(ends_at)}"
+        )
     if "curl" in found:  # A running node of an older version sends no commands.
         _print_commands(console, found)
-    return 0
 
 
 def _print_commands(console: Console, found: dict[str, Any]) -> None:
@@ -122,12 +165,16 @@ def _print_commands(console: Console, found: dict[str, Any]) -> None:
 
 
 def _may_repeat_token() -> bool:
-    """Return whether stderr goes to the user's terminal or where the token went; in a script that captures the token, it is often a log."""
+    """Return whether stderr goes to the user's terminal or where the token went; in a script that captures the token,
+    it is often a log.
+    """
     try:
         output, errors = (os.fstat(stream.fileno()) for stream in (sys.stdout, sys.stderr))
         if os.path.samestat(output, errors) or (sys.stdin.isatty() and sys.stderr.isatty()):
             return True
-        return all(stat.S_ISFIFO(one.st_mode) and f"pipe:[{one.st_ino}]" in _read_by_parent() for one in (output, errors))
+        return all(
+            stat.S_ISFIFO(one.st_mode) and f"pipe:[{one.st_ino}]" in _read_by_parent() for one in (output, errors)
+        )
     except (OSError, ValueError):
         return False
 
@@ -155,21 +202,35 @@ def _all_grants(console: Console) -> Any:
     console.note("the node does not run, so the grants of your other machines are not known")
     with open_grants(console) as grants:
         wall_ms = grants.believed_ms(read_clock())
-        return [row.as_json(wall_ms) | {"node": None} for row in with_address(grants.list(), console.home.grants_db.parent)]
+        return [
+            row.as_json(wall_ms) | {"node": None} for row in with_address(grants.list(), console.home.grants_db.parent)
+        ]
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found = _all_grants(console)
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(_all_grants(console), _print_grants)
+
+
+def _print_grants(console: Console, found: Any) -> None:
     rows = [
-        (row["grant"], row["project"], row["scopes"], row["label"], local_time(row["expires_at"]), row.get("state"), row.get("uses"),
-         local_time(row.get("last_used_at")))
+        (
+            row["grant"],
+            row["project"],
+            row["scopes"],
+            row["label"],
+            local_time(row["expires_at"]),
+            row.get("state"),
+            row.get("uses"),
+            local_time(row.get("last_used_at")),
+        )
         for row in found
-    ]  # fmt: skip
-    print_table(console, HEADS, rows, empty="" if rows else empty_note(console, "grants", "no grants yet; create one: hivemesh access grant PROJECT"))
-    return 0
+    ]
+    print_table(
+        console,
+        HEADS,
+        rows,
+        empty="" if rows else empty_note(console, "grants", "no grants yet; create one: hivemesh access grant PROJECT"),
+    )
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
@@ -177,11 +238,17 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
 
     name = grant_name(console, arguments.grant)
     rows = {row["grant"]: row for row in _all_grants(console)}
-    grant = base32(find_grant(name, (GrantName(GrantId(unbase32(key)), row["label"], row["state"] == "active") for key, row in rows.items())))
+    grant = base32(
+        find_grant(
+            name,
+            (GrantName(GrantId(unbase32(key)), row["label"], row["state"] == "active") for key, row in rows.items()),
+        )
+    )
     found = rows[grant] | {"children": [key for key, row in rows.items() if row.get("parent") == grant]}
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_grant, rows, grant)
+
+
+def _print_grant(console: Console, found: Any, rows: dict[str, Any], grant: str) -> None:
     names = {key: f"{key} ({row['label']})" if row["label"] else key for key, row in rows.items()}
     use = f"{found['used_today']} today, {found['uses']} in all, last {local_time(found['last_used_at'])}"
     facts = {
@@ -192,7 +259,8 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
         "served at": found["node"] or found["serve_at"],
         "created": found["created_at"] and local_time(found["created_at"]),
         "expires": local_time(found["expires_at"]),
-        "rotated": found.get("rotated_at") and f"{local_time(found['rotated_at'])}; old token until {local_time(found['overlap_ends_at'])}",
+        "rotated": found.get("rotated_at")
+        and f"{local_time(found['rotated_at'])}; old token until {local_time(found['overlap_ends_at'])}",
         "limits": f"{found['rate_per_min']} a minute, {found['per_day']} a day",
         "used": "never" if found["uses"] == 0 else found["uses"] and use,
         "parent": names.get(found.get("parent"), found.get("parent")),
@@ -201,20 +269,22 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     for head, text in facts.items():
         if text:
             console.text(f"{head:<11}{shown(text)}", indent=11)
-    return 0
 
 
 def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
-    from node.control.caller import refuse_agents_here
+    from node.base.operations.caller import refuse_agents_here
 
-    refuse_agents_here("access.reset-clock", console.home, creates=False)
+    refuse_agents_here("access reset-clock", console.home, creates=False)
     with open_grants(console) as grants:
         before = rfc3339(grants.reset_clock(read_clock()))
-    if console.as_json:
-        console.json({"reset_from": before})
-    else:
-        console.text(f"grants follow the clock again, in place of {local_time(before)}" if before else "grants follow the clock already")
-    return 0
+    return console.show(
+        {"reset_from": before},
+        lambda *_: console.text(
+            f"grants follow the clock again, in place of {local_time(before)}"
+            if before
+            else "grants follow the clock already"
+        ),
+    )
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
@@ -225,26 +295,32 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
         if not has_grants(console):
             raise
         found = _revoke_here(console, name)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(f"revoked {shown(found['grant'])}")
-        if found.get("node"):
-            console.flush()
-            console.note(f"the token works until the node on {shown(found['node'])} learns this; if that is offline, revoke it there too")
-    return 0
+    return console.show(found, _print_revoked)
+
+
+def _print_revoked(console: Console, found: Any) -> None:
+    console.line(f"revoked {shown(found['grant'])}")
+    if found.get("node"):
+        console.flush()
+        console.note(
+            f"the token works until the node on {shown(found['node'])} learns this; "
+            "if that is offline, revoke it there too"
+        )
 
 
 def _revoke_here(console: Console, name: str) -> dict[str, Any]:
     """Revoke a grant of this machine while no node runs; the server runs without one."""
-    from node.control.caller import refuse_agents_here
+    from node.base.operations.caller import refuse_agents_here
 
-    refuse_agents_here("access.revoke", console.home, creates=False)
+    refuse_agents_here("access revoke", console.home, creates=False)
     now = read_clock()
     with open_grants(console) as grants:
         try:
             row = grants.revoke(name, now)
         except Usage as error:
-            raise Usage(f"on this machine, {error.message}", hint=f"{error.hint}; for another machine's grant, first: hivemesh up -d") from None
+            raise Usage(
+                f"on this machine, {error.message}",
+                hint=f"{error.hint}; for another machine's grant, first: hivemesh up -d",
+            ) from None
     console.note("the token has ended; your other machines learn it when the node runs again")
     return row.as_json(now.wall_ms)

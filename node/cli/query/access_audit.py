@@ -24,7 +24,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     audit.add_argument("--limit", metavar="N", type=int, default=50, help="number of the newest rows; default: 50")
     audit.add_argument("--verify", action="store_true", help="check that no row of the log was changed or removed")
     audit.add_argument("--head", metavar="HEAD", help="verify also against the head that an earlier --verify printed")
-    audit.add_argument("--accept", action="store_true", help="accept the rows lost so far, as after a restore, and verify")
+    audit.add_argument(
+        "--accept", action="store_true", help="accept the rows lost so far, as after a restore, and verify"
+    )
     audit.set_defaults(act=_audit)
 
 
@@ -36,7 +38,11 @@ def _audit(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("--limit must be at least 1")
     limit = min(arguments.limit, AUDIT_ROWS_MAX)
     with open_grants(console) as grants:
-        grant = None if arguments.grant is None else find_grant(grant_name(console, arguments.grant), grants.names(read_clock()))
+        grant = (
+            None
+            if arguments.grant is None
+            else find_grant(grant_name(console, arguments.grant), grants.names(read_clock()))
+        )
         if arguments.verify or arguments.accept or arguments.head is not None:
             return _verify(arguments, console, grants)
         found = grants.audit_json(limit + 1, grant)
@@ -53,32 +59,49 @@ def _audit(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _cells(row: dict[str, Any]) -> tuple[object, ...]:
-    done = "done" if row["spans"] is None or row["operation"] not in ("ask", "doc") else counted(len(row["spans"]), "quote")
-    return local_time(row["at"]), row["label"] or row["grant"], row["operation"], f"denied: {row['reason']}" if row["reason"] else done, row["question"]
+    done = (
+        "done"
+        if row["spans"] is None or row["operation"] not in ("ask", "doc")
+        else counted(len(row["spans"]), "quote")
+    )
+    return (
+        local_time(row["at"]),
+        row["label"] or row["grant"],
+        row["operation"],
+        f"denied: {row['reason']}" if row["reason"] else done,
+        row["question"],
+    )
 
 
 def _verify(arguments: argparse.Namespace, console: Console, grants: Register) -> int:
-    from node.control.caller import refuse_agents_here
+    from node.base.operations.caller import refuse_agents_here
 
     now = read_clock()
-    if arguments.head is not None and grants.require_head(arguments.head.encode(errors="replace"), "--head", now) is None:
+    if (
+        arguments.head is not None
+        and grants.require_head(arguments.head.encode(errors="replace"), "--head", now) is None
+    ):
         raise Usage("this is no head of this machine's log: it is mistyped, or grants.pepper was replaced")
     if arguments.accept:
-        refuse_agents_here("access.audit.accept", console.home, creates=False)
+        refuse_agents_here("access audit --accept", console.home, creates=False)
         grants.accept_cuts(now)
     verdict = grants.verify_audit(now)
     cuts = [{"number": row.number, "noticed_at": rfc3339(row.at_ms), "evidence": row.question} for row in verdict.cuts]
     is_intact = verdict.broken_at is None and not cuts
     head = grants.audit_head() if is_intact else None
     if console.as_json:
-        console.json({"ok": is_intact, "rows": verdict.rows, "broken_at": verdict.broken_at, "cuts": cuts, "head": head})
+        console.json(
+            {"ok": is_intact, "rows": verdict.rows, "broken_at": verdict.broken_at, "cuts": cuts, "head": head}
+        )
         return 0 if is_intact else 1
     if is_intact:
         console.line(f"the audit log is intact: {counted(verdict.rows, 'row')}")
     if head:
         console.line(f"head {head}")
     if verdict.broken_at is not None:
-        console.text(f"the audit log is broken at row {verdict.broken_at}: it was changed, or rows before it were removed")
+        console.text(
+            f"the audit log is broken at row {verdict.broken_at}: it was changed, or rows before it were removed"
+        )
     for cut in cuts:
         console.text(f"the audit log was cut: on {local_time(cut['noticed_at'])}, {shown(cut['evidence'])}")
     if cuts:

@@ -23,13 +23,22 @@ ROWS_MAX = 200
 _NEW = "create a new one: hivemesh access grant PROJECT"
 _ROTATE = "create a new token: hivemesh access rotate GRANT"
 _REASONS = {
-    "unknown": ("this machine has no such grant", "it may be of another machine, or lost by a restore: hivemesh access list"),
+    "unknown": (
+        "this machine has no such grant",
+        "it may be of another machine, or lost by a restore: hivemesh access list",
+    ),
     "bad_secret": ("the token is not the current one of its grant", _ROTATE),
     "rotated": ("the token was replaced, and its overlap is over", f"use the new token, or {_ROTATE}"),
     "revoked": ("the grant, or one that it was derived from, is revoked", _NEW),
     "expired": ("the grant has expired", _NEW),
-    "held": ("all grants are suspended, because a backup was restored", "link to another machine, or: hivemesh doctor --accept-restore"),
-    "project": ("the request names another project than the grant", "see the grant's project: hivemesh access show GRANT"),
+    "held": (
+        "all grants are suspended, because a backup was restored",
+        "link to another machine, or: hivemesh doctor --accept-restore",
+    ),
+    "project": (
+        "the request names another project than the grant",
+        "see the grant's project: hivemesh access show GRANT",
+    ),
     "scope": ("the grant lacks the scope of the request", f"{_NEW} --scope query,docs"),
     "rate": ("the grant's questions of this minute are used up", ""),
     "budget": ("the grant's questions of this day are used up", ""),
@@ -46,8 +55,16 @@ _REASONS = {
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``access explain`` and its arguments."""
     explain = inner.add_parser("explain", help="tell if a token works, and if not, why")
-    explain.add_argument("grant", metavar="GRANT", nargs="?", default="-", help="its label or the start of its id; default: read a token from stdin")
-    explain.add_argument("--project", metavar="PROJECT", help="the project that the request names; default: that of the grant")
+    explain.add_argument(
+        "grant",
+        metavar="GRANT",
+        nargs="?",
+        default="-",
+        help="its label or the start of its id; default: read a token from stdin",
+    )
+    explain.add_argument(
+        "--project", metavar="PROJECT", help="the project that the request names; default: that of the grant"
+    )
     explain.add_argument("--scope", metavar="query|docs", help="the scope that the request needs; default: any")
     explain.set_defaults(act=_explain)
 
@@ -61,21 +78,23 @@ def _explain(arguments: argparse.Namespace, console: Console) -> int:
         token = read_token(console, arguments.grant)
         grant = token.grant if token else find_grant(arguments.grant, grants.names(read_clock()))
         found = _diagnose(console, grants, grant, token, (arguments.project, scope))
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_explanation)
+
+
+def _print_explanation(console: Console, found: Any) -> None:
     name = f"{found['grant']} ({shown(found['label'])})" if found["label"] else found["grant"]
     console.text(f"{name} {'works' if found['allowed'] else 'is refused'}: {found['message']}")
     if found["hint"]:
         console.text(f"  {found['hint']}")
     for row in found["refusals"]:
         console.text(f"refused on {local_time(row['at'])}: {shown(row['message'])}")
-    return 0
 
 
-def _diagnose(console: Console, grants: Register, grant: GrantId, token: Token | None, wanted: tuple[str | None, str | None]) -> dict[str, Any]:
+def _diagnose(
+    console: Console, grants: Register, grant: GrantId, token: Token | None, wanted: tuple[str | None, str | None]
+) -> dict[str, Any]:
     """Judge a request by the server's own rules, and find the last refusal for each reason."""
-    from node.daemon.restore_mark import refuse_restored
+    from node.base.storage.restore_mark import refuse_restored
     from query.search.index import index_path
 
     now, home = read_clock(), console.home
@@ -89,7 +108,9 @@ def _diagnose(console: Console, grants: Register, grant: GrantId, token: Token |
     if row and not os.path.isfile(index_path(home.index_dir, row.project)):
         reason = reason or "no_index"
     project = row.project if row else "PROJECT"
-    message, hint = _REASONS.get(reason, (f"requests about {project} are answered while `hivemesh query serve` runs", ""))
+    message, hint = _REASONS.get(
+        reason, (f"requests about {project} are answered while `hivemesh query serve` runs", "")
+    )
     refusals = {one.reason: one.at_ms for one in reversed(grants.audit_rows(ROWS_MAX, grant)) if one.reason}
     believed_ms = grants.believed_ms(now)
     return {
@@ -99,8 +120,13 @@ def _diagnose(console: Console, grants: Register, grant: GrantId, token: Token |
         "allowed": not reason,
         "reason": reason or None,
         "message": message,
-        "hint": f"it works again in {age(wait_s)}" if wait_s else console.advice(hint.replace("GRANT", base32(grant)).replace("PROJECT", project)),
+        "hint": f"it works again in {age(wait_s)}"
+        if wait_s
+        else console.advice(hint.replace("GRANT", base32(grant)).replace("PROJECT", project)),
         "retry_after_s": wait_s,
-        "refusals": [{"at": rfc3339(at_ms), "reason": why, "message": _REASONS.get(why, (why,))[0]} for why, at_ms in refusals.items()],
+        "refusals": [
+            {"at": rfc3339(at_ms), "reason": why, "message": _REASONS.get(why, (why,))[0]}
+            for why, at_ms in refusals.items()
+        ],
         "clock_at": rfc3339(believed_ms) if believed_ms > now.wall_ms else None,
     }

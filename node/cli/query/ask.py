@@ -14,8 +14,14 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
     ask.add_argument("question", metavar='"Q"', help="the question, in quotes")
     ask.add_argument("--limit", metavar="N", type=int, default=5, help="number of quotes, at most 20; default: 5")
-    ask.add_argument("--full", action="store_true", help="on a terminal, print every quote whole and not only the first")
-    ask.add_argument("--node", metavar="NODE", help="ask the index on this machine: yours, or that of a person who shares the project")
+    ask.add_argument(
+        "--full", action="store_true", help="on a terminal, print every quote whole and not only the first"
+    )
+    ask.add_argument(
+        "--node",
+        metavar="NODE",
+        help="ask the index on this machine: yours, or that of a person who shares the project",
+    )
     ask.set_defaults(act=_ask)
 
 
@@ -32,7 +38,9 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     else:
         index_dir = console.home.index_dir
         reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"))
-        found = ask_local(index_dir, arguments.project, arguments.question, arguments.limit, on_stale=notes.append, reranker=reranker)
+        found = ask_local(
+            index_dir, arguments.project, arguments.question, arguments.limit, on_stale=notes.append, reranker=reranker
+        )
     if console.as_json:
         console.json(found)
         return 0
@@ -47,4 +55,6 @@ def _decoded(question: str) -> str:
     try:
         return question.encode(errors="surrogateescape").decode()
     except UnicodeError:
-        raise Usage("the question is neither UTF-8 nor in the encoding of the locale", hint="set LANG to match the terminal") from None
+        raise Usage(
+            "the question is neither UTF-8 nor in the encoding of the locale", hint="set LANG to match the terminal"
+        ) from None

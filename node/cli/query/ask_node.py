@@ -25,5 +25,9 @@ def ask_node(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
     args = {"project": arguments.project, "node": arguments.node, "question": asked.text, "limit": asked.limit}
     found: Any = call(console.home, "query.ask", args)
     if found["stale"] and not console.as_json:
-        console.note(shown(f"the index on {arguments.node} is of commit {found['index_commit'][:12]}, but HEAD has changed there"))
+        console.note(
+            shown(
+                f"the index on {arguments.node} is of commit {found['index_commit'][:12]}, but HEAD has changed there"
+            )
+        )
     return dict(found)

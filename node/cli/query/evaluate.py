@@ -19,8 +19,14 @@ MISSES_SHOWN = 20
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query eval`` and its arguments."""
     parser = inner.add_parser("eval", help="measure how well questions with known answers are answered")
-    parser.add_argument("file", metavar="FILE", help='JSON: [{"question": TEXT, "gold": [REGEX]}], where REGEX matches "path > heading"')
-    parser.add_argument("--project", metavar="NAME", help="ask this project only; default: the corpus of each question, or the only index")
+    parser.add_argument(
+        "file", metavar="FILE", help='JSON: [{"question": TEXT, "gold": [REGEX]}], where REGEX matches "path > heading"'
+    )
+    parser.add_argument(
+        "--project",
+        metavar="NAME",
+        help="ask this project only; default: the corpus of each question, or the only index",
+    )
     parser.set_defaults(act=_evaluate)
 
 
@@ -36,18 +42,21 @@ def _evaluate(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(f"{shown(arguments.file)} cannot be read: {error.strerror}") from None
     index_dir, cases = console.home.index_dir, cases_untrusted(data)
     reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"), is_timed=False)
-    judged = judge_local(index_dir, cases, arguments.project, on_stale=lambda note: console.note(shown(note)), reranker=reranker)
-    report = summary(judged)
-    if console.as_json:
-        console.json(report)
-    else:
-        _print_misses(console, report["misses"])
-        _print_figures(console, report)
-    return 0
+    judged = judge_local(
+        index_dir, cases, arguments.project, on_stale=lambda note: console.note(shown(note)), reranker=reranker
+    )
+    return console.show(summary(judged), _print_report)
+
+
+def _print_report(console: Console, report: Any) -> None:
+    _print_misses(console, report["misses"])
+    _print_figures(console, report)
 
 
 def _print_misses(console: Console, misses: list[dict[str, Any]]) -> None:
-    worst = sorted(misses, key=lambda miss: (miss["findable"] is not False, miss["rank"] is not None, -(miss["rank"] or 0)))
+    worst = sorted(
+        misses, key=lambda miss: (miss["findable"] is not False, miss["rank"] is not None, -(miss["rank"] or 0))
+    )
     for miss in worst[:MISSES_SHOWN]:
         verdict = {True: "not found", False: "no such gold", None: "answered"}[miss["findable"]]
         verdict = f"rank {miss['rank']}" if miss["rank"] else verdict
@@ -62,7 +71,9 @@ def _print_misses(console: Console, misses: list[dict[str, Any]]) -> None:
 def _print_figures(console: Console, report: Mapping[str, Any]) -> None:
     rankers = report["rankers"]
     if rankers:
-        rows = [[ranker["name"], *(_figure(ranker[key]) for key in ("hit_at_1", "hit_at_5", "mrr"))] for ranker in rankers]
+        rows = [
+            [ranker["name"], *(_figure(ranker[key]) for key in ("hit_at_1", "hit_at_5", "mrr"))] for ranker in rankers
+        ]
         print_table(console, ["ranker", "hit@1", "hit@5", "mrr"], rows, empty="")
         console.line()
         console.text("In brackets: 95 % confidence intervals.")
@@ -72,7 +83,10 @@ def _print_figures(console: Console, report: Mapping[str, Any]) -> None:
         console.text(f"MRR of {ranker['name']} against {before['name']}: {_figure(gain, '+')}, {verdict}")
     for group in ("answerable", "unanswerable"):
         if report[group]["questions"]:
-            console.text(f"{counted(report[group]['questions'], f'{group} question')}, of which {report[group]['no_answer']} got no answer")
+            console.text(
+                f"{counted(report[group]['questions'], f'{group} question')}, of which {report[group]['no_answer']} "
+                "got no answer"
+            )
 
 
 def _figure(estimate: Mapping[str, float], sign: str = "") -> str:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import project_from
+from node.base.home.lock import make_home
 from node.cli.console import Console, counted, shown
-from node.home.lock import make_home
 
 if TYPE_CHECKING:
     from query.indexing.indexer import IndexReport
@@ -36,9 +36,15 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     index.add_argument("path", metavar="PATH", nargs="?", help="a git repository; default: the current directory")
     index.add_argument("--project", metavar="NAME", help="name of the project; default: that of the repository")
     index.add_argument("--rebuild", action="store_true", help="read every file again, not only the changed ones")
-    index.add_argument("--replace", action="store_true", help="replace the index of another repository with this name, and revoke its grants")
+    index.add_argument(
+        "--replace",
+        action="store_true",
+        help="replace the index of another repository with this name, and revoke its grants",
+    )
     mode = index.add_mutually_exclusive_group()
-    mode.add_argument("--watch", action="store_true", help="then index each commit of the current branch, until stopped")
+    mode.add_argument(
+        "--watch", action="store_true", help="then index each commit of the current branch, until stopped"
+    )
     mode.add_argument("--follow", action="store_true", help="then let the node index each commit of the current branch")
     mode.add_argument("--no-follow", action="store_true", help="end --follow, and leave the index as it is")
     mode.add_argument("--remove", action="store_true", help="delete the index of the project")
@@ -59,11 +65,21 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.remove or arguments.no_follow:
         return _withdraw(arguments, console, on_wait)
     make_home(console.home)
-    with open_progress(console, "indexing", "files") as progress, open_progress(console, "vectors", "quotes") as vector_progress:
+    with (
+        open_progress(console, "indexing", "files") as progress,
+        open_progress(console, "vectors", "quotes") as vector_progress,
+    ):
         report = index_repository(
-            Path(arguments.path or "."), arguments.project, console.home.index_dir, progress, rebuild=arguments.rebuild,
-            follow=arguments.follow, on_wait=on_wait, vector_progress=vector_progress, admit=partial(_admit, console, arguments.replace),
-        )  # fmt: skip
+            Path(arguments.path or "."),
+            arguments.project,
+            console.home.index_dir,
+            progress,
+            rebuild=arguments.rebuild,
+            follow=arguments.follow,
+            on_wait=on_wait,
+            vector_progress=vector_progress,
+            admit=partial(_admit, console, arguments.replace),
+        )
     _show(console, report)
     if arguments.project is None:
         _update_former(console, report, on_wait)
@@ -78,43 +94,63 @@ def _admit(console: Console, may_replace: bool, project: str, root: Path) -> Non
     """Keep a name for the repository that has its index or grants, unless the person gives it to this one."""
     from mesh.base.clock import read_clock
     from mesh.base.names import base32
+    from node.base.operations.caller import refuse_agents_here
     from node.cli.query.local_grants import has_grants, open_grants
-    from node.control.caller import refuse_agents_here
-    from node.share.index_source import index_source, keep_source, other_name, source_at
+    from node.sessions.share.index_source import index_source, keep_source, other_name, source_at
     from query.search.index import index_path
 
     old, new = index_source(console.home, project), source_at(str(root))
     if old and not old.is_in(new):
         with open_grants(console) if has_grants(console) else nullcontext() as register:
             now, has_index = read_clock(), index_path(console.home.index_dir, project).exists()
-            grants = [row for row in register.list() if row.project == project and row.state(now.wall_ms) == "active"] if register else []
+            grants = (
+                [row for row in register.list() if row.project == project and row.state(now.wall_ms) == "active"]
+                if register
+                else []
+            )
             if has_index or grants:
                 if not may_replace:
                     was = "an earlier repository in this folder" if old.folder == new.folder else old.folder
                     revokes = f" and revoke {counted(len(grants), 'grant')}" * bool(grants)
                     keep = f"hivemesh query index {shlex.quote(str(root))} --project {other_name(project, new.folder)}"
-                    message = f"the {'index' if has_index else 'grants'} of {project} {'is' if has_index else 'are'} for {was}, and {new.folder} is another repository"
-                    raise Refused(message, reason="other_repository", hint=f"to take the name{revokes}, add --replace; to keep both: {keep}")
+                    message = (
+                        f"the {'index' if has_index else 'grants'} of {project} {'is' if has_index else 'are'} for "
+                        f"{was}, and {new.folder} is another repository"
+                    )
+                    raise Refused(
+                        message,
+                        reason="other_repository",
+                        hint=f"to take the name{revokes}, add --replace; to keep both: {keep}",
+                    )
                 refuse_agents_here("query index --replace", console.home)
             for row in grants:
                 assert register is not None
                 register.revoke(base32(row.grant), now, "its project's index was replaced by another repository's")
-                console.warn(f"revoked the grant {shown(row.label or base32(row.grant))}, which was for {shown(old.folder)}")
+                console.warn(
+                    f"revoked the grant {shown(row.label or base32(row.grant))}, which was for {shown(old.folder)}"
+                )
     keep_source(console.home, project, new)
 
 
 def _update_former(console: Console, report: IndexReport, on_wait: Callable[[], None]) -> None:
     """Update the index that this repository has under its former name, by which older grants and shares find it."""
-    from node.gate.projects.names import former_name
-    from node.share.index_source import index_source, source_at
+    from node.base.config.project_names import former_name
+    from node.sessions.share.index_source import index_source, source_at
     from query.indexing.indexer import index_repository
     from query.search.index import index_path
 
     former, folder = former_name(report.project), console.home.index_dir
-    old = index_source(console.home, former) if former != report.project and index_path(folder, former).exists() else None
+    old = (
+        index_source(console.home, former) if former != report.project and index_path(folder, former).exists() else None
+    )
     if old and old.is_in(source_at(report.repository)):
-        index_repository(Path(report.repository), former, folder, on_wait=on_wait, admit=partial(_admit, console, False))
-        console.note(f"also updated {former}, its index under the former name; to remove that: hivemesh query index --remove --project {former}")
+        index_repository(
+            Path(report.repository), former, folder, on_wait=on_wait, admit=partial(_admit, console, False)
+        )
+        console.note(
+            f"also updated {former}, its index under the former name; to remove that: "
+            f"hivemesh query index --remove --project {former}"
+        )
 
 
 def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable[[], None]) -> int:
@@ -122,13 +158,20 @@ def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable
 
     if arguments.rebuild:
         raise Usage("--rebuild goes with neither --remove nor --no-follow", hint="hivemesh query index --help")
-    project = _indexed_project(arguments.path or ".", console.home.index_dir) if arguments.project is None else arguments.project
+    project = (
+        _indexed_project(arguments.path or ".", console.home.index_dir)
+        if arguments.project is None
+        else arguments.project
+    )
     (remove_index if arguments.remove else stop_following)(console.home.index_dir, project, on_wait)
-    if console.as_json:
-        console.json({"project": project, "removed": arguments.remove, "follows": None})
-    else:
-        console.line(f"removed the index of {project}" if arguments.remove else f"the node no longer updates the index of {project}")
-    return 0
+    return console.show(
+        {"project": project, "removed": arguments.remove, "follows": None},
+        lambda *_: console.line(
+            f"removed the index of {project}"
+            if arguments.remove
+            else f"the node no longer updates the index of {project}"
+        ),
+    )
 
 
 def _indexed_project(word: str, index_dir: Path) -> str:
@@ -139,7 +182,12 @@ def _indexed_project(word: str, index_dir: Path) -> str:
 
     if word in indexed_projects(index_dir):
         return word
-    if not word.isascii() and "/" not in word and project_from(word) in indexed_projects(index_dir) and not Path(word).exists():
+    if (
+        not word.isascii()
+        and "/" not in word
+        and project_from(word) in indexed_projects(index_dir)
+        and not Path(word).exists()
+    ):
         return project_from(word)
     hint = "name the project with --project; list them: hivemesh query status"
     try:
@@ -160,7 +208,10 @@ def _show(console: Console, report: IndexReport) -> None:
     if console.as_json:
         console.json(report.as_json())
     else:
-        console.line(f"{report.project}: {counted(report.spans, 'quote')} from {counted(report.files_indexed, 'file')} at {report.commit[:12]}")
+        console.line(
+            f"{report.project}: {counted(report.spans, 'quote')} from {counted(report.files_indexed, 'file')} at "
+            f"{report.commit[:12]}"
+        )
         console.flush()
 
 
@@ -199,7 +250,9 @@ def _watch(console: Console, first: IndexReport) -> None:
             console.warn(f"{shown(error.message)}; trying again in {RETRY_S:.0f} s")
             time.sleep(RETRY_S)
             continue
-        is_paused = not report and bool(check_stale(folder, read_meta(folder, first.project))) and file_states(state) == state
+        is_paused = (
+            not report and bool(check_stale(folder, read_meta(folder, first.project))) and file_states(state) == state
+        )
         if report:
             _show(console, report)
         elif is_paused and not was_paused:

@@ -21,7 +21,9 @@ TOKEN_BYTES_MAX = 1_024
 
 
 def has_grants(console: Console) -> bool:
-    """Return whether the home has a grants database; an empty file is a damaged one, which opening would hide from the node."""
+    """Return whether the home has a grants database; an empty file is a damaged one, which opening would hide from the
+    node.
+    """
     try:
         return console.home.grants_db.stat().st_size > 0
     except OSError:
@@ -78,16 +80,25 @@ def read_token(console: Console, argument: str) -> Token | None:
     if argument != "-":
         if without_secrets(argument) == argument:
             return None
-        console.warn("warning: other users can see a token in a command line; give - in its place, and the token on stdin")
+        console.warn(
+            "warning: other users can see a token in a command line; give - in its place, and the token on stdin"
+        )
         data = argument.encode(errors="replace")
     else:
         try:
-            data = getpass.getpass("token: ").encode(errors="replace") if sys.stdin.isatty() else sys.stdin.buffer.read(TOKEN_BYTES_MAX)
+            data = (
+                getpass.getpass("token: ").encode(errors="replace")
+                if sys.stdin.isatty()
+                else sys.stdin.buffer.read(TOKEN_BYTES_MAX)
+            )
         except (EOFError, OSError, UnicodeError):
             data = b""
     token = find_untrusted(data)
     if token is None:
-        raise Usage("this is not a complete token: it is missing, cut short or mistyped", hint="a token has 71 characters and begins with hmq_")
+        raise Usage(
+            "this is not a complete token: it is missing, cut short or mistyped",
+            hint="a token has 71 characters and begins with hmq_",
+        )
     return token
 
 

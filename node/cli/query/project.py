@@ -1,4 +1,6 @@
-"""``project assign``: says which of several repositories with one name the ``allow`` lines and shares of that name are for."""
+"""``project assign``: says which of several repositories with one name the ``allow`` lines and shares of that name are
+for.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +17,28 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(required=True, metavar="assign")
     assign = inner.add_parser("assign", help="give a repository the allow lines and shares that status asks about")
     assign.add_argument("folder", metavar="FOLDER", nargs="?", help="a git repository; default: the current directory")
-    assign.add_argument("--project", metavar="NAME", help="the name in the lines and shares; default: that of the repository")
+    assign.add_argument(
+        "--project", metavar="NAME", help="the name in the lines and shares; default: that of the repository"
+    )
     assign.set_defaults(act=_assign)
 
 
 def _assign(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "project.assign", {"folder": os.path.abspath(arguments.folder or "."), "project": arguments.project})
-    if console.as_json:
-        console.json(found)
-    elif found["lines"] or found["shares"]:
-        console.line(shown(f"{counted(found['lines'], 'allow line')} and {counted(found['shares'], 'share')} of {found['project']} now hold only in {found['repository']}"))
+    found: Any = call(
+        console.home,
+        "project.assign",
+        {"folder": os.path.abspath(arguments.folder or "."), "project": arguments.project},
+    )
+    return console.show(found, _print_assigned)
+
+
+def _print_assigned(console: Console, found: Any) -> None:
+    if found["lines"] or found["shares"]:
+        console.line(
+            shown(
+                f"{counted(found['lines'], 'allow line')} and {counted(found['shares'], 'share')} of "
+                f"{found['project']} now hold only in {found['repository']}"
+            )
+        )
     else:
         console.line(f"every allow line and share of {found['project']} has its repository already")
-    return 0

@@ -35,7 +35,9 @@ def print_answer(console: Console, found: Mapping[str, Any], *, whole: bool) -> 
         topics = found.get("topics", [])
         console.note("the index has no answer to this question" + ("; the nearest topics:" if topics else ""))
         for topic in topics:
-            console.note(f"  {shown(topic['path'])}:{shown(topic['line'])}  {shown(topic['heading'])}".rstrip(), quotes=True)
+            console.note(
+                f"  {shown(topic['path'])}:{shown(topic['line'])}  {shown(topic['heading'])}".rstrip(), quotes=True
+            )
 
 
 def _print_place(console: Console, place: str, heading: str) -> None:

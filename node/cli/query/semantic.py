@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base.home.lock import make_home
 from node.cli.console import Console, shown
 from node.cli.query.index import open_progress
-from node.home.lock import make_home
 
 if TYPE_CHECKING:
     from query.semantic.model_files import ModelFile
@@ -23,7 +23,12 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = inner.add_parser("semantic", help="rank by meaning too, with small models on this machine")
     actions = parser.add_subparsers(required=True, metavar="install|status|remove")
     install = actions.add_parser("install", help="get the models after asking, and compute vectors for all indexes")
-    install.add_argument("folder", metavar="FOLDER", nargs="?", help="take the models from here; default: from $HF_ENDPOINT or huggingface.co")
+    install.add_argument(
+        "folder",
+        metavar="FOLDER",
+        nargs="?",
+        help="take the models from here; default: from $HF_ENDPOINT or huggingface.co",
+    )
     install.set_defaults(act=_install)
     actions.add_parser("status", help="check the models and the vectors of each index").set_defaults(act=_status)
     actions.add_parser("remove", help="delete the models and all vectors").set_defaults(act=_remove)
@@ -40,7 +45,9 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(f"{shown(folder)} is not a folder", hint="to download the models, leave it out")
     import_libraries()
     if missing := missing_files(index_dir):
-        contents = _download(console, missing) if folder is None else {file: find_in(Path(folder), file) for file in missing}
+        contents = (
+            _download(console, missing) if folder is None else {file: find_in(Path(folder), file) for file in missing}
+        )
         make_home(console.home)
         store(index_dir, contents)
         console.note("a running `query serve` or `query stdio` uses the models after a restart")
@@ -61,7 +68,10 @@ def _download(console: Console, files: list[ModelFile]) -> dict[ModelFile, bytes
     console.warn(f"From {hub}, under the licence Apache-2.0:")
     for file in files:
         console.warn(f"  {file.source.size / 1e6:4.1f} MB  {file.repository}: {file.source.path}")
-    console.warn(f"{sum(file.stored.size for file in files) / 1e6:.0f} MB are kept in {shown(models_dir(console.home.index_dir))}.")
+    console.warn(
+        f"{sum(file.stored.size for file in files) / 1e6:.0f} MB are kept in "
+        f"{shown(models_dir(console.home.index_dir))}."
+    )
     if not console.ask(f"Download {sum(file.source.size for file in files) / 1e6:.0f} MB from {hub}?"):
         raise Refused("nothing was downloaded", reason="needs_yes")
     contents = {}
@@ -94,13 +104,23 @@ def _show_status(console: Console) -> bool:
     models = list(dict.fromkeys(file.repository for file in FILES.values()))
     is_ready = state == "on" and all(projects.values())
     if console.as_json:
-        console.json({"state": state, "problem": problem, "folder": str(models_dir(index_dir)), "models": models, "vectors": projects})
+        console.json(
+            {
+                "state": state,
+                "problem": problem,
+                "folder": str(models_dir(index_dir)),
+                "models": models,
+                "vectors": projects,
+            }
+        )
         return is_ready
     console.text(f"ranking by meaning is {state}" + (f": {shown(problem)}" if problem else ""))
     if state == "on":
         console.text(f"models: {', '.join(models)}")
         for project, is_complete in projects.items():
-            console.text(f"  {shown(project)}: {'ready' if is_complete else 'vectors incomplete, so ranked by words only'}")
+            console.text(
+                f"  {shown(project)}: {'ready' if is_complete else 'vectors incomplete, so ranked by words only'}"
+            )
     if not is_ready:
         console.flush()
         console.note(hint)
@@ -116,11 +136,12 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     index_dir = console.home.index_dir
     was_installed = is_installed(index_dir)
     remove_models(index_dir)
-    for project in sorted({*indexed_projects(index_dir), *(path.stem for path in index_dir.glob(vectors_path(index_dir, "*").name))}):
+    for project in sorted(
+        {*indexed_projects(index_dir), *(path.stem for path in index_dir.glob(vectors_path(index_dir, "*").name))}
+    ):
         with ProjectFiles(index_dir, project).open_lock(lambda: console.note(_WAITING)):
             remove_vectors(index_dir, project)
-    if console.as_json:
-        console.json({"removed": was_installed})
-    else:
-        console.line("removed the models and all vectors" if was_installed else "no models are installed")
-    return 0
+    return console.show(
+        {"removed": was_installed},
+        lambda *_: console.line("removed the models and all vectors" if was_installed else "no models are installed"),
+    )

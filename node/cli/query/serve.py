@@ -6,9 +6,9 @@ import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from node.base.home.lock import make_home
+from node.base.storage.restore_mark import refuse_restored
 from node.cli.console import Console
-from node.daemon.restore_mark import refuse_restored
-from node.home.lock import make_home
 
 if TYPE_CHECKING:
     from query.server.endpoint import Endpoint
@@ -20,20 +20,36 @@ LISTEN = "127.0.0.1:8787"
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query serve`` and its arguments."""
     serve = inner.add_parser("serve", help="answer outsiders who have a token, until stopped")
-    serve.add_argument("--listen", metavar="HOST:PORT", default=LISTEN, help=f"address of the server; default: {LISTEN}")
-    serve.add_argument("--host-name", metavar="NAME", action="append", default=[], help="public name or URL of the server or its proxy, for links; repeatable")
-    serve.add_argument("--allowed-host", metavar="NAME", action="append", default=[], help="also accept requests for this host name; repeatable")
+    serve.add_argument(
+        "--listen", metavar="HOST:PORT", default=LISTEN, help=f"address of the server; default: {LISTEN}"
+    )
+    serve.add_argument(
+        "--host-name",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="public name or URL of the server or its proxy, for links; repeatable",
+    )
+    serve.add_argument(
+        "--allowed-host",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="also accept requests for this host name; repeatable",
+    )
     serve.add_argument("--tls", action="store_true", help="encrypt with a self-signed certificate, which is kept")
-    serve.add_argument("--tls-cert", metavar="FILE", type=Path, help="encrypt with this certificate and its chain (PEM)")
+    serve.add_argument(
+        "--tls-cert", metavar="FILE", type=Path, help="encrypt with this certificate and its chain (PEM)"
+    )
     serve.add_argument("--tls-key", metavar="FILE", type=Path, help="its key (PEM); default: in the certificate's file")
     serve.set_defaults(act=_serve)
 
 
 def _serve(arguments: argparse.Namespace, console: Console) -> int:
+    from node.base.config.file import read_keys
+    from node.base.config.setting import check_value
+    from node.base.config.settings import setting_of
     from node.cli.query.local_grants import apply_revocation_file
-    from node.config.file import read_keys
-    from node.config.setting import check_value
-    from node.config.settings import setting_of
     from query.indexing.head import renew_stamps
     from query.server.endpoint import EndpointOptions
     from query.server.serve import run_serve
@@ -45,10 +61,20 @@ def _serve(arguments: argparse.Namespace, console: Console) -> int:
     hosts = check_value(setting, read_keys(console.home.config_file).get(setting.key, setting.default))
     assert isinstance(hosts, list)
     options = EndpointOptions(
-        arguments.listen, arguments.host_name, [*hosts, *arguments.allowed_host], arguments.tls, arguments.tls_cert, arguments.tls_key
+        arguments.listen,
+        arguments.host_name,
+        [*hosts, *arguments.allowed_host],
+        arguments.tls,
+        arguments.tls_cert,
+        arguments.tls_key,
     )
     renew_stamps(console.home.index_dir)
-    run_serve(console.home.index_dir, console.home.grants_db, options, on_ready=lambda endpoint: _show_address(console, endpoint))
+    run_serve(
+        console.home.index_dir,
+        console.home.grants_db,
+        options,
+        on_ready=lambda endpoint: _show_address(console, endpoint),
+    )
     return 0
 
 

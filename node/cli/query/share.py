@@ -1,4 +1,6 @@
-"""``share`` and ``unshare``: decide which projects other people in the mesh see, and give a colleague a link to one session."""
+"""``share`` and ``unshare``: decide which projects other people in the mesh see, and give a colleague a link to one
+session.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, machine, print_table
-from node.gate.work_tree import working_folder
+from node.hooks.gate.work_tree import working_folder
 
 SEEN = {
     "status": "the status of its sessions",
@@ -21,7 +23,14 @@ SEEN = {
 """Levels of a share, with a summary of each."""
 
 _HEADS = (Column("PROJECT"), Column("PERSON"), Column("SEE"), Column("STATE"), Column("SINCE", 1))
-_LINK_HEADS = (Column("LINK"), Column("NAME"), Column("SESSION"), Column("PROJECT", 1), Column("VIEWERS"), Column("UNTIL"))
+_LINK_HEADS = (
+    Column("LINK"),
+    Column("NAME"),
+    Column("SESSION"),
+    Column("PROJECT", 1),
+    Column("VIEWERS"),
+    Column("UNTIL"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -29,39 +38,62 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     other = "the id of a link or its session" if name == "unshare" else "with --watch, the id of a session"
     parser.add_argument("project", metavar="PROJECT", help=f"name of the project, as fleet shows it; or {other}")
     if name == "unshare":
-        parser.add_argument("--with", dest="person", metavar="PERSON", help="only for this person; default: for everybody")
+        parser.add_argument(
+            "--with", dest="person", metavar="PERSON", help="only for this person; default: for everybody"
+        )
         parser.set_defaults(act=_unshare)
         return
-    parser.usage = "hivemesh share PROJECT --with PERSON [--see status|detail|cost]\n       hivemesh share ID --watch DURATION [--name NAME]\n       hivemesh share list"
-    parser.add_argument("--with", dest="person", metavar="PERSON", help="the person, as peers shows the owner of a machine")
-    about = "status (default); detail adds titles, folders, branches, current commands and lessons; cost adds tokens and cost to that"
+    parser.usage = (
+        "hivemesh share PROJECT --with PERSON [--see status|detail|cost]\n"
+        "       hivemesh share ID --watch DURATION [--name NAME]\n       hivemesh share list"
+    )
+    parser.add_argument(
+        "--with", dest="person", metavar="PERSON", help="the person, as peers shows the owner of a machine"
+    )
+    about = (
+        "status (default); detail adds titles, folders, branches, current commands and lessons; "
+        "cost adds tokens and cost to that"
+    )
     parser.add_argument("--see", metavar="LEVEL", choices=SEEN, help=about)
-    parser.add_argument("--watch", metavar="DURATION", help="print a link that shows this session, read-only and redacted, for a time such as 1h")
+    parser.add_argument(
+        "--watch",
+        metavar="DURATION",
+        help="print a link that shows this session, read-only and redacted, for a time such as 1h",
+    )
     parser.add_argument("--name", metavar="NAME", help="with --watch: name of the link in share list")
     parser.set_defaults(act=_share)
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
-    from mesh.base.clock import parse_duration_s
+    from mesh.base.quantities import parse_duration_s
 
     if arguments.watch is None:
         raise Usage("--name needs --watch", hint="hivemesh share ID --watch 1h --name NAME")
     if arguments.person is not None or arguments.see is not None:
-        raise Usage("--watch takes neither --with nor --see: anybody who has the link can watch", hint="hivemesh share ID --watch 1h")
+        raise Usage(
+            "--watch takes neither --with nor --see: anybody who has the link can watch",
+            hint="hivemesh share ID --watch 1h",
+        )
     asked = {"session": arguments.project, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
     found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(found["url"])
-        console.flush()
-        who = "anybody in your VPN" if found["reach"] == "vpn" else "anybody"
-        console.note(shown(f"until {local_time(found['expires_at'])}, {who} with this link can read session {found['session'][:13]}, with earlier turns"))
-        console.note("it shows prompts, replies, commands and their output, without the secrets that are recognised")
-        console.note(f"to end it: hivemesh unshare {found['id']}")
+    console.show(found, _print_link)
     if found["further"]:
         console.warn(shown(f"warning: the address works only here, because {found['further']}"))
     return 0
+
+
+def _print_link(console: Console, found: Any) -> None:
+    console.line(found["url"])
+    console.flush()
+    who = "anybody in your VPN" if found["reach"] == "vpn" else "anybody"
+    console.note(
+        shown(
+            f"until {local_time(found['expires_at'])}, {who} with this link can read session "
+            f"{found['session'][:13]}, with earlier turns"
+        )
+    )
+    console.note("it shows prompts, replies, commands and their output, without the secrets that are recognised")
+    console.note(f"to end it: hivemesh unshare {found['id']}")
 
 
 def _share(arguments: argparse.Namespace, console: Console) -> int:
@@ -70,11 +102,20 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.person is None:
         if arguments.project == "list" and arguments.see is None:
             return _list(console)
-        raise Usage("share needs --with PERSON", hint="hivemesh share PROJECT --with PERSON, hivemesh share ID --watch 1h, or: hivemesh share list")
-    found: Any = call(console.home, "share", {"project": arguments.project, "person": arguments.person, "see": arguments.see, "folder": working_folder()}, on_event=console.show_event)
-    if console.as_json:
-        console.json(found)
-        return 0
+        raise Usage(
+            "share needs --with PERSON",
+            hint="hivemesh share PROJECT --with PERSON, hivemesh share ID --watch 1h, or: hivemesh share list",
+        )
+    found: Any = call(
+        console.home,
+        "share",
+        {"project": arguments.project, "person": arguments.person, "see": arguments.see, "folder": working_folder()},
+        on_event=console.show_event,
+    )
+    return console.show(found, _print_shared)
+
+
+def _print_shared(console: Console, found: Any) -> None:
     from query.search.index import index_path
 
     project, theirs = found["project"], ", ".join(map(machine, found["their_machines"]))
@@ -87,41 +128,58 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     console.flush()
     if not index_path(console.home.index_dir, project).exists():
         if found["sessions"]:
-            console.note(f"{project} has no index on this machine; to make one, in its repository: hivemesh query index")
+            console.note(
+                f"{project} has no index on this machine; to make one, in its repository: hivemesh query index"
+            )
         else:
-            console.warn(f"warning: {project} has no sessions yet, and no index on this machine; check the name: hivemesh fleet --all")
+            console.warn(
+                f"warning: {project} has no sessions yet, and no index on this machine; check the name: "
+                "hivemesh fleet --all"
+            )
     if pending := _machines(found, "pending"):
         console.warn(f"warning: not confirmed by {pending}; the change applies there after the next sync")
     if old := _machines(found, "old_version"):
         console.warn(f"warning: an older version runs on {old}; nothing is shared from there until it is updated")
     console.note(shown(f"to end it: hivemesh unshare {project} --with {shlex.quote(found['person'])}"))
-    return 0
 
 
 def _unshare(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "unshare", {"project": arguments.project, "person": arguments.person})
     pending = _machines(found, "pending")
-    if console.as_json:
-        console.json(found)
-    else:
-        where = _machines(found, "confirmed") if pending else "any of your machines"
-        if found["ended"]:
-            console.text(shown(f"{arguments.project} is no longer shared with {', '.join(map(_person, found['ended']))} from {where}"))
-        for link in found.get("links", ()):
-            console.text(shown(f"ended the link {link['id']} to session {link['session'][:13]}"))
-        console.flush()
+    console.show(found, _print_unshared, pending, arguments)
     if pending:
         console.warn(f"warning: not confirmed by {pending}; the share ends there at the next sync")
     return 0
 
 
+def _print_unshared(console: Console, found: Any, pending: str, arguments: argparse.Namespace) -> None:
+    where = _machines(found, "confirmed") if pending else "any of your machines"
+    if found["ended"]:
+        console.text(
+            shown(
+                f"{arguments.project} is no longer shared with {', '.join(map(_person, found['ended']))} from {where}"
+            )
+        )
+    for link in found.get("links", ()):
+        console.text(shown(f"ended the link {link['id']} to session {link['session'][:13]}"))
+    console.flush()
+
+
 def _list(console: Console) -> int:
-    found: Any = call(console.home, "share.list")
-    if console.as_json:
-        console.json(found)
-        return 0
-    rows = [(one["project"], _person(one), one["see"], one["state"], local_time(one["since"])) for one in found if one["see"] != "watch"]
-    links = [(one["id"], one["name"], one["session"][:13], one["project"], one["viewers"], local_time(one["expires_at"])) for one in found if one["see"] == "watch"]
+    return console.show(call(console.home, "share.list"), _print_shares)
+
+
+def _print_shares(console: Console, found: Any) -> None:
+    rows = [
+        (one["project"], _person(one), one["see"], one["state"], local_time(one["since"]))
+        for one in found
+        if one["see"] != "watch"
+    ]
+    links = [
+        (one["id"], one["name"], one["session"][:13], one["project"], one["viewers"], local_time(one["expires_at"]))
+        for one in found
+        if one["see"] == "watch"
+    ]
     if rows or not links:
         print_table(console, _HEADS, rows, empty="you share no project; for shared lessons, see: hivemesh hive preview")
     if rows and links:
@@ -129,8 +187,10 @@ def _list(console: Console) -> int:
     if links:
         print_table(console, _LINK_HEADS, links, empty="")
     if any(one["state"] == "suspended" for one in found):
-        console.note("suspended: this machine was restored from a backup. Link it to another machine of yours, or share the project again")
-    return 0
+        console.note(
+            "suspended: this machine was restored from a backup. Link it to another machine of yours, "
+            "or share the project again"
+        )
 
 
 def _person(share: Mapping[str, Any]) -> str:

@@ -19,8 +19,12 @@ FILES_SHOWN = 5
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query status`` and its arguments."""
     status = inner.add_parser("status", help="show the indexes, and what was left out and why")
-    status.add_argument("project", metavar="PROJECT", nargs="?", help="name the files that were left out of this project")
-    status.add_argument("--all", action="store_true", help=f"name every file that was left out, not {FILES_SHOWN} for each reason")
+    status.add_argument(
+        "project", metavar="PROJECT", nargs="?", help="name the files that were left out of this project"
+    )
+    status.add_argument(
+        "--all", action="store_true", help=f"name every file that was left out, not {FILES_SHOWN} for each reason"
+    )
     status.set_defaults(act=_status)
 
 
@@ -57,20 +61,28 @@ def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
     from node.cli.table import local_time
 
     project, exists = shown(row["project"]), os.path.isdir(row.get("repository", ""))
-    again = console.advice(f"hivemesh query index {shown(shlex.quote(row['repository'])) if exists else 'PATH'} --project {project}")
+    again = console.advice(
+        f"hivemesh query index {shown(shlex.quote(row['repository'])) if exists else 'PATH'} --project {project}"
+    )
     if "problem" in row:
         console.text(f"{project}: {shown(row['problem'])}")
         console.line(f"  repair:     {again}")
         return
-    of_files = "" if row["files_total"] is None else f" from {row['files_indexed']} of {counted(row['files_total'], 'file')}"
+    of_files = (
+        "" if row["files_total"] is None else f" from {row['files_indexed']} of {counted(row['files_total'], 'file')}"
+    )
     states = {False: "current", True: "stale: HEAD is another commit", None: "unknown: git cannot read the repository"}
-    state = (states[row["stale"]] if exists else "stale: the repository is gone") + ("; built by another version" if row["outdated"] else "")
+    state = (states[row["stale"]] if exists else "stale: the repository is gone") + (
+        "; built by another version" if row["outdated"] else ""
+    )
     console.line(f"{project}: {counted(row['spans'], 'quote')}{of_files} at {shown(row['commit'])[:12]}")
     console.line(f"  repository: {shown(row['repository'])}")
     console.line(f"  indexed:    {local_time(row['indexed_at'])}")
     console.text(f"  state:      {state}", indent=14)
     if row["follows"]:
-        console.text(f"  follows:    {branch_name(row['follows'])}, while it is checked out and the node runs", indent=14)
+        console.text(
+            f"  follows:    {branch_name(row['follows'])}, while it is checked out and the node runs", indent=14
+        )
     if row["stale"] or row["outdated"]:
         console.line(f"  update:     {again}")
     for warning in row["warnings"]:
@@ -84,7 +96,11 @@ def _show_left_out(console: Console, row: dict[str, Any], files_max: int | None)
     for counts, noun in ((row["skipped"], "file"), (row["spans_dropped"], "quote")):
         for reason, count in (counts or {}).items():
             console.text(f"  {counted(count, noun)} left out: {REASONS.get(reason, shown(reason))}", indent=6)
-            files = [one for one in row.get("left_out", ()) if one["reason"] == reason and ("spans" in one) == (noun == "quote")]
+            files = [
+                one
+                for one in row.get("left_out", ())
+                if one["reason"] == reason and ("spans" in one) == (noun == "quote")
+            ]
             for one in files[:files_max]:
                 lines = ",".join(map(str, one.get("lines", ())))
                 cause = f", {shown(one['cause'])}" if "cause" in one else ""

@@ -17,7 +17,12 @@ from node.cli.console import Console
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query stdio`` and its arguments."""
     stdio = inner.add_parser("stdio", help="answer an MCP client on this machine, without a token")
-    stdio.add_argument("project", metavar="PROJECT", nargs="?", help="name of an indexed project; default: that of the current repository")
+    stdio.add_argument(
+        "project",
+        metavar="PROJECT",
+        nargs="?",
+        help="name of an indexed project; default: that of the current repository",
+    )
     stdio.set_defaults(act=_stdio)
 
 
@@ -35,7 +40,10 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     if not os.path.isfile(index_path(index_dir, project)):
         console.warn(f"warning: {project} has no index yet; create it: hivemesh query index PATH --project {project}")
     if sys.stdin.isatty():
-        console.note(f"waiting for an MCP client; Ctrl-D ends. To add it to Claude Code: claude mcp add {project} -- hivemesh query stdio {project}")
+        console.note(
+            "waiting for an MCP client; Ctrl-D ends. To add it to Claude Code: "
+            f"claude mcp add {project} -- hivemesh query stdio {project}"
+        )
     with suppress(ConnectionError), open(protocol, "wb") as sink, ExitStack() as stack:
         opened = cache(lambda: stack.enter_context(closing(Indexes(index_dir, load_reranker(index_dir, console.warn)))))
 
@@ -48,7 +56,9 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _renew_stamp(index_dir: Path, project: str) -> None:
-    """Ask git for HEAD if it may have moved, so that ``stale`` is exact; the tool call reports an index that cannot be read."""
+    """Ask git for HEAD if it may have moved, so that ``stale`` is exact; the tool call reports an index that cannot be
+    read.
+    """
     from query.indexing.head import check_stale, read_meta
 
     with suppress(MeshError):
@@ -56,7 +66,9 @@ def _renew_stamp(index_dir: Path, project: str) -> None:
 
 
 def current_project(index_dir: Path) -> str:
-    """Name the project of the current directory's repository, which may have been indexed under another name than its own."""
+    """Name the project of the current directory's repository, which may have been indexed under another name than its
+    own.
+    """
     from query.indexing.git_source import locate, project_of
     from query.indexing.head import read_meta
     from query.indexing.project_files import indexed_projects

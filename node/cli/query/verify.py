@@ -24,9 +24,14 @@ FAILURES_SHOWN = 20
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query verify`` and its arguments."""
     verify = inner.add_parser("verify", help="check that citations match the commit that they name")
-    about = "an answer or citation as JSON, a file with it, - for stdin, or an indexed project; default: stdin, else all indexes"
+    about = (
+        "an answer or citation as JSON, a file with it, - for stdin, or an indexed project; default: "
+        "stdin, else all indexes"
+    )
     verify.add_argument("source", metavar="SOURCE", nargs="?", help=about)
-    verify.add_argument("--repo", metavar="PATH", help="a clone; default: the indexed repository, else the current directory")
+    verify.add_argument(
+        "--repo", metavar="PATH", help="a clone; default: the indexed repository, else the current directory"
+    )
     verify.set_defaults(act=_verify)
 
 
@@ -40,7 +45,9 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
     projects = indexed_projects(folder)
     checked = 0
     failed: list[tuple[Citation, str]] = []
-    for project, citations in itertools.groupby(_citations(arguments.source, folder, projects), lambda one: one.project):
+    for project, citations in itertools.groupby(
+        _citations(arguments.source, folder, projects), lambda one: one.project
+    ):
         clone = arguments.repo or (read_meta(folder, project).repository if project in projects else ".")
         try:
             git = find_repository(Path(clone))
@@ -51,12 +58,19 @@ def _verify(arguments: argparse.Namespace, console: Console) -> int:
             if problem:
                 failed.append((citation, problem))
     if console.as_json:
-        rows = [{"project": one.project, "path": one.path, "lines": one.lines, "problem": problem} for one, problem in failed]
+        rows = [
+            {"project": one.project, "path": one.path, "lines": one.lines, "problem": problem}
+            for one, problem in failed
+        ]
         console.json({"ok": not failed, "checked": checked, "failed": rows})
     else:
         for one, problem in failed[:FAILURES_SHOWN]:
             console.text(f"{shown(one.path)}:{one.lines[0]}-{one.lines[1]}: {PROBLEMS[problem]}", indent=2)
-        console.line(f"{len(failed)} of {counted(checked, 'citation')} failed" if failed else f"{counted(checked, 'citation')} verified")
+        console.line(
+            f"{len(failed)} of {counted(checked, 'citation')} failed"
+            if failed
+            else f"{counted(checked, 'citation')} verified"
+        )
     return 1 if failed else 0
 
 
@@ -83,5 +97,7 @@ def _citations(source: str | None, folder: Path, projects: list[str]) -> Iterabl
 
 
 def _has_input() -> bool:
-    """Return whether stdin is a pipe or file. An empty one counts, so that a failed download does not pass as verified."""
+    """Return whether stdin is a pipe or file. An empty one counts, so that a failed download does not pass
+    as verified.
+    """
     return not stat.S_ISCHR(os.fstat(0).st_mode)

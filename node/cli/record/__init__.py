@@ -1,1 +1,1 @@
-"""``record``, ``session export`` and ``skills``: sessions as films and documents, and the skills of other machines."""
+"""``record``, ``session export`` and ``skills``: sessions as animations and documents, and other machines' skills."""

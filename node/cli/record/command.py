@@ -1,4 +1,4 @@
-"""``record`` and ``session export``: a session of any of the user's machines as a film or a document."""
+"""``record`` and ``session export``: a session of any of the user's machines as an animation or a document."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.home.paths import Home
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown, size
+from node.cli.names.resolve import session_named
 from node.cli.record import document
-from node.cli.record.output import confirm_target, film_encoder, suffix_of, write_file
-from node.cli.record.reel import Part, film_of
+from node.cli.record.highlights import Part, animation_of
+from node.cli.record.output import animation_encoder, confirm_target, suffix_of, write_file
 from node.cli.since import parse_since_ms
-from node.home.paths import Home
 
 SILENCE_S = 60.0
 """Longest wait for the node's next event."""
@@ -45,32 +46,55 @@ def period_of(since: str | None, until: str | None) -> dict[str, int]:
 
 def _read(home: Home, session: str, period: Mapping[str, int], *, highlights: bool) -> tuple[Any, list[Part]]:
     events: list[Any] = []
-    facts = call(home, "session.conversation", {"session": session, "highlights": highlights, **period}, timeout_s=SILENCE_S, on_event=events.append)
+    facts = call(
+        home,
+        "session.conversation",
+        {"session": session, "highlights": highlights, **period},
+        timeout_s=SILENCE_S,
+        on_event=events.append,
+    )
     if parts := [event["part"] for event in events if event.get("kind") == "part"]:
         return facts, parts
-    raise Usage("this session has nothing to show in that time; choose a longer one" if period else "nothing was said in this session yet, or its transcript is gone")
+    raise Usage(
+        "this session has nothing to show in that time; choose a longer one"
+        if period
+        else "nothing was said in this session yet, or its transcript is gone"
+    )
 
 
 def record_session(home: Home, session: str, path: str, period: Mapping[str, int]) -> dict[str, Any]:
     """Write the highlights of a session to a file, and return the output of ``record --json``."""
-    encode_film = film_encoder(path)
+    encode_animation = animation_encoder(path)
     facts, highlights = _read(home, session, period, highlights=True)
-    film = film_of(highlights, document.title_of(facts))
-    written = {"session": facts["session"], "file": path, "format": suffix_of(path), "bytes": write_file(path, encode_film(film))}
-    return written | {"highlights": len(film.frames), "left_out": facts["left_out"], "length_s": film.length_ms / 1000}
+    animation = animation_of(highlights, document.title_of(facts))
+    written = {
+        "session": facts["session"],
+        "file": path,
+        "format": suffix_of(path),
+        "bytes": write_file(path, encode_animation(animation)),
+    }
+    return written | {
+        "highlights": len(animation.frames),
+        "left_out": facts["left_out"],
+        "length_s": animation.length_ms / 1000,
+    }
 
 
 def recorded_text(found: Mapping[str, Any]) -> str:
     """Describe a recording in one line."""
-    count = f"the last {found['highlights']} of {found['highlights'] + found['left_out']} highlights" if found["left_out"] else counted(found["highlights"], "highlight")
+    count = (
+        f"the last {found['highlights']} of {found['highlights'] + found['left_out']} highlights"
+        if found["left_out"]
+        else counted(found["highlights"], "highlight")
+    )
     return f"wrote {shown(found['file'])}: {count}, {age(found['length_s'])}, {size(found['bytes'])}B"
 
 
 def _record(arguments: argparse.Namespace, console: Console) -> int:
     period = period_of(arguments.since, arguments.until)
-    film_encoder(arguments.out)
+    animation_encoder(arguments.out)
     confirm_target(console, arguments.out)
-    found = record_session(console.home, arguments.id, arguments.out, period)
+    found = record_session(console.home, session_named(console, arguments.id), arguments.out, period)
     console.json(found) if console.as_json else console.text(recorded_text(found))
     _warn(console)
     return 0
@@ -84,14 +108,17 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the name of an export ends in .md or .html; for another name add --format md or --format html")
     if path:
         confirm_target(console, path)
-    facts, parts = _read(console.home, arguments.id, period, highlights=False)
+    facts, parts = _read(console.home, session_named(console, arguments.id), period, highlights=False)
     pieces = (document.html if form == "html" else document.markdown)(facts, parts)
     found = {"session": facts["session"], "file": path, "format": form, "parts": len(parts), "cut": facts["cut"]}
     found |= {"bytes": write_file(path, (piece.encode() for piece in pieces))} if path else {"text": "".join(pieces)}
     if console.as_json:
         console.json(found)
     elif path:
-        console.text(f"wrote {shown(path)}: {counted(sum(part['role'] == 'user' for part in parts), 'prompt')}, {size(found['bytes'])}B")
+        console.text(
+            f"wrote {shown(path)}: {counted(sum(part['role'] == 'user' for part in parts), 'prompt')}, "
+            f"{size(found['bytes'])}B"
+        )
     else:
         console.line(found["text"].rstrip("\n"))
     _warn(console, is_cut=facts["cut"])

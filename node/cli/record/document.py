@@ -10,7 +10,7 @@ from html import escape
 from typing import Any
 
 from node.cli.console import shown
-from node.cli.record.reel import SPACES, Part
+from node.cli.record.highlights import SPACES, Part
 
 CUT = "The conversation goes on; the rest is left out."
 _STYLE = """
@@ -22,7 +22,7 @@ h1{font-size:1.5rem;margin:0}h2,header p,footer{font-size:.85rem;color:var(--dim
 details{background:var(--box);border-radius:6px;margin:.4rem 0;padding:.3rem .7rem}
 summary,pre{font:13px/1.45 ui-monospace,Menlo,Consolas,monospace}summary{cursor:pointer}
 .failed summary,del{color:var(--red)}ins{color:light-dark(#1a7f37,#6bc46d)}ins,del{text-decoration:none}.result{color:var(--dim)}
-"""
+"""  # noqa: E501
 _POLICY = (
     f"default-src 'none'; style-src 'sha256-{b64encode(sha256(_STYLE.encode()).digest()).decode()}'; "
     "base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'"
@@ -58,13 +58,26 @@ def _call(part: Part) -> tuple[str, list[tuple[str, str]]]:
     """Return the first line of a tool call, and its blocks with their kinds."""
     subject = _printable(part["text"])
     line = subject.partition("\n")[0][:160]
-    others = "" if part["diff"] else "\n".join(f"{name}: {value}" for name, value in (part["input"] or {}).items() if value != part["text"])
-    blocks = ("text", "" if line == subject or part["diff"] else subject), ("text", others), ("diff", part["diff"]), ("result", part["result"])
-    return f"{shown(part['tool'])}: {line}{' …' * (line != subject)}", [(kind, _printable(text)) for kind, text in blocks if text]
+    others = (
+        ""
+        if part["diff"]
+        else "\n".join(f"{name}: {value}" for name, value in (part["input"] or {}).items() if value != part["text"])
+    )
+    blocks = (
+        ("text", "" if line == subject or part["diff"] else subject),
+        ("text", others),
+        ("diff", part["diff"]),
+        ("result", part["result"]),
+    )
+    return f"{shown(part['tool'])}: {line}{' …' * (line != subject)}", [
+        (kind, _printable(text)) for kind, text in blocks if text
+    ]
 
 
 def markdown(facts: Mapping[str, Any], parts: Iterable[Part]) -> Iterator[str]:
-    """Yield the document. Every text is code, which is the only place where no renderer makes links, pictures or mentions of it."""
+    """Yield the document. Every text is code, which is the only place where no renderer makes links, pictures or
+    mentions of it.
+    """
     yield f"# {_code(title_of(facts))}\n\n{_code(_about(facts))}\n\n"
     for heading, part in _headed(parts):
         yield f"## {heading}\n\n" if heading else ""
@@ -93,8 +106,10 @@ def html(facts: Mapping[str, Any], parts: Iterable[Part]) -> Iterator[str]:
     """Yield the page, whose policy lets it run and load nothing."""
     title = escape(title_of(facts))
     yield (
-        f'<!doctype html>\n<html><head><meta charset="utf-8"><meta http-equiv="Content-Security-Policy" content="{_POLICY}">\n'
-        f'<meta name="viewport" content="width=device-width,initial-scale=1"><title>{title}</title><style>{_STYLE}</style></head>\n'
+        '<!doctype html>\n<html><head><meta charset="utf-8"><meta http-equiv="Content-Security-Policy" '
+        f'content="{_POLICY}">\n'
+        f'<meta name="viewport" content="width=device-width,initial-scale=1"><title>{title}</title><style>{_STYLE}</'
+        "style></head>\n"
         f"<body><header><h1>{title}</h1><p>{escape(_about(facts))}</p></header>\n"
     )
     for heading, part in _headed(parts):
@@ -104,8 +119,14 @@ def html(facts: Mapping[str, Any], parts: Iterable[Part]) -> Iterator[str]:
             yield f'<div class="{kind}" dir="auto">{escape(_printable(part["text"]))}</div>\n'
         else:
             line, blocks = _call(part)
-            start = '<details class="failed" open><summary>failed: ' if part["ok"] is False else f"<details{' open' * bool(part['diff'])}><summary>"
-            body = "".join(f'<pre class="{kind}">{_diff(text) if kind == "diff" else escape(text)}</pre>' for kind, text in blocks)
+            start = (
+                '<details class="failed" open><summary>failed: '
+                if part["ok"] is False
+                else f"<details{' open' * bool(part['diff'])}><summary>"
+            )
+            body = "".join(
+                f'<pre class="{kind}">{_diff(text) if kind == "diff" else escape(text)}</pre>' for kind, text in blocks
+            )
             yield f"{start}{escape(line)}</summary>{body}</details>\n"
     yield f"<footer>{f'{CUT} ' * facts['cut']}{_FOOT}</footer></body></html>\n"
 

@@ -1,4 +1,4 @@
-"""Chooses a film's format by the name of its file, and writes files whole or not at all."""
+"""Chooses an animation's format by the name of its file, and writes files whole or not at all."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ import os
 import re
 import stat
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
 from importlib.util import find_spec
 from itertools import count
 
 from mesh.base.errors import Refused, Usage
+from node.base.system.disk import replace_file
 from node.cli.console import Console
-from node.cli.record.film import Film
+from node.cli.record.frames import Animation
 
-FILM_FORMATS = ("cast", "svg", "gif")
+ANIMATION_FORMATS = ("cast", "svg", "gif")
 
 
 def suffix_of(path: str) -> str:
@@ -23,20 +23,23 @@ def suffix_of(path: str) -> str:
     return os.path.splitext(path)[1][1:].lower()
 
 
-def film_encoder(path: str) -> Callable[[Film], Iterator[bytes]]:
-    """Return the function that encodes a film for a file; ``Usage`` if the name or the installation allows none."""
-    if (form := suffix_of(path)) not in FILM_FORMATS:
+def animation_encoder(path: str) -> Callable[[Animation], Iterator[bytes]]:
+    """Return the encoder for a file's format; ``Usage`` if the name or the installation allows none."""
+    if (form := suffix_of(path)) not in ANIMATION_FORMATS:
         raise Usage("the name of a recording ends in .gif, .svg or .cast")
     module = importlib.import_module(f"node.cli.record.{form}")
     if form == "gif":
         module.find_fonts()
-    encoder: Callable[[Film], Iterator[bytes]] = module.encode_film
+    encoder: Callable[[Animation], Iterator[bytes]] = module.encode_animation
     return encoder
 
 
 def free_name(folder: str, title: str) -> str:
     """Suggest the name of a new recording: a GIF if the extra is installed, else an SVG."""
-    stem, form = "-".join(re.findall("[a-z0-9]+", title.lower()))[:40] or "session", "gif" if find_spec("PIL") else "svg"
+    stem, form = (
+        "-".join(re.findall("[a-z0-9]+", title.lower()))[:40] or "session",
+        "gif" if find_spec("PIL") else "svg",
+    )
     names = (f"{stem}{f'-{number}' * (number > 1)}.{form}" for number in count(1))
     return next(name for name in names if not os.path.lexists(os.path.join(folder, name)))
 
@@ -64,17 +67,8 @@ def confirm_target(console: Console, path: str) -> None:
 
 
 def write_file(path: str, pieces: Iterable[bytes]) -> int:
-    """Write a file under another name and rename it, and return its size; a new one is as private as a transcript."""
-    temporary = os.path.join(os.path.dirname(path), f".hivemesh-{os.urandom(6).hex()}.tmp")
+    """Write a file atomically and return its size; a new one is as private as a transcript."""
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            with suppress(FileNotFoundError):
-                os.fchmod(file.fileno(), os.stat(path).st_mode & 0o777)
-            size = sum(map(file.write, pieces))
-        os.replace(temporary, path)
+        return replace_file(path, pieces, durable=False, mode=None)
     except OSError as error:
         raise Usage(f"{path} cannot be written: {error.strerror}") from None
-    finally:
-        with suppress(OSError):
-            os.unlink(temporary)
-    return size

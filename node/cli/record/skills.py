@@ -22,27 +22,37 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``skills``."""
     parser.set_defaults(act=_list)
     inner = parser.add_subparsers(metavar="list|show|install")
-    inner.add_parser("list", help="list what your other machines have, and prompts that you repeat").set_defaults(act=_list)
+    inner.add_parser("list", help="list what your other machines have, and prompts that you repeat").set_defaults(
+        act=_list
+    )
     show = inner.add_parser("show", help="print all files of one")
     install = inner.add_parser("install", help="print all files of one, ask, and install it")
     for one, act in ((show, _show), (install, _install)):
         one.add_argument("name", metavar="NAME", help="its name in the list")
         one.add_argument("--from", dest="source", metavar="NODE", help="take it from this machine")
         one.set_defaults(act=act)
-    install.add_argument("--digest", metavar="DIGEST", help="do not ask: install it if it is what `skills show` printed with this digest")
+    install.add_argument(
+        "--digest", metavar="DIGEST", help="do not ask: install it if it is what `skills show` printed with this digest"
+    )
 
 
 def _list(_: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "skills.list", timeout_s=SLOW_S)
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(call(console.home, "skills.list", timeout_s=SLOW_S), _print_skills)
+
+
+def _print_skills(console: Console, found: Any) -> None:
     groups: dict[tuple[str, str], list[Any]] = {}
     for row in found["skills"]:
-        groups.setdefault((shown(row["name"]), shown(f"stays there: {row['withheld']}" if row["withheld"] else row["about"])), []).append(row)
+        groups.setdefault(
+            (shown(row["name"]), shown(f"stays there: {row['withheld']}" if row["withheld"] else row["about"])), []
+        ).append(row)
     width = min(40, max((width_of(name) for name, _ in groups), default=0))
     for (name, about), rows in groups.items():
-        source = f"typed {rows[0]['typed']} times" if rows[0]["typed"] else "on " + shown(", ".join(row["from"] for row in rows))
+        source = (
+            f"typed {rows[0]['typed']} times"
+            if rows[0]["typed"]
+            else "on " + shown(", ".join(row["from"] for row in rows))
+        )
         console.text(f"{name:<{width}}  {source}")
         console.text("  " + cut(about, 150), indent=2)
     console.flush()
@@ -53,7 +63,6 @@ def _list(_: argparse.Namespace, console: Console) -> int:
         console.note("to read one and install it: hivemesh skills install NAME")
     elif not found["unheard"]:
         console.note("no other machine has a skill or command that this one lacks, and no prompt was typed five times")
-    return 0
 
 
 def _fetch(arguments: argparse.Namespace, console: Console) -> Any:
@@ -67,7 +76,10 @@ def _fetch(arguments: argparse.Namespace, console: Console) -> Any:
             console.line(f"| {escaped_exactly(line.removesuffix(chr(13)).expandtabs(4))}")
     console.line()
     source = f"from {shown(found['from'])}" if found["from"] else "made of a prompt that you repeat"
-    console.text(f"{found['name']}, {source}: {counted(len(found['files']), 'file')}, {counted(sum(len(file['text'].splitlines()) for file in found['files']), 'line')}")
+    console.text(
+        f"{found['name']}, {source}: {counted(len(found['files']), 'file')}, "
+        f"{counted(sum(len(file['text'].splitlines()) for file in found['files']), 'line')}"
+    )
     for file in found["files"]:
         for caution in file["cautions"]:
             console.text(f"Caution: {shown(file['path'].rpartition('/')[2])} {caution}.")
@@ -76,12 +88,24 @@ def _fetch(arguments: argparse.Namespace, console: Console) -> Any:
 
 
 def _exact_command(arguments: argparse.Namespace, found: Any) -> str:
-    return shlex.join(["hivemesh", "skills", "install", found["name"], *["--from", arguments.source or ""] * bool(arguments.source), "--digest", found["digest"]])
+    return shlex.join(
+        [
+            "hivemesh",
+            "skills",
+            "install",
+            found["name"],
+            *["--from", arguments.source or ""] * bool(arguments.source),
+            "--digest",
+            found["digest"],
+        ]
+    )
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     found = _fetch(arguments, console)
-    console.json(found) if console.as_json else console.note(f"to install exactly this: {_exact_command(arguments, found)}")
+    console.json(found) if console.as_json else console.note(
+        f"to install exactly this: {_exact_command(arguments, found)}"
+    )
     return 0
 
 
@@ -90,10 +114,21 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
     if digest is None:
         seen = _fetch(arguments, console)
         if console.yes or not console.may_ask():
-            raise Refused("nothing is installed unread: answer on a terminal without --yes, or give the digest", reason="needs_yes", hint=_exact_command(arguments, seen))
+            raise Refused(
+                "nothing is installed unread: answer on a terminal without --yes, or give the digest",
+                reason="needs_yes",
+                hint=_exact_command(arguments, seen),
+            )
         if not console.ask("Install it? Claude Code will follow these instructions."):
             raise Refused("nothing was installed", reason="declined")
         digest = seen["digest"]
-    found: Any = call(console.home, "skills.install", {"name": arguments.name, "from": arguments.source, "digest": digest}, timeout_s=SLOW_S)
-    console.json(found) if console.as_json else console.text(f"installed {found['name']}: {counted(len(found['files']), 'file')}")
+    found: Any = call(
+        console.home,
+        "skills.install",
+        {"name": arguments.name, "from": arguments.source, "digest": digest},
+        timeout_s=SLOW_S,
+    )
+    console.json(found) if console.as_json else console.text(
+        f"installed {found['name']}: {counted(len(found['files']), 'file')}"
+    )
     return 0

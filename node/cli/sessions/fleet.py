@@ -30,14 +30,32 @@ ENDED_PUBLISHED_MAX = 50
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``fleet``."""
     parser.add_argument("--watch", action="store_true", help="keep running and show changes")
-    parser.add_argument("--all", action="store_true", help="include all ended sessions, not only those since you last looked")
-    parser.add_argument("--status", metavar="S", choices=STATUSES, help=f"only sessions with this status: {', '.join(STATUSES)}")
+    parser.add_argument(
+        "--all", action="store_true", help="include all ended sessions, not only those since you last looked"
+    )
+    parser.add_argument(
+        "--status",
+        metavar="S",
+        type=str.lower,
+        choices=STATUSES,
+        help=f"only sessions with this status: {', '.join(STATUSES)}",
+    )
     parser.add_argument("--node", metavar="NODE", help="only sessions on this machine")
     parser.add_argument("--project", metavar="P", help="only sessions of this project")
-    parser.add_argument("--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words")
-    parser.add_argument("--focus", metavar="F", choices=FOCUSES, help=f"only sessions that stand out: {', '.join(FOCUSES)}")
+    parser.add_argument(
+        "--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words"
+    )
+    parser.add_argument(
+        "--focus",
+        metavar="F",
+        type=str.lower,
+        choices=FOCUSES,
+        help=f"only sessions that stand out: {', '.join(FOCUSES)}",
+    )
     parser.add_argument("--tree", action="store_true", help="group by project and machine, with all sub-agents")
-    parser.add_argument("--format", metavar="TEMPLATE", help='print one line for each session, such as "{project}: {status}"')
+    parser.add_argument(
+        "--format", metavar="TEMPLATE", help='print one line for each session, such as "{project}: {status}"'
+    )
     parser.set_defaults(act=_fleet)
 
 
@@ -46,7 +64,9 @@ def _fleet(arguments: argparse.Namespace, console: Console) -> int:
     args |= {key: value for key in FILTERS if (value := getattr(arguments, key)) is not None}
     if arguments.format is not None:
         if console.as_json or arguments.tree:
-            raise Usage(f"--format does not go with {'--tree' if arguments.tree else '--json'}", hint="leave out one of them")
+            raise Usage(
+                f"--format does not go with {'--tree' if arguments.tree else '--json'}", hint="leave out one of them"
+            )
         formatted(arguments.format, {})
         (_watch_formatted if arguments.watch else _print_formatted)(console, args, arguments.format)
         return 0
@@ -80,7 +100,9 @@ def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = Fal
     elif console.on_terminal:
         console.line("\n".join([*_screen(console, found, tree=tree), "", totals_line(found)]))
     else:
-        console.line("\n".join(tree_lines(found, columns=None, colour=False) if tree else pipe_lines(found, time.time())))
+        console.line(
+            "\n".join(tree_lines(found, columns=None, colour=False) if tree else pipe_lines(found, time.time()))
+        )
     for name in _cut(found):
         console.note(f"{shown(name)} may have more ended sessions; they are listed there: hivemesh fleet --all")
     _record_look(console, args)
@@ -96,7 +118,9 @@ def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
 
 
 def _record_look(console: Console, args: Mapping[str, object]) -> None:
-    """Tell the node that a person has seen all sessions. It refuses this to agents; after any error the next table only shows more."""
+    """Tell the node that a person has seen all sessions. It refuses this to agents; after any error the next table only
+    shows more.
+    """
     if console.on_terminal and args.keys().isdisjoint(FILTERS):
         console.flush()
         with suppress(MeshError):
@@ -106,11 +130,15 @@ def _record_look(console: Console, args: Mapping[str, object]) -> None:
 def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> list[str]:
     if tree:
         return tree_lines(found, columns=console.columns or 80, colour=console.coloured)
-    return screen_lines(found, answer_hints(console, found), time.time(), columns=console.columns or 80, colour=console.coloured)
+    return screen_lines(
+        found, answer_hints(console, found), time.time(), columns=console.columns or 80, colour=console.coloured
+    )
 
 
 def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow], *, tree: bool) -> None:
-    """Print as much of the table as fits on the screen, so that its top, with the sessions that need the user, stays."""
+    """Print as much of the table as fits on the screen, so that its top, with the sessions that need the
+    user, stays.
+    """
     if not found:
         console.note(empty_note(console, "sessions", _no_sessions(args)))
         return
@@ -122,23 +150,38 @@ def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow], *
 
 def answer_hints(console: Console, found: list[FleetRow]) -> dict[str, str]:
     """Return the way to answer each session that needs the user, by its id."""
-    waiting = [row for row in found if row["status"] == "needs_you" and row["session"] and not row["stale"] and "shared_by" not in row]
+    waiting = [
+        row
+        for row in found
+        if row["status"] == "needs_you" and row["session"] and not row["stale"] and "shared_by" not in row
+    ]
     inbox: Any = call(console.home, "inbox") if waiting else []
     return {row["session"]: console.advice(shown(_answer_hint(row, inbox))) for row in waiting}
 
 
 def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
     """Name ``allow`` only where the row shows all that it would allow."""
-    items = [item for item in inbox if item["node"] == row["node"] and row["session"] in (item["session"], item["task"])]
+    items = [
+        item for item in inbox if item["node"] == row["node"] and row["session"] in (item["session"], item["task"])
+    ]
     items = [item for item in items if item["kind"] in ("permission", "question")]
     if not items:
-        return f"to answer it: hivemesh attach {row['terminal'][:8]}" if row.get("terminal") else f"answer it in its terminal on {row['name']}"
+        return (
+            f"to answer it: hivemesh attach {row['terminal'][:8]}"
+            if row.get("terminal")
+            else f"answer it in its terminal on {row['name']}"
+        )
     item = items[0]
     if len(items) > 1 or not item.get("how"):
         return "to read and answer it: hivemesh inbox"
     if item["mode"] not in ("dialog", "pass"):
         return str(item["how"])
-    if item["can_answer"] and item["form"] == "command" and item["command"] in (row["waiting_for"] or "") and not item["why"]:
+    if (
+        item["can_answer"]
+        and item["form"] == "command"
+        and item["command"] in (row["waiting_for"] or "")
+        and not item["why"]
+    ):
         return f"in {item['cwd']}: {item['how']}" if item["cwd"] else str(item["how"])
     return f"to read and answer it: hivemesh inbox {item['id'][:12]}"
 
@@ -165,7 +208,11 @@ def _watch_formatted(console: Console, args: Mapping[str, object], template: str
 
 def _cut(found: list[FleetRow]) -> list[str]:
     """Return the machines of which only the newest ended sessions are known here."""
-    ended = [machine(row) for row in found if row["status"] == "ended" and "shared_by" not in row and row.get("session", "") is not None]
+    ended = [
+        machine(row)
+        for row in found
+        if row["status"] == "ended" and "shared_by" not in row and row.get("session", "") is not None
+    ]
     return sorted({name for name in ended if ended.count(name) == ENDED_PUBLISHED_MAX})
 
 

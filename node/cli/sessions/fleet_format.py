@@ -12,10 +12,32 @@ from node.cli.sessions.git_text import git_marks
 
 NUMBERS = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s", "attached")
 FIELDS = (
-    "node", "name", "session", "agent", "project", "title", "cwd", "branch", "model", "status", "status_source", "since",
-    "waiting_for", "doing", "last_words", "last_active", "health", "task", "stale", "shared_by", "terminal", "terminal_name", "parent", "git",
+    "node",
+    "name",
+    "session",
+    "agent",
+    "project",
+    "title",
+    "cwd",
+    "branch",
+    "model",
+    "status",
+    "status_source",
+    "since",
+    "waiting_for",
+    "doing",
+    "last_words",
+    "last_active",
+    "health",
+    "task",
+    "stale",
+    "shared_by",
+    "terminal",
+    "terminal_name",
+    "parent",
+    "git",
     *NUMBERS,
-)  # fmt: skip
+)
 
 _LITERALS = {"{{": "{", "}}": "}", "\\t": "\t", "\\n": "\n", "\\\\": "\\"}
 _TOKEN = re.compile(r"\{\{|\}\}|\\[tn\\]|\{([^{}:]*)(?::([^{}]*))?\}|[{}]")
@@ -38,7 +60,10 @@ def _field(name: str | None, spec: str, row: Mapping[str, Any]) -> str:
         raise Usage(f"--format has no field {name[:40]!r}", hint=f"the fields are {', '.join(FIELDS)}")
     found = _SPEC.fullmatch(spec)
     if found is None or (found[3] and name not in NUMBERS):
-        raise Usage(f"--format cannot show {name} as {spec[:40]!r}", hint="for example: {project:<12} {session:.8} {cost_usd:>6.2f}")
+        raise Usage(
+            f"--format cannot show {name} as {spec[:40]!r}",
+            hint="for example: {project:<12} {session:.8} {cost_usd:>6.2f}",
+        )
     width, precision, _ = found.groups()
     value = _plain(name, row.get(name))
     if value in (None, ""):

@@ -1,4 +1,5 @@
-"""The table of ``fleet``: on a terminal a row for each session or terminal with details below it, in a pipe one line for each.
+"""The table of ``fleet``: on a terminal a row for each session or terminal with details below it, in a pipe one line
+for each.
 
 Fields that an older node does not send are read with ``get``. A terminal in which no agent runs has no ``session``.
 """
@@ -29,10 +30,35 @@ OPEN = "open"
 """Shown for the status ``unknown`` of a terminal in which no agent runs."""
 
 _SCREEN = (
-    Column("STATUS"), Column("ACTIVE", 1), Column("MACHINE", 0, 14), Column("PROJECT", 0, 10), Column("SESSION"), Column("TITLE", 2, 16),
-    Column("AGENT", 3), Column("BRANCH", 6, 16), Column("GIT", 7), Column("MODEL", 9), Column("CONTEXT", 5), Column("TOKENS", 8), Column("COST", 4),
-)  # fmt: skip
-_PIPE = ("STATUS", "MACHINE", "PROJECT", "AGENT", "SESSION", "BRANCH", "MODEL", "TOKENS", "COST", "SEEN", "ACTIVE", "TITLE", "")
+    Column("STATUS"),
+    Column("ACTIVE", 1),
+    Column("MACHINE", 0, 14),
+    Column("PROJECT", 0, 10),
+    Column("SESSION"),
+    Column("TITLE", 2, 16),
+    Column("AGENT", 3),
+    Column("BRANCH", 6, 16),
+    Column("GIT", 7),
+    Column("MODEL", 9),
+    Column("CONTEXT", 5),
+    Column("TOKENS", 8),
+    Column("COST", 4),
+)
+_PIPE = (
+    "STATUS",
+    "MACHINE",
+    "PROJECT",
+    "AGENT",
+    "SESSION",
+    "BRANCH",
+    "MODEL",
+    "TOKENS",
+    "COST",
+    "SEEN",
+    "ACTIVE",
+    "TITLE",
+    "",
+)
 _INDENT = "    "
 _DIM, _BOLD, _RED = "2", "1", "31"
 
@@ -42,11 +68,17 @@ FleetRow = Mapping[str, Any]
 def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
     """Format the sessions with one uncut line for each."""
     ids = _ids(rows)
-    cells = (_cells(row, _short(row, ids), now_s) | {"TITLE": _with_role(row, row.get("title")), "": (_notes(row) + _flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
+    cells = (
+        _cells(row, _short(row, ids), now_s)
+        | {"TITLE": _with_role(row, row.get("title")), "": (_notes(row) + _flags(row) + _news(row, now_s)).strip()}
+        for row in in_order(rows)
+    )
     return table_lines(_PIPE, [[found[head] for head in _PIPE] for found in cells])
 
 
-def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool) -> list[str]:
+def screen_lines(
+    rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool
+) -> list[str]:
     """Format the sessions for a terminal.
 
     Args:
@@ -58,13 +90,19 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
     """
     rows = in_order(rows)
     # Titles get their room before the less important columns do.
-    heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head for head in _SCREEN]
+    heads = [
+        head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head
+        for head in _SCREEN
+    ]
     cells = [
-        _cells(row, address, now_s) | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
+        _cells(row, address, now_s)
+        | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
         | ({"BRANCH": git_branch(row["git"])} if row.get("git") else {})
         for row, address in zip(rows, addresses(rows), strict=True)
     ]
-    head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)
+    head, *table = table_lines(
+        heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour
+    )
     lines, has_git = [painted(head, _DIM, colour)], {"BRANCH", "GIT"} <= set(head.split())
     for at, (row, line) in enumerate(zip(rows, table, strict=True)):
         if "shared_by" in row:
@@ -82,11 +120,15 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
 def totals_line(rows: Sequence[FleetRow]) -> str:
     """Count the user's sessions by status, and those of other people together."""
     counts = Counter("shared" if "shared_by" in row else status_of(row) for row in rows)
-    return ", ".join(f"{counts[status]} {status}" for status in (*STATUSES[:-1], OPEN, STATUSES[-1], "shared") if counts[status])
+    return ", ".join(
+        f"{counts[status]} {status}" for status in (*STATUSES[:-1], OPEN, STATUSES[-1], "shared") if counts[status]
+    )
 
 
 def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
-    """Sort by person and status, then who has needed the user longest, or the newest first; activity does not move a row."""
+    """Sort by person and status, then who has needed the user longest, or the newest first; activity does not move a
+    row.
+    """
 
     def place(row: FleetRow) -> tuple[str, int, bool, float]:
         since_s = _seconds(row.get("since")) or 0
@@ -97,14 +139,18 @@ def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
 
 
 def short_id(session: str, ids: set[str]) -> str:
-    """Return the first characters of a session's id, as many as tell it from the others; Codex's ids start with the time."""
+    """Return the first characters of a session's id, as many as tell it from the others; Codex's ids start with the
+    time.
+    """
     alike = [other for other in ids if other.startswith(session[:8]) and other != session]
     starts = (session[:length] for length in range(8, len(session)))
     return next((start for start in starts if not any(other.startswith(start) for other in alike)), session)
 
 
 def addresses(rows: Sequence[FleetRow]) -> list[str]:
-    """Return for each row the ID that commands take: its terminal's name, with the machine if several have it, or a short id."""
+    """Return for each row the ID that commands take: its terminal's name, with the machine if several have it, or a
+    short id.
+    """
     ids = _ids(rows)
     holders = {(row["terminal"], row["terminal_name"].casefold()) for row in rows if row.get("terminal_name")}
     counts = Counter(name for _, name in holders)
@@ -119,11 +165,15 @@ def addresses(rows: Sequence[FleetRow]) -> list[str]:
 
 def status_of(row: FleetRow) -> str:
     """Return the status that people are shown."""
-    return OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
+    return (
+        OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
+    )
 
 
 def title_of(row: FleetRow, address: str) -> str:
-    """Return a session's title, or the folder of a terminal without one, after its role and the terminal's name unless the address has that."""
+    """Return a session's title, or the folder of a terminal without one, after its role and the terminal's name unless
+    the address has that.
+    """
     name = row.get("terminal_name")
     title = row.get("title") or (_folder_end(row.get("cwd") or "") if row["session"] is None else None)
     named = ": ".join(part for part in (name if name != address.rpartition(":")[2] else None, title) if part)
@@ -234,7 +284,9 @@ def _running_subagents(row: FleetRow) -> list[str]:
     for subagent in reversed(row.get("subagents") or ()):
         if subagent["status"] != "ended" or any(child["parent"] == subagent["id"] for child in wanted):
             wanted.insert(0, subagent)
-    more = len(wanted[SUBAGENTS_MAX:]) + (row["subagents_omitted"] if wanted and len(wanted) == len(row["subagents"]) else 0)
+    more = len(wanted[SUBAGENTS_MAX:]) + (
+        row["subagents_omitted"] if wanted and len(wanted) == len(row["subagents"]) else 0
+    )
     return [*map(subagent_line, wanted[:SUBAGENTS_MAX]), *([f"└ {counted(more, 'more sub-agent')}"] if more else [])]
 
 

@@ -22,15 +22,21 @@ class _Entry:
 
 
 def tree_lines(rows: Sequence[FleetRow], *, columns: int | None, colour: bool) -> list[str]:
-    """Draw the rows; the project and the machine with the most urgent session come first. Without ``columns`` nothing is cut."""
+    """Draw the rows; the project and the machine with the most urgent session come first. Without ``columns`` nothing
+    is cut.
+    """
     rows = in_order(rows)
     entries = [_entry(row, address) for row, address in zip(rows, addresses(rows), strict=True)]
     projects: dict[str, dict[str, _Entry]] = {}
     for row, entry, parent in zip(rows, entries, _parents(rows), strict=True):
         if parent is None:
-            project = (row["project"] or "(no project)") + (f", shared by {row['shared_by']}" if "shared_by" in row else "")
+            project = (row["project"] or "(no project)") + (
+                f", shared by {row['shared_by']}" if "shared_by" in row else ""
+            )
             stale = " (stale)" if row["stale"] else ""
-            projects.setdefault(project, {}).setdefault(row["node"], _Entry(machine(row) + stale)).children.append(entry)
+            projects.setdefault(project, {}).setdefault(row["node"], _Entry(machine(row) + stale)).children.append(
+                entry
+            )
         else:
             entry.text = entry.text if rows[parent]["node"] == row["node"] else f"on {machine(row)}: {entry.text}"
             entries[parent].children.append(entry)
@@ -46,7 +52,12 @@ def tree_lines(rows: Sequence[FleetRow], *, columns: int | None, colour: bool) -
 
 def _parents(rows: Sequence[FleetRow]) -> list[int | None]:
     """Return for each row the place of the listed row that started it; a circle is broken."""
-    places = {row[key]: at for at, row in enumerate(rows) for key in ("terminal", "task", "session") if row.get(key) and "shared_by" not in row}
+    places = {
+        row[key]: at
+        for at, row in enumerate(rows)
+        for key in ("terminal", "task", "session")
+        if row.get(key) and "shared_by" not in row
+    }
     parents: list[int | None] = [None] * len(rows)
     for at, row in enumerate(rows):
         parent = above = places.get(row.get("parent"))

@@ -6,9 +6,12 @@ from collections.abc import Mapping
 from typing import Any
 
 COUNTS = (
-    ("ahead", "↑", "ahead"), ("behind", "↓", "behind"), ("changed", "~", "changed"), ("untracked", "?", "untracked"),
+    ("ahead", "↑", "ahead"),
+    ("behind", "↓", "behind"),
+    ("changed", "~", "changed"),
+    ("untracked", "?", "untracked"),
     ("conflicts", "!", "in conflict"),
-)  # fmt: skip
+)
 """Field, mark and words of each number."""
 
 

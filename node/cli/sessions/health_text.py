@@ -7,7 +7,9 @@ from typing import Any
 
 
 def health_fields(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the heading and the text of each line: the words and the score, then each of its parts with its evidence."""
+    """Yield the heading and the text of each line: the words and the score, then each of its parts with its
+    evidence.
+    """
     words, findings = ", ".join(row["health"]), row.get("findings") or ()
     score = f"score {min(100, sum(one['score'] for one in findings))} of 100 (0 is best)" if findings else ""
     yield "health" if words or not findings else "hint", "; ".join(part for part in (words, score) if part)

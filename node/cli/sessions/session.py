@@ -1,4 +1,6 @@
-"""``session show``, ``context`` and ``export``: one agent session with its last turns, what it is told, and all of it as a document."""
+"""``session show``, ``context`` and ``export``: one agent session with its last turns, what it is told, and all of it
+as a document.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +12,7 @@ from typing import Any
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
+from node.cli.names.resolve import session_named
 from node.cli.sessions.fleet import answer_hints
 from node.cli.sessions.fleet_table import status_of, subagent_line, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
@@ -26,7 +29,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(metavar="show|context|export", required=True)
     show = inner.add_parser("show", help="show one session with its latest prompts and replies")
     show.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
-    show.add_argument("--turns", action="store_true", help="show the conversation, with diffs and results of tool calls; -v unfolds them")
+    show.add_argument(
+        "--turns",
+        action="store_true",
+        help="show the conversation, with diffs and results of tool calls; -v unfolds them",
+    )
     show.add_argument("--subagent", metavar="ID", help="show the conversation of this sub-agent of the session")
     show.set_defaults(act=_show)
     context = inner.add_parser("context", help="show its start context, pauses, claims and unread mail")
@@ -34,7 +41,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     context.set_defaults(act=_context)
     export = inner.add_parser("export", help="write its whole conversation as Markdown or HTML, without secrets")
     export.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
-    export.add_argument("out", metavar="OUT", nargs="?", help="file to write, ending in .md or .html; default: Markdown on stdout")
+    export.add_argument(
+        "out", metavar="OUT", nargs="?", help="file to write, ending in .md or .html; default: Markdown on stdout"
+    )
     export.add_argument("--format", choices=("md", "html"), help="the format, whatever the file is called")
     export.add_argument("--since", metavar="AGE|TIME", help="begin there, such as 1h or 2027-01-31T08:00")
     export.add_argument("--until", metavar="AGE|TIME", help="end there")
@@ -48,26 +57,35 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _context(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "session.context", {"session": arguments.id})
-    if console.as_json:
-        console.json(found)
-        return 0
-    fields = [("session", f"{found['session']} on {found['name']}"), ("project", found["project"]), ("role", found["role"])]
+    named = session_named(console, arguments.id)
+    return console.show(call(console.home, "session.context", {"session": named}), _print_context)
+
+
+def _print_context(console: Console, found: Any) -> None:
+    fields = [
+        ("session", f"{found['session']} on {found['name']}"),
+        ("project", found["project"]),
+        ("role", found["role"]),
+    ]
     fields += [("stopped" if one["stop"] else "paused", one["reason"]) for one in found["pauses"]]
     fields += [("claim", f"{', '.join(one.get('paths', ()))} ({one.get('mode')})") for one in found["claims"]]
     fields += [("unread", f"{one.get('kind')} {one.get('message')}") for one in found["mail"]]
     for head, text in fields:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)
-    console.line("\n" + "\n".join(map(shown, found["text"].split("\n"))) if found["text"] else "\nit starts with no lessons and no hand-over")
-    return 0
+    console.line(
+        "\n" + "\n".join(map(shown, found["text"].split("\n")))
+        if found["text"]
+        else "\nit starts with no lessons and no hand-over"
+    )
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
+    named = session_named(console, arguments.id)
     if arguments.turns or arguments.subagent:
-        _print_turns(console, {"session": arguments.id, "subagent": arguments.subagent})
+        _print_turns(console, {"session": named, "subagent": arguments.subagent})
         return 0
-    found: Any = call(console.home, "session.show", {"session": arguments.id})
+    found: Any = call(console.home, "session.show", {"session": named})
     if console.as_json:
         if "recent" not in found:
             found["recent"] = None
@@ -76,7 +94,10 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found)
         return 0
     state = found["state"] or {}
-    for head, text in [*_fields(found), ("to do", answer_hints(console, [state] if state else []).get(found["session"]))]:
+    for head, text in [
+        *_fields(found),
+        ("to do", answer_hints(console, [state] if state else []).get(found["session"])),
+    ]:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)
     if "shared_by" in state or found["session"] is None:
@@ -88,9 +109,14 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     except NodeError as fault:
         if state.get("last_words"):
             console.text(f"last said  {shown(state['last_words'])}", indent=11)
-        console.note(f"its prompts and replies are not shown: {shown(fault.message)}" + (f"; {shown(fault.hint)}" if fault.hint else ""))
+        console.note(
+            f"its prompts and replies are not shown: {shown(fault.message)}"
+            + (f"; {shown(fault.hint)}" if fault.hint else "")
+        )
         if "recent" not in found and not state["task"]:
-            console.note(f"to see them on {shown(state['name'])}, type there: hivemesh session show {shown(found['session'])}")
+            console.note(
+                f"to see them on {shown(state['name'])}, type there: hivemesh session show {shown(found['session'])}"
+            )
     return 0
 
 
@@ -99,7 +125,9 @@ def _print_turns(console: Console, args: Mapping[str, object]) -> None:
     if console.as_json:
         console.json(turns)
     elif turns:
-        lines = turn_lines(turns, brief="count" in args, unfolded=console.verbose, columns=console.columns, colour=console.coloured)
+        lines = turn_lines(
+            turns, brief="count" in args, unfolded=console.verbose, columns=console.columns, colour=console.coloured
+        )
         console.line("\n".join(lines))
     else:
         console.note("no turns: nothing was said yet, or its transcript is gone")
@@ -111,7 +139,11 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     git = state.get("git")
     yield "session", found["session"]
     if state.get("terminal"):
-        yield "terminal", f"{state['terminal_name']} [{state['terminal']}]" + (f", {state['attached']} attached" if state.get("attached") else "")
+        yield (
+            "terminal",
+            f"{state['terminal_name']} [{state['terminal']}]"
+            + (f", {state['attached']} attached" if state.get("attached") else ""),
+        )
     yield "title", state.get("title")
     yield "role", state.get("role")
     if state.get("node"):
@@ -119,11 +151,18 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     if "shared_by" in state:
         yield "shared by", f"{state['shared_by']}, at the level {state['see']}; the conversation is never shared"
     yield "agent", ", ".join(str(part) for part in (found["agent"], state.get("model")) if part)
-    yield "project", ", branch ".join(str(part) for part in (state.get("project"), None if git else state.get("branch")) if part)
+    yield (
+        "project",
+        ", branch ".join(str(part) for part in (state.get("project"), None if git else state.get("branch")) if part),
+    )
     yield "directory", state.get("cwd")
     yield "git", f"{git_branch(git)}: {git_words(git)}" if git else None
     if state:
-        yield "status", f"{status_of(state)} since {local_time(state['since'])}" + (f": {state['waiting_for']}" if state["waiting_for"] else "")
+        yield (
+            "status",
+            f"{status_of(state)} since {local_time(state['since'])}"
+            + (f": {state['waiting_for']}" if state["waiting_for"] else ""),
+        )
         yield "doing", state.get("doing")
         for at, subagent in enumerate(state.get("subagents") or ()):
             yield "" if at else "subagents", f"{subagent_line(subagent)} [{subagent['id']}]"
@@ -134,4 +173,8 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     else:
         yield "active", local_time(found.get("last_active"))
     if found.get("files"):
-        yield "file", str(found["files"][0]["path"]) + (f" and {counted(len(found['files']) - 1, 'more file')}" if len(found["files"]) > 1 else "")
+        yield (
+            "file",
+            str(found["files"][0]["path"])
+            + (f" and {counted(len(found['files']) - 1, 'more file')}" if len(found["files"]) > 1 else ""),
+        )

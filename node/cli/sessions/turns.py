@@ -16,7 +16,9 @@ _DIFF_COLOURS = {"+": "32", "-": "31"}
 _DIM, _BOLD, _RED = "2", "1", "31"
 
 
-def turn_lines(turns: Sequence[Mapping[str, Any]], *, brief: bool, unfolded: bool, columns: int | None, colour: bool) -> Iterator[str]:
+def turn_lines(
+    turns: Sequence[Mapping[str, Any]], *, brief: bool, unfolded: bool, columns: int | None, colour: bool
+) -> Iterator[str]:
     """Yield the lines of a conversation.
 
     Args:
@@ -37,12 +39,19 @@ def turn_lines(turns: Sequence[Mapping[str, Any]], *, brief: bool, unfolded: boo
             yield painted(f"{date} {zone}", _DIM, colour)
         if part["tool"] is None:
             label = "prompt" if role == "user" else "reply" if part["kind"] == "text" else shown(part["kind"])
-            prose = [piece for line in _lines(part["text"]) for piece in (wrapped(line, width, _indent(line)) if width else [line])]
+            prose = [
+                piece
+                for line in _lines(part["text"])
+                for piece in (wrapped(line, width, _indent(line)) if width else [line])
+            ]
             whole = unfolded or not brief or at == len(parts) - 1
             body = [(line, _BOLD if role == "user" else "") for line in _folded(prose, PROSE_LINES, whole=whole)]
         else:
             label = "failed" if part["ok"] is False else shown(part["kind"])
-            body = [(cut(line, width) if width and not unfolded else line, code) for line, code in _call(part, brief=brief, whole=unfolded)]
+            body = [
+                (cut(line, width) if width and not unfolded else line, code)
+                for line, code in _call(part, brief=brief, whole=unfolded)
+            ]
         head = f"{clock:<5}  " + painted(f"{label:<8}", _RED if label == "failed" else _DIM, colour)
         for number, (line, code) in enumerate(body):
             yield ((_MARGIN if number else head) + painted(line, code, colour)).rstrip()
@@ -71,4 +80,6 @@ def _indent(line: str) -> int:
 
 
 def _folded(lines: list[str], count: int, *, whole: bool) -> list[str]:
-    return lines if whole or len(lines) <= count + 1 else [*lines[:count], f"… {counted(len(lines) - count, 'more line')}"]
+    return (
+        lines if whole or len(lines) <= count + 1 else [*lines[:count], f"… {counted(len(lines) - count, 'more line')}"]
+    )

@@ -1,4 +1,6 @@
-"""Checks of the coding agents for ``doctor``: their programs, their folders, and the terminal in which the user runs them."""
+"""Checks of the coding agents for ``doctor``: their programs, their folders, and the terminal in which the user runs
+them.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +12,9 @@ import subprocess
 import tempfile
 from collections.abc import Mapping
 
-from node.agents.catalog import CLAUDE, CODEX, KNOWN
-from node.config.settings import Settings
-from node.control.checks import Check
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.config.settings import Settings
+from node.base.operations.checks import Check
 from node.hooks.replies import TESTED
 
 VERSION_S = 20.0
@@ -27,24 +29,34 @@ def _folders(settings: Settings) -> dict[str, list[str]]:
 
 
 def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
-    """Check the directories in which the agents store their sessions; that of an agent which is not used need not exist."""
+    """Check the directories in which the agents store their sessions; that of an agent which is not used need not
+    exist.
+    """
     checks: list[Check] = []
     for name, folders in _folders(settings).items():
         key = f"sessions.{name}_dir"
         for folder in folders:
             if os.path.isdir(folder):
                 readable = os.access(folder, os.R_OK | os.X_OK)
-                checks.append(Check(name, "ok", folder) if readable else Check(name, "fail", f"{folder} cannot be read", f"chmod u+rx {shlex.quote(folder)}", "folder"))
+                checks.append(
+                    Check(name, "ok", folder)
+                    if readable
+                    else Check(name, "fail", f"{folder} cannot be read", f"chmod u+rx {shlex.quote(folder)}", "folder")
+                )
             elif key in settings.stated or environ.get(KNOWN[name].folder_variable):
                 found = f"{folder} does not exist, so no sessions of {name} are shown"
-                checks.append(Check(name, "warn", found, f"if it is elsewhere: hivemesh config set {key} DIR", "folder"))
+                checks.append(
+                    Check(name, "warn", found, f"if it is elsewhere: hivemesh config set {key} DIR", "folder")
+                )
             else:
                 checks.append(Check(name, "ok", f"not used here: {folder} does not exist"))
     return checks
 
 
 def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
-    """Check that each agent that was used here is installed, and no older than the versions that HiveMesh is tested with."""
+    """Check that each agent that was used here is installed, and no older than the versions that HiveMesh is tested
+    with.
+    """
     from node.tasks.agent.setup import find_executable
 
     checks: list[Check] = []
@@ -66,7 +78,15 @@ def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check
     try:
         with tempfile.TemporaryDirectory() as folder:  # Codex fills its folder at every start.
             own = {**environ, agent.folder_variable: folder}
-            said = subprocess.run([program, "--version"], stdin=subprocess.DEVNULL, env=own, cwd="/", capture_output=True, timeout=VERSION_S, check=False).stdout
+            said = subprocess.run(
+                [program, "--version"],
+                stdin=subprocess.DEVNULL,
+                env=own,
+                cwd="/",
+                capture_output=True,
+                timeout=VERSION_S,
+                check=False,
+            ).stdout
     except (OSError, subprocess.SubprocessError):
         said = b""
     if not (found := re.search(rb"\d{1,9}\.\d{1,9}\.\d{1,9}", said)):
@@ -74,7 +94,11 @@ def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check
     version = found[0].decode()
     if _numbers(version) < _numbers(oldest):
         return Check("agent", "warn", f"{agent.title} {version} is older than {oldest}", _UPDATE[name], "old agent")
-    return Check("agent", "ok", f"{agent.title} {version} at {program}" + f"; tested up to {newest}" * (_numbers(version) > _numbers(newest)))
+    return Check(
+        "agent",
+        "ok",
+        f"{agent.title} {version} at {program}" + f"; tested up to {newest}" * (_numbers(version) > _numbers(newest)),
+    )
 
 
 def _numbers(version: str) -> list[int]:
@@ -83,9 +107,21 @@ def _numbers(version: str) -> list[int]:
 
 def check_window(environ: Mapping[str, str]) -> Check:
     """Say whether ``open`` can focus the windows of this terminal; all else works in every terminal."""
-    name = "tmux" if environ.get("TMUX") else "" if environ.get("SSH_CONNECTION") else _FOCUSED.get(environ.get("TERM_PROGRAM", ""), "")
+    name = (
+        "tmux"
+        if environ.get("TMUX")
+        else ""
+        if environ.get("SSH_CONNECTION")
+        else _FOCUSED.get(environ.get("TERM_PROGRAM", ""), "")
+    )
     if not name and environ.get("KITTY_WINDOW_ID") and not environ.get("SSH_CONNECTION"):
         return Check("window", "ok", "`open` focuses sessions in kitty, if kitty.conf has `allow_remote_control yes`")
     if name == "WezTerm" and not shutil.which("wezterm", path=environ.get("PATH")):
         return Check("window", "ok", "`open` cannot focus sessions in WezTerm", "to change that, put wezterm on PATH")
-    return Check("window", "ok", f"`open` focuses sessions in {name}" if name else "`open` cannot focus this terminal's windows; answers and `say` work in every terminal")
+    return Check(
+        "window",
+        "ok",
+        f"`open` focuses sessions in {name}"
+        if name
+        else "`open` cannot focus this terminal's windows; answers and `say` work in every terminal",
+    )

@@ -22,7 +22,9 @@ def bind_folder(console: Console, role: str) -> str:
 
 
 def ask_role(console: Console) -> str:
-    """Ask for a role if the current folder is the top of a repository and has none; returns a sentence, or an empty text."""
+    """Ask for a role if the current folder is the top of a repository and has none; returns a sentence, or an empty
+    text.
+    """
     folder = _folder()
     if not folder or not os.path.lexists(f"{folder}/.git"):
         return ""

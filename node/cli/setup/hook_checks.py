@@ -6,12 +6,12 @@ import time
 from typing import NamedTuple
 
 from node import VERSION
+from node.base.config.settings import Settings, load_settings
+from node.base.home.lock import lock_holder
+from node.base.operations.checks import Check
 from node.cli.console import Console, age
-from node.config.settings import Settings, load_settings
-from node.control.checks import Check
-from node.gate.compiled import read_compiled
-from node.home.lock import lock_holder
-from node.hooks.heard import last_heard
+from node.hooks.gate.compiled import read_compiled
+from node.hooks.last_event import last_heard
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.verify import UPGRADE, Problem, check_consent, check_files, probe_hook, probe_tools
@@ -37,7 +37,9 @@ class Missing(NamedTuple):
 
 def plugins_of(console: Console, settings: Settings) -> list[Plugin]:
     """List the plugins for the agents' folders in the settings, and those that were installed elsewhere."""
-    return find_plugins(console.home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, console.environ)
+    return find_plugins(
+        console.home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, console.environ
+    )
 
 
 def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
@@ -46,7 +48,9 @@ def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
     for plugin in plugins:
         if problem := check_files(plugin):
             missing.append(Missing("plugin", plugin.agent, *problem))
-        elif problem := check_consent(plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]):
+        elif problem := check_consent(
+            plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]
+        ):
             missing.append(Missing("trust", plugin.agent, *problem))
     if any(plugin.is_installed() for plugin in plugins) and (problem := _check_rules(console)):
         missing.append(Missing("gate", None, *problem))
@@ -54,11 +58,20 @@ def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
 
 
 def check_hooks(console: Console, settings: Settings) -> list[Check]:
-    """Make the rows of ``doctor``; an agent without the plugin gets advice, and a guard that is installed but off fails."""
+    """Make the rows of ``doctor``; an agent without the plugin gets advice, and a guard that is installed but off
+    fails.
+    """
     rows: list[Check] = []
     for plugin in plugins_of(console, settings):
         if not plugin.is_installed():
-            rows.append(Check("plugin", "ok", f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox", "hivemesh init"))
+            rows.append(
+                Check(
+                    "plugin",
+                    "ok",
+                    f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox",
+                    "hivemesh init",
+                )
+            )
             continue
         rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
         consent = check_consent(plugin, console.environ, settings.programs[plugin.agent])
@@ -76,7 +89,9 @@ def _tools(console: Console, plugin: Plugin, settings: Settings) -> Check:
     if settings.tools == "off":
         return Check("tools", "ok", f"{plugin.agent}: switched off by the setting tools")
     has_node = lock_holder(console.home) is not None
-    good = "the installed server lists its tools" + (", and the node answered a call" if has_node else "; calls need the node")
+    good = "the installed server lists its tools" + (
+        ", and the node answered a call" if has_node else "; calls need the node"
+    )
     return _row("tools", plugin, "warn", probe_tools(plugin, console.environ, has_node=has_node), good)
 
 
@@ -91,10 +106,14 @@ def _heard(console: Console, plugin: Plugin) -> Check:
     if heard is None or heard["at_ms"] < plugin.receipt.since_ms:
         mend = f"send a prompt in a new session of {TITLES[plugin.agent]} {TESTED[plugin.agent][0]} or newer"
         return Check("hooks", "warn", f"{plugin.agent}: no event heard since the plugin was installed", mend, "unheard")
-    return Check("hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago")
+    return Check(
+        "hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago"
+    )
 
 
 def _check_rules(console: Console) -> Problem | None:
     if read_compiled(console.home.gate_dir) is None:
-        return Problem(f"the compiled rules in {console.home.gate_dir} are missing or damaged, so every call asks", UPGRADE)
+        return Problem(
+            f"the compiled rules in {console.home.gate_dir} are missing or damaged, so every call asks", UPGRADE
+        )
     return None

@@ -9,28 +9,28 @@ import time
 from pathlib import Path
 
 from mesh.base.errors import Refused, Usage
+from node.base.config.lost_settings import lost_warnings, remember_settings
+from node.base.config.settings import Settings, load_settings, set_setting
+from node.base.home.lock import lock_holder, make_home
+from node.base.home.paths import Home
+from node.base.operations.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.machines.answer_from import settle_answer_from
-from node.cli.machines.invites import settle_runs
+from node.cli.machines.answer_from_question import settle_answer_from
+from node.cli.machines.invite_and_join import settle_runs
 from node.cli.node.daemonize import stop_node
 from node.cli.node.service import find_service, install_service, offer_service, start_in_background
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
-from node.config.last_used import lost_warnings, remember_settings
-from node.config.settings import Settings, load_settings, set_setting
-from node.control.caller import judge, read_chain, read_makers, refuse_agents_here
-from node.home.lock import lock_holder, make_home
-from node.home.paths import Home
+from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
 from node.hooks.command import hook_argv
+from node.hooks.mcp.command import server_argv
 from node.hooks.plugins.codex_config import registration
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Change, Plugin
 from node.hooks.plugins.verify import check_consent
 from node.hooks.rules_file import write_rules_file
-from node.mcp.command import server_argv
-from node.roles.address import check_not_reserved, parse_role_untrusted
 
 Plan = dict[Plugin, list[Change]]
 
@@ -49,19 +49,44 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     for mode, about in _MODES.items():
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)
     switch = argparse.BooleanOptionalAction
-    parser.add_argument("--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed")
+    parser.add_argument(
+        "--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed"
+    )
     parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
     parser.add_argument("--service", action=switch, help="start the node at login")
-    parser.add_argument("--runs", choices=("mine", "ask", "off"), metavar="mine|ask|off", help="tasks of your other machines: start, ask or refuse")
-    parser.add_argument("--answer-from", metavar="NODE,...", help="machines that may allow prompts of sessions here and speak to them; '' for none")
-    parser.add_argument("--weekly-usd", metavar="USD", help="pause the agents here when all your machines have spent this in a week; 0 for no cap")
-    parser.add_argument("--role", metavar="NAME", help="role of the sessions in the current folder, by which mail finds them")
+    parser.add_argument(
+        "--runs",
+        choices=("mine", "ask", "off"),
+        metavar="mine|ask|off",
+        help="tasks of your other machines: start, ask or refuse",
+    )
+    parser.add_argument(
+        "--answer-from",
+        metavar="NODE,...",
+        help="machines that may allow prompts of sessions here and speak to them; '' for none",
+    )
+    parser.add_argument(
+        "--weekly-usd",
+        metavar="USD",
+        help="pause the agents here when all your machines have spent this in a week; 0 for no cap",
+    )
+    parser.add_argument(
+        "--role", metavar="NAME", help="role of the sessions in the current folder, by which mail finds them"
+    )
     parser.set_defaults(act=_init)
 
 
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     mode = arguments.mode
-    for option in ("hooks", "service", "runs", "answer_from", "weekly_usd", "role", *(("agent",) if mode == "purge" else ())):
+    for option in (
+        "hooks",
+        "service",
+        "runs",
+        "answer_from",
+        "weekly_usd",
+        "role",
+        *(("agent",) if mode == "purge" else ()),
+    ):
         if mode and getattr(arguments, option) is not None:
             raise Usage(f"init: --{option.replace('_', '-')} does not go with --{mode}", hint="hivemesh init --help")
     settings = _settings(console, or_defaults=mode in ("remove", "purge"))
@@ -111,14 +136,21 @@ def _check(console: Console, plugins: list[Plugin]) -> int:
         _print(console, f"{one.agent or one.check}: {one.found}")
         _print(console, console.advice(f"  to fix: {one.mend}"))
     if not missing:
-        _print(console, f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing; no agent was found")
+        _print(
+            console,
+            f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing; no agent was found",
+        )
     return 1 if missing else 0
 
 
 def _check_options(arguments: argparse.Namespace, console: Console) -> None:
     """Refuse, before anything is written, the options that would fail later."""
     if (arguments.answer_from or arguments.role is not None) and lock_holder(console.home) is None:
-        why = "--answer-from needs the running node, which knows your machines" if arguments.answer_from else "--role needs the running node"
+        why = (
+            "--answer-from needs the running node, which knows your machines"
+            if arguments.answer_from
+            else "--role needs the running node"
+        )
         raise Usage(why, hint="hivemesh up -d")
     if arguments.role is not None:
         check_not_reserved(parse_role_untrusted(arguments.role).role)
@@ -227,7 +259,9 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
         _print(console, f"the plugin is up to date for {_titles(list(plan))}")
     console.flush()
     for plugin in plan:
-        if problem := check_consent(plugin, console.environ, _settings(console, or_defaults=True).programs[plugin.agent]):
+        if problem := check_consent(
+            plugin, console.environ, _settings(console, or_defaults=True).programs[plugin.agent]
+        ):
             console.warn(shown(problem.found))
             console.warn(f"  to fix: {shown(problem.mend)}")
     return _changes(plan)
@@ -240,12 +274,15 @@ def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         if other := plugin.other_home():
             console.warn(f"{shown(plugin.root)} stays: it is the plugin of the home {shown(other)}")
         plugin.remove()
-    _print(console, "removed; running sessions keep the hooks until they end" if any(plan.values()) else "no plugin is installed")
+    _print(
+        console,
+        "removed; running sessions keep the hooks until they end" if any(plan.values()) else "no plugin is installed",
+    )
     return _changes(plan)
 
 
 def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
-    from node.daemon.purge import own_paths, purge_home, refuse_running_tasks
+    from node.machines.upkeep.purge import own_paths, purge_home, refuse_running_tasks
 
     home, service = console.home, find_service(console.home, console.environ)
     refuse_running_tasks(home)
@@ -257,8 +294,14 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         _print(console, "there is nothing of HiveMesh to delete")
         return _changes(plan) | {"deleted": [], "kept": [], "rescued": None, "work_trees": []}
     if home.identity_dir.exists():
-        keys = "this machine's keys and the root key of its mesh" if (home.identity_dir / "root.key").exists() else "this machine's keys"
-        console.warn(f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`.")
+        keys = (
+            "this machine's keys and the root key of its mesh"
+            if (home.identity_dir / "root.key").exists()
+            else "this machine's keys"
+        )
+        console.warn(
+            f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`."
+        )
     if not console.ask("Delete all of this?"):
         raise Refused("nothing was deleted", reason="declined")
     for plugin in plugins:
@@ -277,13 +320,18 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     for path in kept:
         _print(console, f"kept {path}")
     _print(console, "deleted; running sessions keep the hooks until they end")
-    return _changes(plan) | {"deleted": list(map(str, paths)), "kept": list(map(str, kept)), "rescued": next(iter(places), None), "work_trees": list(map(str, trees))}
+    return _changes(plan) | {
+        "deleted": list(map(str, paths)),
+        "kept": list(map(str, kept)),
+        "rescued": next(iter(places), None),
+        "work_trees": list(map(str, trees)),
+    }
 
 
 def _show_purge(console: Console, paths: list[Path]) -> list[Path]:
     """Print what a purge deletes, moves and leaves; returns the work trees that it leaves."""
-    from node.daemon.purge import only_copies
-    from node.daemon.rescue import work_trees
+    from node.machines.upkeep.purge import only_copies
+    from node.machines.upkeep.rescue import work_trees
 
     copies = only_copies(console.home)
     trees = [path for path in work_trees(console.home) if all(copy.path != path for copy in copies)]
@@ -329,4 +377,10 @@ def _titles(plugins: list[Plugin]) -> str:
 
 
 def _changes(plan: Plan) -> dict[str, object]:
-    return {"changes": [{"agent": plugin.agent, "action": one.action, "path": str(one.path)} for plugin in plan for one in plan[plugin]]}
+    return {
+        "changes": [
+            {"agent": plugin.agent, "action": one.action, "path": str(one.path)}
+            for plugin in plan
+            for one in plan[plugin]
+        ]
+    }

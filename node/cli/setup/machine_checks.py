@@ -14,13 +14,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.config.settings import Settings
+from node.base.home.paths import Home
+from node.base.operations.checks import Check
+from node.base.system.inotify import FolderWatches
+from node.base.system.optional_calls import memory_file
+from node.base.system.processes import LINUX
 from node.cli.console import size
-from node.config.settings import Settings
-from node.control.checks import Check
-from node.home.paths import Home
-from node.system.inotify import FolderWatches
-from node.system.optional_calls import memory_file
-from node.system.processes import LINUX
 from node.terminals.tmux import INSTALL_HINT, VERSION_MIN, find_tmux
 
 DISK_FAIL_BYTES = 100 << 20
@@ -34,13 +34,20 @@ _WATCHES_WANTED = {"fs.inotify.max_user_watches": 1_048_576, "fs.inotify.max_use
 
 
 def check_python() -> Check:
-    """Report the version of Python, and try the system call that some of its builds lack and no sandbox starts without."""
+    """Report the version of Python, and try the system call that some of its builds lack and no sandbox
+    starts without.
+    """
     found = f"{sys.version_info[0]}.{sys.version_info[1]}.{sys.version_info[2]} at {sys.executable}"
     try:
         if LINUX:
             os.close(memory_file(b""))
     except (OSError, ImportError):
-        return Check("python", "warn", f"{found} cannot call memfd_create, which the sandbox needs", "install HiveMesh with another Python, such as the system's")
+        return Check(
+            "python",
+            "warn",
+            f"{found} cannot call memfd_create, which the sandbox needs",
+            "install HiveMesh with another Python, such as the system's",
+        )
     return Check("python", "ok", found)
 
 
@@ -50,7 +57,9 @@ def check_tmux(environ: Mapping[str, str]) -> Check:
     if program is None:
         return Check("tmux", "warn", "not found, so this machine can have no terminals", INSTALL_HINT, "tmux")
     try:
-        version = subprocess.run([program, "-V"], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=GIT_S, check=False).stdout.split()[1]
+        version = subprocess.run(
+            [program, "-V"], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=GIT_S, check=False
+        ).stdout.split()[1]
     except (OSError, IndexError, ValueError, subprocess.TimeoutExpired):
         return Check("tmux", "warn", f"{program} does not tell its version", INSTALL_HINT, "tmux")
     numbers = re.match(r"(\d+)\.(\d+)", version)
@@ -67,7 +76,9 @@ def check_git() -> Check:
     if program is None:
         return Check("git", "fail", "not found on PATH", "install git", "git")
     try:
-        done = subprocess.run([program, "--version"], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=GIT_S, check=False)
+        done = subprocess.run(
+            [program, "--version"], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=GIT_S, check=False
+        )
         version = done.stdout.split()[2]
         numbers = tuple(int(part) for part in version.split(".")[:2])
     except (OSError, subprocess.SubprocessError, IndexError, ValueError):
@@ -76,7 +87,13 @@ def check_git() -> Check:
     if numbers < GIT_OLDEST:
         return Check("git", "fail", f"{version} at {program}", mend, "git")
     if numbers < tuple(map(int, MERGE_SINCE.split("."))):
-        return Check("git", "warn", f"{version} at {program} is too old for jobs, and to merge a result into a changed work tree", mend, "git")
+        return Check(
+            "git",
+            "warn",
+            f"{version} at {program} is too old for jobs, and to merge a result into a changed work tree",
+            mend,
+            "git",
+        )
     return Check("git", "ok", f"{version} at {program}")
 
 
@@ -85,20 +102,52 @@ def check_home(home: Home) -> Check:
     if not os.path.lexists(home.data_dir):
         return Check("home", "ok", f"{home.data_dir} does not exist yet; the first start creates it")
     if not os.path.isdir(home.data_dir):
-        return Check("home", "fail", f"{home.data_dir} is no folder", "move it away, or choose another home with --home DIR", "owner")
+        return Check(
+            "home",
+            "fail",
+            f"{home.data_dir} is no folder",
+            "move it away, or choose another home with --home DIR",
+            "owner",
+        )
     folders = [path for path in dict.fromkeys((home.config_dir, home.data_dir, home.log_dir)) if os.path.isdir(path)]
     keys = _entries(home.identity_dir)
-    parts = [*map(os.path.realpath, folders), *keys, str(home.log_file), *_entries(Path(home.data_dir, "run")), *map(str, Path(home.data_dir).glob("*.db*"))]
+    parts = [
+        *map(os.path.realpath, folders),
+        *keys,
+        str(home.log_file),
+        *_entries(Path(home.data_dir, "run")),
+        *map(str, Path(home.data_dir).glob("*.db*")),
+    ]
     if foreign := [path for path in parts if (found := _status(path)) and found.st_uid != os.getuid()]:
         more = f" and {len(foreign) - 1} more belong" if foreign[1:] else " belongs"
-        return Check("home", "fail", f"{foreign[0]}{more} to another user", f"run hivemesh as that user; or, if this home is yours: sudo chown -R {os.getuid()} {shlex.join(folders)}", "owner")
+        return Check(
+            "home",
+            "fail",
+            f"{foreign[0]}{more} to another user",
+            f"run hivemesh as that user; or, if this home is yours: sudo chown -R {os.getuid()} {shlex.join(folders)}",
+            "owner",
+        )
     files = [path for path in keys if (found := _status(path)) and stat.S_ISREG(found.st_mode)]
     if open_ones := [path for path in (*folders, *files) if os.stat(path).st_mode & 0o077]:
-        return Check("home", "fail", f"other users can access {', '.join(open_ones)}", f"chmod go= {shlex.join(open_ones)}", "keys")
+        return Check(
+            "home",
+            "fail",
+            f"other users can access {', '.join(open_ones)}",
+            f"chmod go= {shlex.join(open_ones)}",
+            "keys",
+        )
     if not os.access(home.data_dir, os.W_OK | os.X_OK):
         if os.statvfs(home.data_dir).f_flag & os.ST_RDONLY:
-            return Check("home", "fail", f"{home.data_dir} is on a disk that is mounted read-only", "check that disk, and mount it for writing", "disk")
-        return Check("home", "fail", f"{home.data_dir} cannot be written", f"chmod u+rwx {shlex.quote(home.data_dir)}", "owner")
+            return Check(
+                "home",
+                "fail",
+                f"{home.data_dir} is on a disk that is mounted read-only",
+                "check that disk, and mount it for writing",
+                "disk",
+            )
+        return Check(
+            "home", "fail", f"{home.data_dir} cannot be written", f"chmod u+rwx {shlex.quote(home.data_dir)}", "owner"
+        )
     return Check("home", "ok", home.data_dir)
 
 
@@ -122,16 +171,21 @@ def check_disk(home: Home) -> Check:
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes >= DISK_WARN_BYTES:
         return Check("disk", "ok", f"{size(free_bytes)}B free")
-    mend = f"free some space on the disk of {folder}; the settings tasks.keep_d and tasks.kept_bytes_max limit what the node keeps"
+    mend = (
+        f"free some space on the disk of {folder}; the settings tasks.keep_d and tasks.kept_bytes_max limit what the "
+        "node keeps"
+    )
     return Check("disk", "fail" if free_bytes < DISK_FAIL_BYTES else "warn", f"{size(free_bytes)}B free", mend, "disk")
 
 
 def check_kept(home: Home, settings: Settings) -> Check:
     """Report the size of the cache for tasks."""
-    from node.system.cache import kept_at
+    from node.base.system.cache import kept_at
 
     kept_bytes = kept_at(home.repos_dir).size_bytes if home.repos_dir.is_dir() else 0
-    return Check("kept", "ok", f"{size(kept_bytes)}B cached for later tasks, of at most {size(settings.tasks_kept_bytes_max)}B")
+    return Check(
+        "kept", "ok", f"{size(kept_bytes)}B cached for later tasks, of at most {size(settings.tasks_kept_bytes_max)}B"
+    )
 
 
 def check_clock(home: Home) -> Check:
@@ -142,7 +196,13 @@ def check_clock(home: Home) -> Check:
         newest_s = 0.0
     ahead_s = newest_s - time.time()
     if ahead_s > CLOCK_AHEAD_S:
-        return Check("clock", "warn", f"files of the home are {ahead_s:.0f} s in the future", "if the clock is wrong, set it; if it is right, it was fast before, and this warning ends by itself", "clock")
+        return Check(
+            "clock",
+            "warn",
+            f"files of the home are {ahead_s:.0f} s in the future",
+            "if the clock is wrong, set it; if it is right, it was fast before, and this warning ends by itself",
+            "clock",
+        )
     return Check("clock", "ok", time.strftime("%Y-%m-%d %H:%M:%S %z"))
 
 
@@ -150,7 +210,14 @@ def check_root(home: Home) -> list[Check]:
     """Warn if the root key is on this machine: an intruder here could use it to expel every other machine."""
     if not os.path.exists(home.identity_dir / "root.key"):
         return []
-    return [Check("root", "warn", "the root key of this mesh is on this machine; a thief could expel all others with it", "keep it on paper: hivemesh mesh root export")]
+    return [
+        Check(
+            "root",
+            "warn",
+            "the root key of this mesh is on this machine; a thief could expel all others with it",
+            "keep it on paper: hivemesh mesh root export",
+        )
+    ]
 
 
 def check_watches() -> list[Check]:
@@ -159,21 +226,28 @@ def check_watches() -> list[Check]:
     watches.add("/")
     if not watches.limit:
         return []
-    mend = f"sudo sysctl {watches.limit}={_WATCHES_WANTED[watches.limit]}; put that into /etc/sysctl.conf too, and restart the node"
+    mend = (
+        f"sudo sysctl {watches.limit}={_WATCHES_WANTED[watches.limit]}; "
+        "put that into /etc/sysctl.conf too, and restart the node"
+    )
     return [Check("inotify", "warn", f"the system's limit {watches.limit} is reached", mend, "inotify")]
 
 
 def check_sandbox(environ: Mapping[str, str], settings: Settings | None) -> Check:
-    """Create a sandbox as for a task; used while no node of this home runs. Without valid settings the defaults count."""
+    """Create a sandbox as for a task; used while no node of this home runs. Without valid settings the
+    defaults count.
+    """
     import tempfile
     from functools import partial
 
     import trio
 
-    from node.daemon.diagnosis import judge_sandbox
+    from node.machines.diagnosis import judge_sandbox
     from node.tasks.launcher.probe import probe_sandbox
 
-    setting, runs, shown = (settings.tasks_sandbox, settings.runs, settings.tasks_sandbox_read) if settings else ("auto", "ask", ())
+    setting, runs, shown = (
+        (settings.tasks_sandbox, settings.runs, settings.tasks_sandbox_read) if settings else ("auto", "ask", ())
+    )
     with tempfile.TemporaryDirectory() as folder:
         found = trio.run(partial(probe_sandbox, environ, Path(folder), os.uname().machine, shown))
     return judge_sandbox(found, setting, runs, f"{found.program} works")

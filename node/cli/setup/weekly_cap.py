@@ -6,10 +6,11 @@ import re
 import sys
 
 from mesh.base.errors import Usage
-from node.api.rules import own_lines
+from mesh.base.quantities import plain_usd
+from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
 from node.cli.agents.rules import add_rule, remove_own_rule
 from node.cli.console import Console
-from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
+from node.inbox.notices.rule_handlers import own_lines
 
 
 def cap_line(amount: str) -> str:
@@ -18,7 +19,7 @@ def cap_line(amount: str) -> str:
     Raises:
         Usage: It is no amount.
     """
-    if re.fullmatch(r"0+(\.0+)?", amount := amount.strip().removeprefix("$")):
+    if re.fullmatch(r"0+(\.0+)?", amount := plain_usd(amount)):
         return ""
     try:
         return str(parse_rule_untrusted(format_rule("limit", {"usd": amount, "per": "week", "then": "pause"})))
@@ -28,7 +29,11 @@ def cap_line(amount: str) -> str:
 
 def _caps(console: Console) -> list[str]:
     rules = {line: parse_rule_untrusted(line) for line in own_lines(console.home)}
-    return [line for line, rule in rules.items() if rule.pairs.keys() == {"usd", "per", "then"} and rule.pairs["per"] == "week"]
+    return [
+        line
+        for line, rule in rules.items()
+        if rule.pairs.keys() == {"usd", "per", "then"} and rule.pairs["per"] == "week"
+    ]
 
 
 def ask_cap(console: Console) -> str | None:

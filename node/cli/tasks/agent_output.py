@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
 from node.cli.console import Console, shown
 
 

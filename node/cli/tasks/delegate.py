@@ -6,16 +6,15 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError, call
+from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.console import Console, shown
-from node.cli.sessions.say import drop_message, find_session, list_messages, say_to_session
+from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve, run_instead
+from node.cli.names.targets import Target
+from node.cli.sessions.say import drop_message, list_messages, say_to_session
 from node.cli.tasks.run import add_options, begin, start, variables_of
-from node.control.protocol import PROMPT_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Any
-
     from node.cli.entry import ArgumentParser
 
 
@@ -23,10 +22,16 @@ def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     parser.advice = f"{parser.prog} --help; a text that begins with - needs -- before it, and quotes"
     if name == "say":
-        parser.usage = 'hivemesh say ID [options] "TEXT"\n       hivemesh say list [SESSION]\n       hivemesh say drop MESSAGE'
-        parser.add_argument("id", metavar="ID", help="id of a session or of an agent's finished task, or the start of the id")
-        text = parser.add_argument("prompt", metavar="TEXT", help="the next prompt, in quotes; - reads it from stdin; one that begins with - needs -- before it")
-        text.required = False  # For `say list`. With nargs="?", no option could stand between ID and TEXT.
+        parser.usage = (
+            'hivemesh say NAME [options] "TEXT"\n       hivemesh say list [SESSION]\n       hivemesh say drop MESSAGE'
+        )
+        parser.add_argument("id", metavar="NAME", help=NAME_HELP)
+        text = parser.add_argument(
+            "prompt",
+            metavar="TEXT",
+            help="the next prompt, in quotes; - reads it from stdin; one that begins with - needs -- before it",
+        )
+        text.required = False  # For `say list`. With nargs="?", no option could stand between NAME and TEXT.
         parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
         _add_allow(parser)
         parser.add_argument("--detach", action="store_true", help="print the id of the new task and return")
@@ -34,7 +39,11 @@ def register(name: str, parser: ArgumentParser) -> None:
         return
     parser.usage = 'hivemesh delegate NODE [options] "PROMPT"'
     parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
-    parser.add_argument("prompt", metavar="PROMPT", help="what the agent should do, in quotes; - reads it from stdin; one that begins with - needs -- before it")
+    parser.add_argument(
+        "prompt",
+        metavar="PROMPT",
+        help="what the agent should do, in quotes; - reads it from stdin; one that begins with - needs -- before it",
+    )
     parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
     parser.add_argument("--agent", metavar="claude|codex", help="default: the one last used in this project")
     parser.add_argument("--model", metavar="M", help="model, as the agent names it")
@@ -46,13 +55,26 @@ def register(name: str, parser: ArgumentParser) -> None:
 
 
 def _add_allow(parser: ArgumentParser) -> None:
-    parser.add_argument("--allow", metavar="RULE", action="append", default=[], help="allow a tool, such as Bash or 'Bash(make *)', without asking; repeatable (claude)")
+    parser.add_argument(
+        "--allow",
+        metavar="RULE",
+        action="append",
+        default=[],
+        help="allow a tool, such as Bash or 'Bash(make *)', without asking; repeatable (claude)",
+    )
 
 
 def _delegate(arguments: argparse.Namespace, console: Console) -> int:
-    given = {"agent": arguments.agent, "model": arguments.model, "effort": arguments.effort, "budget_usd": arguments.budget_usd}
+    given = {
+        "agent": arguments.agent,
+        "model": arguments.model,
+        "effort": arguments.effort,
+        "budget_usd": arguments.budget_usd,
+    }
     work: dict[str, object] = {name: value for name, value in given.items() if value is not None}
-    return start("delegate", {**work, "prompt": _prompt(arguments, console), "allow": arguments.allow}, arguments, console)
+    return start(
+        "delegate", {**work, "prompt": _prompt(arguments, console), "allow": arguments.allow}, arguments, console
+    )
 
 
 def _say(arguments: argparse.Namespace, console: Console) -> int:
@@ -61,34 +83,58 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
             raise Usage(f"say {arguments.id} takes one id and no options", hint="hivemesh say --help")
         return (list_messages if arguments.id == "list" else drop_message)(console, arguments.prompt)
     if arguments.prompt is None:
-        raise Usage("say: the following arguments are required: TEXT", hint="hivemesh say --help; a text that begins with - needs -- before it")
+        raise Usage(
+            "say: the following arguments are required: TEXT",
+            hint="hivemesh say --help; a text that begins with - needs -- before it",
+        )
     text = _prompt(arguments, console)
-    try:
-        task: Any = call(console.home, "task", {"task": arguments.id})
-    except NodeError as error:
-        if not error.message.startswith("no task "):
-            raise
-        return _say_to_session(arguments, console, arguments.id, text, f"{error.message}, and no such session")
-    if task["kind"] == "terminal":
-        return _say_to_session(arguments, console, task["task"], text, "that terminal was removed")
-    args = {"task": arguments.id, "text": text, "detach": arguments.detach} | ({"allow": arguments.allow} if arguments.allow else {})
-    return begin(console, "say", args | variables_of(arguments.id, console))
+    target = resolve(console, arguments.id, tasks_first=True)
+    if target is None:
+        raise Usage(
+            f"no task {arguments.id[:40]!r} on this machine, and no such session",
+            hint="list them: `hivemesh tasks --all`, `hivemesh fleet`",
+        )
+    if target.kind != "task":
+        return _say_to_other(arguments, console, target, text)
+    wants_task = arguments.allow or arguments.detach
+    if target.facts.get("step") and target.facts["state"] == "running" and not wants_task:
+        return _say_to_other(arguments, console, Target("job", target.facts["job"], step=target.facts["step"]), text)
+    if _reads_mail(target) and not wants_task:
+        return run_instead(arguments, console, ("send",), target.id, text)
+    if target.facts.get("kind") == "terminal":
+        raise Usage("that terminal was removed", hint="hivemesh fleet")
+    check_known_here(target, "say")
+    args = {"task": target.id, "text": text, "detach": arguments.detach} | (
+        {"allow": arguments.allow} if arguments.allow else {}
+    )
+    return begin(console, "say", args | variables_of(target.id, console))
 
 
-def _say_to_session(arguments: argparse.Namespace, console: Console, named: str, text: str, if_missing: str) -> int:
-    session = find_session(console, named)
-    if session is None:
-        raise Usage(if_missing, hint="list them: `hivemesh tasks --all`, `hivemesh fleet`")
+def _reads_mail(task: Target) -> bool:
+    """Return whether a task is a delegated agent at work, which gets a message at its next tool call."""
+    if not task.facts:
+        return bool(task.row["status"] != "ended")
+    return (task.facts["kind"], task.facts["state"]) == ("agent", "running") and not task.facts.get("job")
+
+
+def _say_to_other(arguments: argparse.Namespace, console: Console, target: Target, text: str) -> int:
     if arguments.allow:
-        raise Usage("--allow is for tasks, and this is a session", hint="see hivemesh rules --help")
-    return say_to_session(console, session, text)
+        raise Usage(f"--allow is for tasks, and this is a {target.kind}", hint="see hivemesh rules --help")
+    if target.kind == "job":
+        return run_instead(arguments, console, ("job", "say"), target.whole_name, text)
+    if target.kind == "item":
+        raise misfit(target, "waits for an answer", f'hivemesh answer {target.short_name} "TEXT"')
+    return say_to_session(console, target, text)
 
 
 def _prompt(arguments: argparse.Namespace, console: Console) -> str:
     """Return the prompt; one that is too long for a request to the node is refused here."""
     if arguments.more:
         command = f"delegate {shown(arguments.node)}" if "node" in arguments else f"say {shown(arguments.id)}"
-        raise Usage("the prompt must be one argument", hint=f'put it in quotes: hivemesh {command} "{shown(arguments.prompt)} ..."')
+        raise Usage(
+            "the prompt must be one argument",
+            hint=f'put it in quotes: hivemesh {command} "{shown(arguments.prompt)} ..."',
+        )
     prompt = _read(console) if arguments.prompt == "-" and arguments.tail is None else str(arguments.prompt)
     if len(prompt.encode(errors="surrogateescape")) > PROMPT_BYTES_MAX:
         hint = "write it to a file in this tree, and ask the agent to read the file"
@@ -107,4 +153,3 @@ def _read(console: Console) -> str:
         if len(data) > PROMPT_BYTES_MAX:
             return "." * len(data)
         raise Usage(f"the prompt is not valid UTF-8, at byte {error.start}") from None
-

@@ -10,10 +10,10 @@ from shlex import quote
 from types import FrameType
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
+from node.base.operations.protocol import NOTE
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.console import Console, counted, shown, size
 from node.cli.tasks.status_line import LiveLine, status_text
-from node.control.protocol import NOTE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -95,7 +95,13 @@ def _unfinished_bytes(data: bytes) -> int:
 
 
 def follow(
-    conversation: Conversation, console: Console, *, task: str = "", since: int = 0, show_output: bool = True, cancels: bool = False,
+    conversation: Conversation,
+    console: Console,
+    *,
+    task: str = "",
+    since: int = 0,
+    show_output: bool = True,
+    cancels: bool = False,
     sends_input: bool = False,
 ) -> Any:
     """Print the output and events of a task until its result is here, even if this machine's node restarts.
@@ -135,7 +141,9 @@ def follow(
                 if not known["task"]:
                     raise
                 line.clear()
-                conversation = stack.enter_context(resume(console, known["task"], output.at, show_output, line.wanted, gone))
+                conversation = stack.enter_context(
+                    resume(console, known["task"], output.at, show_output, line.wanted, gone)
+                )
             else:
                 line.clear()
                 output.finish()
@@ -198,7 +206,9 @@ class _Output:
             self._agent = AgentOutput(self._console, str(task["agent"]), answers=self._answers)
 
     def show(self, event: Mapping[str, object], data: bytes) -> str:
-        """Print a piece of output; returns its last character if the task is a command, and an empty string for an agent."""
+        """Print a piece of output; returns its last character if the task is a command, and an empty string for an
+        agent.
+        """
         self.at = _offset(event) + len(data)
         if self._console.as_json:
             self._show_json(str(event.get("stream")), _offset(event), data)
@@ -210,7 +220,9 @@ class _Output:
         return ""
 
     def has_shown(self, question: Mapping[str, object]) -> bool:
-        """Return whether the step for which an agent asks permission was just printed; if not, it will not be printed after the request."""
+        """Return whether the step for which an agent asks permission was just printed; if not, it will not be printed
+        after the request.
+        """
         return self._agent is not None and self._agent.asks_for(str(question.get("command")))
 
     def _show_json(self, stream: str, offset: int, data: bytes) -> None:
@@ -240,7 +252,9 @@ class _Output:
             self._agent.finish()
 
 
-def _read(conversation: Conversation, console: Console, known: dict[str, str], line: LiveLine, output: _Output, given: _Input) -> None:
+def _read(
+    conversation: Conversation, console: Console, known: dict[str, str], line: LiveLine, output: _Output, given: _Input
+) -> None:
     """Print the events until the result arrives."""
     for event, data in conversation.events():
         kind = event.get("kind")
@@ -262,20 +276,24 @@ def _read(conversation: Conversation, console: Console, known: dict[str, str], l
         line.wrote("")
 
 
-def resume(console: Console, task: str, since: int, show_output: bool, live: bool, gone: NodeGone, *, quiet: bool = False) -> Conversation:
+def resume(
+    console: Console, task: str, since: int, show_output: bool, live: bool, gone: NodeGone, *, quiet: bool = False
+) -> Conversation:
     """Wait for this machine's node to restart, and follow the task again from byte ``since``. Ctrl-C ends the wait.
 
     Raises:
         NodeGone: The node did not restart; the task continues.
     """
-    verb, args = ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
+    operation, args = (
+        ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
+    )
     began_s = time.monotonic()
     noted = quiet
     with suppress(KeyboardInterrupt):
         while time.monotonic() < began_s + RESTART_S:
             time.sleep(RESTART_LOOK_S)
             with suppress(NotRunning, NodeGone):
-                return stream(console.home, verb, args | ({"live": True} if live else {}))
+                return stream(console.home, operation, args | ({"live": True} if live else {}))
             if not noted and time.monotonic() > began_s + RESTART_NOTED_S:
                 noted = True
                 console.note("this machine's node stopped; waiting for its restart. The task continues.")
@@ -302,19 +320,29 @@ def print_event(console: Console, event: Mapping[str, object], known: Mapping[st
     elif kind == "note":
         console.note(shown(event.get("text")))
     elif kind == "gap":
-        console.warn(f"hivemesh: output from byte {shown(event.get('from'))} to {shown(event.get('to'))} was not stored")
+        console.warn(
+            f"hivemesh: output from byte {shown(event.get('from'))} to {shown(event.get('to'))} was not stored"
+        )
     elif kind == "question":
-        console.note(shown(event.get("what")) + (f": {shown(event['command'])}" if event.get("command") else ""), quotes=True)
+        console.note(
+            shown(event.get("what")) + (f": {shown(event['command'])}" if event.get("command") else ""), quotes=True
+        )
         from node.cli.tasks.task_report import answer_command
 
-        console.note(f"  {shown(answer_command({**event, 'kind': 'question' if event.get('in_words') else 'permission'}))}")
+        console.note(
+            f"  {shown(answer_command({**event, 'kind': 'question' if event.get('in_words') else 'permission'}))}"
+        )
     elif kind == "answered":
         from node.cli.tasks.task_report import answer_text
 
         console.note(f"  {shown(answer_text(event))}", quotes=True)
     elif kind == "silence":
         where = shown(known.get("name")) or "its machine"
-        console.note(f"{where} is not reachable; the task continues there" if event.get("unheard_s") else f"{where} is reachable again")
+        console.note(
+            f"{where} is not reachable; the task continues there"
+            if event.get("unheard_s")
+            else f"{where} is reachable again"
+        )
     elif kind == "state" and event.get("state") not in FINAL:
         _print_state(console, event, known.get("name", ""))
 
@@ -333,7 +361,10 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
         console.note(f"queued behind {counted(ahead, 'other task')} on {shown(name) or 'that machine'}{why}")
     elif state == "asking":
         where = shown(name) or "the worker"
-        console.note(f"waiting for approval on {where}, or on another machine of its owner except this one; there: hivemesh inbox")
+        console.note(
+            f"waiting for approval on {where}, or on another machine of its owner except this one; there: "
+            "hivemesh inbox"
+        )
     elif console.verbose:
         console.note(f"{shown(state)}" + (f": {shown(event['reason'])}" if event.get("reason") else ""))
 
@@ -359,7 +390,15 @@ def _print_untracked(console: Console, event: Mapping[str, object]) -> None:
 
 
 @contextmanager
-def _interrupts(conversation: Conversation, console: Console, known: Mapping[str, str], line: LiveLine, given: _Input, *, cancels: bool) -> Iterator[None]:
+def _interrupts(
+    conversation: Conversation,
+    console: Console,
+    known: Mapping[str, str],
+    line: LiveLine,
+    given: _Input,
+    *,
+    cancels: bool,
+) -> Iterator[None]:
     """Handle Ctrl-C while a task is followed.
 
     The first one starts a timer of SECOND_CHANCE_S, after which the command ends and the task continues. A second one
@@ -371,7 +410,10 @@ def _interrupts(conversation: Conversation, console: Console, known: Mapping[str
     def leave(number: int, frame: FrameType | None) -> None:
         task = shown(known["task"])
         hint = f"follow it again: hivemesh logs {task} -f" if task else "list the tasks: hivemesh tasks"
-        raise Detached("stopped following; the task continues" if task or not cancels else "stopped before the task was created", hint=hint)
+        raise Detached(
+            "stopped following; the task continues" if task or not cancels else "stopped before the task was created",
+            hint=hint,
+        )
 
     def interrupt(number: int, frame: FrameType | None) -> None:
         given.interrupt()
@@ -387,7 +429,9 @@ def _interrupts(conversation: Conversation, console: Console, known: Mapping[str
             console.warn("cancelling the task")
             conversation.signal("cancel")
 
-    before = [(number, signal.signal(number, act)) for number, act in ((signal.SIGINT, interrupt), (signal.SIGALRM, leave))]
+    before = [
+        (number, signal.signal(number, act)) for number, act in ((signal.SIGINT, interrupt), (signal.SIGALRM, leave))
+    ]
     try:
         yield
     finally:
@@ -400,7 +444,9 @@ def _next_commands(task: Mapping[str, Any], result: Mapping[str, object]) -> lis
     """Return what the user can do next with a task that has ended, one command a line."""
     verbs = [] if not any(result.values()) else ["diff", "apply"] if result.get("ref") else ["task"]
     named = shown(str(task.get("task"))[:12])
-    return [f"  hivemesh {verb} {named}" for verb in verbs] + [f'  hivemesh say {named} "TEXT"'] * bool(task.get("session"))
+    return [f"  hivemesh {verb} {named}" for verb in verbs] + [f'  hivemesh say {named} "TEXT"'] * bool(
+        task.get("session")
+    )
 
 
 def _print_result(task: Mapping[str, Any], console: Console) -> None:
@@ -428,14 +474,18 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
     argv = task.get("argv") or [""]
     program, where = str(argv[0]), shown(task.get("name"))
     if len(argv) == 1 and any(character.isspace() or character in "|&;<>$`*" for character in program):
-        console.note("the whole text in quotes was taken as the name of a program. A command line for the shell needs `sh -c`:")
+        console.note(
+            "the whole text in quotes was taken as the name of a program. A command line for the shell needs `sh -c`:"
+        )
         console.note(f"  hivemesh run {where} -- sh -c {shown(quote(program))}")
     elif any(cause in str(task.get("detail")) for cause in ("sandbox_read", "hidden by the sandbox", "is on the PATH")):
         return
     elif task.get("auto_setup") is not None:
         console.note(f"{shown(program)} is not installed on {where}, and is not among the project's dependencies")
     else:
-        ways = "--auto-setup installs a project's dependencies first; --ask-setup does that from now on, after a question"
+        ways = (
+            "--auto-setup installs a project's dependencies first; --ask-setup does that from now on, after a question"
+        )
         console.note(f"{shown(program)} is not installed on {where}; {ways}")
 
 

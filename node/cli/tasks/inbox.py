@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.cli.client import NodeError, call
-from node.cli.console import Console, age, counted, shown
+from node.cli.console import Console, age, columns_of, counted, shown
 from node.cli.gate.insights import mention_new
+from node.cli.names.resolve import misfit, resolve
+from node.cli.names.targets import Target
 from node.cli.table import machine, print_table
 from node.cli.tasks.task_report import answer_command
 from node.cli.text_width import width_of
@@ -22,6 +25,7 @@ ANSWER_BYTES_MAX = 4096
 LISTED_BYTES_MAX = 4096
 """Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox ID`` all."""
 START_LINES = 12
+ITEMS_NAMED_MAX = 5
 _ALL_BYTES = 1 << 31
 
 
@@ -32,13 +36,23 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--watch", action="store_true", help="keep running and show changes")
         parser.set_defaults(act=_inbox)
         return
-    parser.add_argument("id", metavar="ID", help="id from `hivemesh inbox`, or the start of the id")
+    parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
     if name == "answer":
         parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
-        parser.add_argument("more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions")
-    parser.add_argument("--always", action="store_true", help="decide the same request in future too: by a rule or a policy line, which is shown")
+        parser.add_argument(
+            "more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions"
+        )
+    parser.add_argument(
+        "--always",
+        action="store_true",
+        help="decide the same request in future too: by a rule or a policy line, which is shown",
+    )
     if name != "deny":
-        parser.add_argument("--mode", choices=("manual", "accept-edits", "auto"), help="for a plan: the mode in which the session goes on (default: manual)")
+        parser.add_argument(
+            "--mode",
+            choices=("manual", "accept-edits", "auto"),
+            help="for a plan: the mode in which the session goes on (default: manual)",
+        )
     if name != "allow":
         parser.add_argument("--reason", metavar="TEXT", help="why it is denied; shown to the agent or the requester")
     parser.set_defaults(act=_answer, **({} if name == "answer" else {"answer": name}))
@@ -52,22 +66,36 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "inbox", args)
     if arguments.id and not found:
         raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_listing, arguments)
+
+
+def _print_listing(console: Console, found: Any, arguments: argparse.Namespace) -> None:
     _print_inbox(console, found)
     if not arguments.id and not console.quiet:
         console.flush()
         _print_hooks(console)
         mention_new(console)
-    return 0
 
 
 def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
     now = datetime.now(UTC)
-    rows = [(str(row["id"])[:12], row["kind"], machine(row), age((now - datetime.fromisoformat(row["since"])).total_seconds())) for row in found]
+    rows = [
+        (
+            str(row["id"])[:12],
+            row["kind"],
+            machine(row),
+            age((now - datetime.fromisoformat(row["since"])).total_seconds()),
+        )
+        for row in found
+    ]
     below = [item_lines(console, row, now) for row in found]
-    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="" if rows else empty_note(console, "prompts", "nothing waits for you"), below=below)
+    print_table(
+        console,
+        ("ID", "KIND", "MACHINE", "SINCE"),
+        rows,
+        empty="" if rows else empty_note(console, "prompts", "nothing waits for you"),
+        below=below,
+    )
 
 
 def _print_hooks(console: Console) -> None:
@@ -75,13 +103,18 @@ def _print_hooks(console: Console) -> None:
     try:
         machines: Any = call(console.home, "inbox.hooks")
     except NodeError:
-        console.note("the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --status needs_you")
+        console.note(
+            "the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --status needs_you"
+        )
         return
     without, unknown = ([shown(one["name"]) for one in machines if one["hooks"] is state] for state in (False, None))
     if len(machines) == 1 and without:
-        console.note("this machine has no hooks, so prompts can be answered only in their sessions; to add them: hivemesh init")
+        console.note(
+            "this machine has no hooks, so prompts can be answered only in their sessions; to add them: hivemesh init"
+        )
     elif without or unknown:
-        parts = [f"{len(machines) - len(without) - len(unknown)} of {len(machines)} machines have hooks"]
+        reached = len(machines) - len(unknown)
+        parts = [f"{reached - len(without)} of {reached} machines have hooks"] * bool(without)
         parts += [f"not reached: {', '.join(unknown)}"] * bool(unknown)
         parts += [f"none on {', '.join(without)}; to add them, type there: hivemesh init"] * bool(without)
         console.note("; ".join(parts))
@@ -116,7 +149,9 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
 
 
 def _quoted(row: Mapping[str, Any], columns: int | None) -> list[str]:
-    """Format an item's text. Each line of a session's text has a mark in front, so that none can pass for HiveMesh's own."""
+    """Format an item's text. Each line of a session's text has a mark in front, so that none can pass for HiveMesh's
+    own.
+    """
     text, form = str(row["command"]), row.get("form")
     if not text or not form:
         return [text if row["kind"] == "question" else f"$ {text}"] if text else []
@@ -147,13 +182,24 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     texts = [arguments.answer, *getattr(arguments, "more", ())]
     text = "\n".join(texts)
     if not all(texts) or len(text.encode(errors="surrogatepass")) > ANSWER_BYTES_MAX:
-        raise Usage(f"an answer must have 1 to {ANSWER_BYTES_MAX} bytes", hint=f"hivemesh answer {shown(arguments.id)} allow")
-    item = _find(console, arguments.id.lower())
+        raise Usage(
+            f"an answer must have 1 to {ANSWER_BYTES_MAX} bytes", hint=f"hivemesh answer {shown(arguments.id)} allow"
+        )
+    item = _find(console, arguments.id, text)
     if len(texts) not in (1, wanted := item.get("questions") or 1):
-        raise Usage(f"that item takes {counted(wanted, 'answer')}, not {len(texts)}", hint="put an answer of several words in quotes")
+        raise Usage(
+            f"that item takes {counted(wanted, 'answer')}, not {len(texts)}",
+            hint="put an answer of several words in quotes",
+        )
     # The digest binds the answer to the shown content: if the item has changed since, the node refuses the answer.
-    more = {"always": arguments.always, "reason": getattr(arguments, "reason", None), "mode": getattr(arguments, "mode", None)}
-    args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {name: value for name, value in more.items() if value}
+    more = {
+        "always": arguments.always,
+        "reason": getattr(arguments, "reason", None),
+        "mode": getattr(arguments, "mode", None),
+    }
+    args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {
+        name: value for name, value in more.items() if value
+    }
     try:
         found: Any = call(console.home, "answer", args)
     except NodeError as refused:
@@ -166,31 +212,86 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
         return 0
-    word = {"allow": "allowed", "deny": "denied"}.get(text, " ".join(["answered", *(f'"{shown(one)}"' for one in texts)]))
+    word = {"allow": "allowed", "deny": "denied"}.get(
+        text, " ".join(["answered", *(f'"{shown(one)}"' for one in texts)])
+    )
     _print_answered(console, word, item, found)
     if arguments.always and not found.get("line") and not item.get("mode"):
         console.note("the same request gets this answer until the task ends")
     return 0
 
 
-def _find(console: Console, start: str) -> Any:
-    """Find the item to answer by the start of its id."""
+def _find(console: Console, named: str, answer: str) -> Any:
+    """Find the item to answer by the start of its id, or by the name of what asks."""
     waiting: Any = call(console.home, "inbox")
+    start = named.lower()
     items = [item for item in waiting if str(item["id"]).startswith(start)] if start else []
+    if not items and (target := resolve(console, named)):
+        return _confirm_item(console, target, waiting, answer)
     if not items:
         # No request has this digest, so the node allows nothing, but tells what became of an item that it saw before.
         call(console.home, "answer", {"answer": "deny", "id": start, "digest": "0" * 64})
         raise Usage(f"no inbox item has the id {start[:40]!r}", hint="list the items: hivemesh inbox")
     if len(items) > 1:
-        raise Usage(f"{len(items)} inbox items have an id that starts with {start[:40]!r}", hint="give more of the id; list the items: hivemesh inbox")
+        raise Usage(
+            f"{len(items)} inbox items have an id that starts with {start[:40]!r}",
+            hint="give more of the id; list the items: hivemesh inbox",
+        )
     return items[0]
+
+
+def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -> Any:
+    """Return the one open item of a thing. For any answer but a denial it is shown first, and a person must agree.
+
+    Raises:
+        Usage: The thing has no item or several.
+        Refused: Nobody has seen the item, or the person did not agree.
+    """
+    if target.step:
+        raise misfit(target, "is answered by the id of its item", f"hivemesh show {target.id[:12]}")
+    items = [item for item in waiting if _is_asked_by(item, target)]
+    if not items:
+        raise misfit(target, "asks for nothing at the moment", f"hivemesh show {target.short_name}")
+    if len(items) > 1:
+        ids = ", ".join(item["id"][:12] for item in items[:ITEMS_NAMED_MAX])
+        raise misfit(target, f"has {len(items)} open items: {ids}", "answer each by its id; see hivemesh inbox")
+    item = items[0]
+    if answer == "deny":
+        return item
+    if item.get("can_answer") is False:
+        way = f"; or go there: hivemesh open {target.short_name}" if target.kind == "terminal" else ""
+        raise Refused(f"{target.label} waits, but cannot be answered from here", hint=answer_elsewhere(item) + way)
+    if not console.may_ask() or console.yes:
+        raise Refused(
+            f"{target.label} waits with the item {item['id'][:12]}, and a yes by name is given only after seeing it",
+            reason="needs_yes",
+            hint=f"read it with `hivemesh show {item['id'][:12]}`, and answer it by that id",
+        )
+    # Only now, and only this one: the node takes an item that it has sent in full as seen.
+    whole: Any = call(console.home, "inbox", {"id": item["id"], "whole_bytes": _ALL_BYTES})
+    item, now = next(iter(whole), item), datetime.now(UTC)
+    for line in (f"{item['name']}: {item['what']}", *_quoted(item, columns_of(sys.stderr)), *item_notes(item, now)):
+        console.warn(shown(line), quotes=True)
+    if not console.ask("Allow it?" if answer == "allow" else "Send your answer?"):
+        raise Refused("nothing was answered", reason="needs_yes")
+    return item
+
+
+def _is_asked_by(item: Mapping[str, Any], target: Target) -> bool:
+    if target.kind == "job":
+        return item["id"] in target.facts["inbox"]
+    return target.id in (item["id"], item.get("task")) or (
+        target.session is not None and item.get("session") == target.session
+    )
 
 
 def _print_answered(console: Console, word: str, item: Mapping[str, Any], found: Mapping[str, Any]) -> None:
     where = "" if item["kind"] == "task" else f" on {shown(item['name'])}"
     first, *further = str(item["command"] or "").split("\n")
     subject = f": {shown(first)}{' ...' * bool(further)}" if first and item.get("mode") != "decision" else ""
-    console.note(f"{'dismissed' if item.get('mode') == 'problem' else word}: {shown(item['what'])}{where}{subject}", quotes=True)
+    console.note(
+        f"{'dismissed' if item.get('mode') == 'problem' else word}: {shown(item['what'])}{where}{subject}", quotes=True
+    )
     console.line(f"answered {shown(item['id'])}")
     if found.get("line"):
         effect = "this rule decides that call" if item.get("mode") else "this policy line decides such requests there"

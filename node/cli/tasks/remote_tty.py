@@ -1,6 +1,7 @@
 """``run -t``: lends this terminal to a command on another machine.
 
-The output is followed like that of any run, so it survives a lost link and a restart of a node. Keys are never kept for later.
+The output is followed like that of any run, so it survives a lost link and a restart of a node. Keys are never kept for
+later.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError, Usage
+from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
+from node.base.system.late_keys import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
+from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
 from node.cli.client import Conversation, NodeGone, call, connect, stream
 from node.cli.console import Console, shown
 from node.cli.tasks.follow import Detached, print_event, resume
 from node.cli.tasks.status_line import LiveLine, status_text
 from node.cli.terminals.local_terminal import LocalTerminal, open_local_terminal
-from node.control.protocol import DATA_BYTES_MAX, VERSION
-from node.system.key_frames import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
-from node.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
 
 if TYPE_CHECKING:
     import _socket
@@ -39,13 +40,18 @@ UNSENT_BYTES_MAX = 1 << 20
 def check_terminal(console: Console) -> dict[str, object]:
     """Return size and type of this terminal as arguments of ``run_with_tty``; raises Usage without one."""
     if console.as_json or not (os.isatty(0) and os.isatty(1)):
-        raise Usage("-t needs a terminal on stdin and stdout, and does not go with --json", hint="to send a pipe or file, use -i instead")
+        raise Usage(
+            "-t needs a terminal on stdin and stdout, and does not go with --json",
+            hint="to send a pipe or file, use -i instead",
+        )
     cols, rows = os.get_terminal_size(1)
     return {"cols": min(cols, CELLS_MAX), "rows": min(rows, CELLS_MAX), "term": console.environ.get("TERM", "")[:48]}
 
 
 def follow_tty(console: Console, args: Mapping[str, object]) -> Any:
-    """Start a command on a terminal and return its task when it has ended. If this process leaves earlier, the task is cancelled."""
+    """Start a command on a terminal and return its task when it has ended. If this process leaves earlier, the task is
+    cancelled.
+    """
     viewer = _Viewer(console)
     try:
         with ExitStack() as stack:
@@ -57,7 +63,9 @@ def follow_tty(console: Console, args: Mapping[str, object]) -> Any:
                 except NodeGone as gone:
                     if not viewer.known:
                         raise
-                    conversation = stack.enter_context(resume(console, viewer.known["task"], viewer.at, True, False, gone, quiet=True))
+                    conversation = stack.enter_context(
+                        resume(console, viewer.known["task"], viewer.at, True, False, gone, quiet=True)
+                    )
     except (KeyboardInterrupt, SystemExit):
         if viewer.known:
             with suppress(MeshError):
@@ -129,7 +137,9 @@ class _Viewer:
 
 
 class _Keys(threading.Thread):
-    """Sends the keys, the size of the window and the offset of the shown output, over as many connections as it takes."""
+    """Sends the keys, the size of the window and the offset of the shown output, over as many connections
+    as it takes.
+    """
 
     def __init__(self, console: Console, terminal: LocalTerminal, task: str, machine: str, shown_offset: int) -> None:
         super().__init__(daemon=True)
@@ -191,7 +201,11 @@ class _Keys(threading.Thread):
             self.escaped = (self._last_keys + keys).endswith(ESCAPE) and len(keys) <= len(ESCAPE)
             self._last_keys = (self._last_keys + keys)[-2:]
             self._type(keys, self._terminal.typed_ms, seen)
-        if self._size() != self._stated_size or self._shown - self._stated_offset > WINDOW_BYTES // 8 or steady_ms() - self._sent_ms > 1000 * BEAT_S:
+        if (
+            self._size() != self._stated_size
+            or self._shown - self._stated_offset > WINDOW_BYTES // 8
+            or steady_ms() - self._sent_ms > 1000 * BEAT_S
+        ):
             self._queue(self._sender.current(steady_ms()), b"", self._shown)
         self._send()
 
@@ -199,7 +213,12 @@ class _Keys(threading.Thread):
         now_ms = steady_ms()
         if self._early is not None and now_ms - self._heard_ms < LATE_MS:
             self._early.append((keys, typed_ms))
-        elif self._early is not None or self._connection is None or now_ms - self._heard_ms > SILENT_MS or len(self._unsent) > UNSENT_BYTES_MAX:
+        elif (
+            self._early is not None
+            or self._connection is None
+            or now_ms - self._heard_ms > SILENT_MS
+            or len(self._unsent) > UNSENT_BYTES_MAX
+        ):
             self._early = self._early and []
             self._sender.lost(now_ms)
             self._notice(f"no connection to {self._machine}; Enter ~ . leaves")
@@ -229,7 +248,12 @@ class _Keys(threading.Thread):
         with suppress(MeshError):
             self._connection = connect(self._console.home)
             self._connection.setblocking(False)
-            self._unsent = json.dumps({"v": VERSION, "verb": "input", "args": {"task": self._task, "offset": 0}, "data": True}).encode() + b"\n"
+            self._unsent = (
+                json.dumps(
+                    {"v": VERSION, "verb": "input", "args": {"task": self._task, "offset": 0}, "data": True}
+                ).encode()
+                + b"\n"
+            )
             self._stated_size = (0, 0)
 
     def _disconnect(self) -> None:

@@ -1,4 +1,4 @@
-"""``run`` and ``logs``: run a command on another machine, follow its output, and exit with its exit code."""
+"""``run``: runs a command on another machine, follows its output, and exits with its exit code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.tasks.follow import end, follow
 from node.cli.tasks.status_line import LiveLine
-from node.cli.tasks.task_id import add_task_id, task_id
 from node.cli.tree_questions import add_setup_options, with_questions
 
 TYPE_CHECKING = False
@@ -20,47 +19,77 @@ if TYPE_CHECKING:
     from typing import Any
 
 UNCHECKED_CHARS_MAX = 10_000
-"""Characters of a command, and of its variables, up to which only the node checks them; more may not fit into a request to it."""
+"""Characters of a command, and of its variables, up to which only the node checks them; more may not fit into a request
+to it.
+"""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
-    if name == "run":
-        parser.usage = "hivemesh run NODE [options] -- CMD ARG..."
-        parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
-        parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
-        parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
-        parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
-        parser.add_argument("-it", "-ti", action="store_true", dest="tty", help=argparse.SUPPRESS)
-        add_options(parser)
-        parser.set_defaults(act=_run)
-        return
-    add_task_id(parser)
-    parser.add_argument("-f", "--follow", action="store_true", help="continue until the task ends, and exit with its exit code")
-    parser.add_argument("--since", metavar="OFFSET", type=int, default=0, help="start at this byte")
-    parser.set_defaults(act=_logs)
+    """Declare the arguments of ``run``."""
+    parser.usage = "hivemesh run NODE [options] -- CMD ARG..."
+    parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
+    parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
+    parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
+    parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
+    parser.add_argument("-it", "-ti", action="store_true", dest="tty", help=argparse.SUPPRESS)
+    add_options(parser)
+    parser.set_defaults(act=_run)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options that ``run`` and ``delegate`` share."""
     parser.add_argument("--timeout", metavar="2h", help="end the task after this time")
-    parser.add_argument("--where", metavar="WISH", action="append", default=[], help="with `any`, choose a machine with os=linux, os=macos, gpu, agent=claude or agent=codex; repeatable")
+    parser.add_argument(
+        "--where",
+        metavar="WISH",
+        action="append",
+        default=[],
+        help="with `any`, choose a machine with os=linux, os=macos, gpu, agent=claude or agent=codex; repeatable",
+    )
     tree = parser.add_mutually_exclusive_group()
     tree.add_argument("--ref", metavar="REV", help="send this commit instead of the work tree")
-    tree.add_argument("--committed-only", action="store_const", const="HEAD", dest="ref", help="send HEAD, without uncommitted changes")
+    tree.add_argument(
+        "--committed-only",
+        action="store_const",
+        const="HEAD",
+        dest="ref",
+        help="send HEAD, without uncommitted changes",
+    )
     tree.add_argument("--no-tree", action="store_true", help="send no files; the task runs in an empty directory")
     add_setup_options(parser)
-    parser.add_argument("--env", metavar="NAME", action="append", default=[], help="pass on the value of this variable, if the worker's tasks.env lists it; repeatable")
-    parser.add_argument("--artifact", metavar="GLOB", action="append", default=[], help="also return these files, even ignored ones; repeatable")
-    parser.add_argument("--detach", action="store_true", help="print the id of the task and return; the task waits if its machine is away")
+    parser.add_argument(
+        "--env",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="pass on the value of this variable, if the worker's tasks.env lists it; repeatable",
+    )
+    parser.add_argument(
+        "--artifact",
+        metavar="GLOB",
+        action="append",
+        default=[],
+        help="also return these files, even ignored ones; repeatable",
+    )
+    parser.add_argument(
+        "--detach",
+        action="store_true",
+        help="print the id of the task and return; the task waits if its machine is away",
+    )
 
 
 def _run(arguments: argparse.Namespace, console: Console) -> int:
     words = arguments.tail or []
     if arguments.bare or not words:
         typed = arguments.command_line[arguments.command_line.index(arguments.node) + 1 :]
-        command = shlex.join(typed[typed.index(arguments.bare[0]) :]) if arguments.bare and arguments.tail is None else "CMD ARG..."
-        raise Usage("the command must follow a bare --", hint=f"hivemesh run {shown(arguments.node)} -- {shown(command)}")
+        command = (
+            shlex.join(typed[typed.index(arguments.bare[0]) :])
+            if arguments.bare and arguments.tail is None
+            else "CMD ARG..."
+        )
+        raise Usage(
+            "the command must follow a bare --", hint=f"hivemesh run {shown(arguments.node)} -- {shown(command)}"
+        )
     if sum(map(len, words)) > UNCHECKED_CHARS_MAX:
         from node.tasks.requester.validate import checked_command
 
@@ -69,11 +98,16 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.tasks.remote_tty import check_terminal
 
         if arguments.detach:
-            raise Usage("-t does not go with --detach", hint=f"for a terminal that stays: hivemesh new {shown(arguments.node)}")
+            raise Usage(
+                "-t does not go with --detach", hint=f"for a terminal that stays: hivemesh new {shown(arguments.node)}"
+            )
         return start("run_with_tty", {"argv": words, **check_terminal(console)}, arguments, console)
     if arguments.stdin:
         if arguments.detach:
-            raise Usage("-i does not go with --detach, because this command sends the input while the task runs", hint="leave out one of them")
+            raise Usage(
+                "-i does not go with --detach, because this command sends the input while the task runs",
+                hint="leave out one of them",
+            )
         return start("run_with_input", {"argv": words}, arguments, console)
     if not console.quiet:
         from node.cli.tasks.unsent_input import note_unsent_input
@@ -82,11 +116,11 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
     return start("run", {"argv": words}, arguments, console)
 
 
-def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, console: Console) -> int:
+def start(operation: str, work: dict[str, object], arguments: argparse.Namespace, console: Console) -> int:
     """Start a task, and follow it unless ``--detach`` is given.
 
     Args:
-        verb: Name of the operation, ``run`` or ``delegate``.
+        operation: Name of the operation, ``run`` or ``delegate``.
         work: The operation's arguments for the command or prompt.
         arguments: Has the options of :func:`add_options`.
         console: The console.
@@ -114,19 +148,24 @@ def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, con
             check_variables({name: os.fsencode(value) for name, value in values.items()})
         args["env"] = [f"{name}={value}" for name, value in values.items()]
     if arguments.timeout:
-        from mesh.base.clock import parse_duration_s
+        from mesh.base.quantities import parse_duration_s
 
         parse_duration_s(arguments.timeout)
         args["timeout"] = arguments.timeout
-    return with_questions(lambda: begin(console, verb, args), args, arguments, console)
+    return with_questions(lambda: begin(console, operation, args), args, arguments, console)
 
 
 def value_here(name: str, console: Console) -> str:
     """Return the value of a variable that ``--env`` names."""
     if "=" in name:
-        raise Usage("--env takes only a name; the value comes from the environment, so that no command line shows it", hint=f"--env {shown(name.partition('=')[0])}")
+        raise Usage(
+            "--env takes only a name; the value comes from the environment, so that no command line shows it",
+            hint=f"--env {shown(name.partition('=')[0])}",
+        )
     if name not in console.environ:
-        raise Usage(f"the variable {shown(name)} is not set here", hint=f"export {shown(name)} first, or leave out --env")
+        raise Usage(
+            f"the variable {shown(name)} is not set here", hint=f"export {shown(name)} first, or leave out --env"
+        )
     return console.environ[name]
 
 
@@ -137,39 +176,21 @@ def variables_of(task: str, console: Console) -> dict[str, object]:
     return {"env": [f"{name}={value_here(name, console)}" for name in names]} if names else {}
 
 
-def begin(console: Console, verb: str, args: dict[str, object]) -> int:
+def begin(console: Console, operation: str, args: dict[str, object]) -> int:
     """Call an operation that starts a task, and follow the task unless ``args`` has ``detach``.
 
     Returns:
         The exit code.
     """
-    if verb == "run_with_tty":
+    if operation == "run_with_tty":
         from node.cli.tasks.remote_tty import follow_tty
 
         return end(follow_tty(console, args | live_argument(console)), console, tree=args.get("tree"))
-    with stream(console.home, verb, args | live_argument(console)) as conversation:
-        task = follow(conversation, console, cancels=True, sends_input=verb == "run_with_input")
+    with stream(console.home, operation, args | live_argument(console)) as conversation:
+        task = follow(conversation, console, cancels=True, sends_input=operation == "run_with_input")
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
-    if console.as_json:
-        console.json(task)
-    else:
-        console.line(shown(task["task"]))
-    return 0
-
-
-def _logs(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.since < 0:
-        raise Usage("--since must be 0 or more bytes")
-    task_named = task_id(arguments, console)
-    args = {"task": task_named, "since": arguments.since, "follow": arguments.follow} | (live_argument(console) if arguments.follow else {})
-    with stream(console.home, "logs", args) as conversation:
-        task = follow(conversation, console, task=task_named, since=arguments.since)
-    if arguments.follow:
-        return end(task, console, tree=args.get("tree"))
-    if console.as_json:
-        console.json(task)
-    return 0
+    return console.show(task, lambda *_: console.line(shown(task["task"])))
 
 
 def live_argument(console: Console) -> dict[str, object]:

@@ -1,6 +1,7 @@
 """Sends standard input to a running command (``run -i``), in a thread beside the one that prints its output.
 
-It keeps what the worker has not confirmed, at most KEPT_BYTES_MAX, and sends that again after a lost connection or a restart of a node.
+It keeps what the worker has not confirmed, at most KEPT_BYTES_MAX, and sends that again after a lost connection or a
+restart of a node.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from contextlib import closing, suppress
 from queue import Empty, SimpleQueue
 
 from mesh.base.errors import MeshError
+from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
 from node.cli.client import call, connect
 from node.cli.console import Console
-from node.control.protocol import DATA_BYTES_MAX, VERSION
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,7 +57,9 @@ class InputSender(threading.Thread):
         self._answers = b""
 
     def run(self) -> None:
-        """Send everything, through as many connections as it takes. Input that cannot be read cancels the task, because it must not look complete."""
+        """Send everything, through as many connections as it takes. Input that cannot be read cancels the task, because
+        it must not look complete.
+        """
         signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGALRM))
         while not self.over:
             try:
@@ -82,7 +85,9 @@ class InputSender(threading.Thread):
             self._next_piece()
             node, wants_input = connection.fileno(), not self._at_end and len(self._kept) < KEPT_BYTES_MAX
             # Not poll(), which on macOS misses the end of a named FIFO.
-            readable, writable, _ = select.select([node, 0] if wants_input else [node], [node] if self._unsent else [], [])
+            readable, writable, _ = select.select(
+                [node, 0] if wants_input else [node], [node] if self._unsent else [], []
+            )
             if 0 in readable:
                 self._read()
             if writable:
@@ -123,7 +128,8 @@ class InputSender(threading.Thread):
             self._wait_for_signals()
 
     def _wait_for_signals(self) -> None:
-        """Wait until the main thread has handled a pending Ctrl-C, by sending it a signal that Python handles after that one.
+        """Wait until the main thread has handled a pending Ctrl-C, by sending it a signal that Python handles after
+        that one.
 
         Ctrl-C also ends the program that writes into the pipe, which looks just like the end of its output.
         """

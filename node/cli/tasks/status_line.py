@@ -20,7 +20,12 @@ def status_text(event: Mapping[str, object], name: str) -> str:
     parts = [shown(name), shown(state)]
     if state == "queued" and _number(event, "sent_bytes") is not None:
         total = _number(event, "pack_bytes")
-        parts = [shown(name), f"sending the tree: {size(_number(event, 'sent_bytes'))}B of {size(total)}B" if total else "packing the tree"]
+        parts = [
+            shown(name),
+            f"sending the tree: {size(_number(event, 'sent_bytes'))}B of {size(total)}B"
+            if total
+            else "packing the tree",
+        ]
     if state == "accepted" and (ahead := _number(event, "ahead")):
         parts = [shown(name), f"queued behind {ahead}"]
     if state in ("queued", "offered", "accepted") and event.get("reason"):
@@ -68,7 +73,9 @@ class LiveLine:
     """
 
     def __init__(self, console: Console) -> None:
-        self.wanted = console.on_terminal and sys.stderr.isatty() and not console.quiet and console.environ.get("TERM") != "dumb"
+        self.wanted = (
+            console.on_terminal and sys.stderr.isatty() and not console.quiet and console.environ.get("TERM") != "dumb"
+        )
         self._console = console
         self._text = ""
         self._drawn = False

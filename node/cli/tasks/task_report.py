@@ -14,9 +14,16 @@ from node.cli.tasks.status_line import UNHEARD_S, elapsed
 WHAT_CHARS_MAX = 300
 """Characters of a command or prompt in the table of tasks; the rest is cut off."""
 HEADS = (
-    Column("TASK"), Column("STATE"), Column("SINCE", 2), Column("TOOK", 5), Column("MACHINE", 1), Column("EXIT", 3), Column("COST", 6), Column("RESULT", 4),
+    Column("TASK"),
+    Column("STATE"),
+    Column("SINCE", 2),
+    Column("TOOK", 5),
+    Column("MACHINE", 1),
+    Column("EXIT", 3),
+    Column("COST", 6),
+    Column("RESULT", 4),
     Column("WHAT", 0, 24),
-)  # fmt: skip
+)
 
 
 def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, ...]:
@@ -70,7 +77,9 @@ def took(task: Mapping[str, Any], now: datetime) -> str | None:
 def what(task: Mapping[str, Any]) -> str:
     """Return the command, quoted for a shell, or the prompt of an agent; of a job's task, first its job and step."""
     if task.get("job"):
-        return f"{str(task['job'])[:12]}/{task.get('step') or ''}: {task['argv'][-1] if task['argv'] else task['agent']}"
+        return (
+            f"{str(task['job'])[:12]}/{task.get('step') or ''}: {task['argv'][-1] if task['argv'] else task['agent']}"
+        )
     return shlex.join(str(word) for word in task["argv"]) if task["argv"] else str(task["prompt"] or "")
 
 
@@ -86,7 +95,10 @@ def result(found: Mapping[str, Any] | None) -> str | None:
     if not found:
         return None
     # The worker commits the changes that the task did not commit.
-    counts = (int(found.get("commits") or 0) - bool(found.get("uncommitted")), "commit"), (int(found.get("files_changed") or 0), "file")
+    counts = (
+        (int(found.get("commits") or 0) - bool(found.get("uncommitted")), "commit"),
+        (int(found.get("files_changed") or 0), "file"),
+    )
     parts = [counted(count, one) for count, one in counts if count > 0]
     artifacts = found.get("artifacts")
     if artifacts:
@@ -94,7 +106,9 @@ def result(found: Mapping[str, Any] | None) -> str | None:
     return ", ".join(parts) or "no change"
 
 
-def details(task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None) -> list[tuple[str, str]]:
+def details(
+    task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None
+) -> list[tuple[str, str]]:
     """Format all details of a task.
 
     Args:
@@ -113,11 +127,19 @@ def details(task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping
         ("state", state(task)),
         ("asks", f"{asked['what']}: {asked['command']}" if asked else ""),
         ("answer it", answer_command(asked) if asked else ""),
-        *(("answered", f"{answer_text(one)}" + (f"  ({one['asked']})" if one.get("asked") else "")) for one in task.get("answers") or ()),
+        *(
+            ("answered", f"{answer_text(one)}" + (f"  ({one['asked']})" if one.get("asked") else ""))
+            for one in task.get("answers") or ()
+        ),
         ("reason", ": ".join(str(part) for part in (task.get("reason"), task.get("detail")) if part)),
         ("exit code", "" if task["exit_code"] is None else str(task["exit_code"])),
         ("took", took(task, now) or ""),
-        ("output", f"{size(task['output_bytes'])}B: hivemesh logs {str(task['task'])[:12]}" if task["output_bytes"] else "none"),
+        (
+            "output",
+            f"{size(task['output_bytes'])}B: hivemesh logs {str(task['task'])[:12]}"
+            if task["output_bytes"]
+            else "none",
+        ),
         ("project", str(task.get("project") or "")),
         ("tree", str(task.get("tree") or "")[:12]),
         ("variables", ", ".join(task.get("env") or ())),
@@ -146,7 +168,11 @@ def answer_command(item: Mapping[str, object]) -> str:
     named = str(item["id"])[:12]
     if item.get("complete") is False:
         return f"hivemesh deny {named}; the command is cut here, so only {item.get('name')} itself can allow it"
-    return f'hivemesh answer {named} "TEXT"' if item["kind"] == "question" else f"hivemesh allow {named}, or hivemesh deny {named}"
+    return (
+        f'hivemesh answer {named} "TEXT"'
+        if item["kind"] == "question"
+        else f"hivemesh allow {named}, or hivemesh deny {named}"
+    )
 
 
 def _transitions(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str]]:
@@ -158,7 +184,12 @@ def _transitions(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str]]:
         if at is None:
             continue
         later = "" if before is None else f"  {_span((at - before).total_seconds())}"
-        lines.append(("transitions" if not lines else "", f"{at.astimezone():%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03}  {one['state']!s:<10}{later}"))
+        lines.append(
+            (
+                "transitions" if not lines else "",
+                f"{at.astimezone():%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03}  {one['state']!s:<10}{later}",
+            )
+        )
         before = at
     return lines
 

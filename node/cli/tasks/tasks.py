@@ -19,24 +19,33 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "tasks":
         parser.add_argument("--all", action="store_true", help="include tasks that ended more than a day ago")
-        parser.add_argument("--terminals", action="store_true", help="include the terminals that this machine has or opened")
+        parser.add_argument(
+            "--terminals", action="store_true", help="include the terminals that this machine has or opened"
+        )
         parser.set_defaults(act=_tasks)
         return
     if name == "task":
-        add_task_id(parser)
+        add_task_id(parser, "id of the task, or the start of the id")
     else:
         parser.add_argument("id", metavar="ID", help="id of the task, or the start of the id")
     parser.set_defaults(act={"task": _task, "cancel": _cancel, "retry": _retry}[name])
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "tasks", {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {}))
-    if console.as_json:
-        console.json(found)
-        return 0
+    found: Any = call(
+        console.home, "tasks", {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
+    )
+    return console.show(found, _print_tasks)
+
+
+def _print_tasks(console: Console, found: Any) -> None:
     now = datetime.now(UTC)
-    print_table(console, HEADS, [row(task, now, machine(task)) for task in found], empty="no tasks yet; start one: hivemesh run NODE -- CMD")
-    return 0
+    print_table(
+        console,
+        HEADS,
+        [row(task, now, machine(task)) for task in found],
+        empty="no tasks yet; start one: hivemesh run NODE -- CMD",
+    )
 
 
 def _task(arguments: argparse.Namespace, console: Console) -> int:
@@ -53,20 +62,25 @@ def _task(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _cancel(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "cancel", {"task": arguments.id})
-    if console.as_json:
-        console.json(found)
-    else:
-        over = found["state"] in FINAL
-        console.line(f"{shown(found['task'])} " + (f"is {shown(found['state'])}" if over else "will be cancelled as soon as its machine gets the request"))
-    return 0
+    return console.show(call(console.home, "cancel", {"task": arguments.id}), _print_cancelled)
+
+
+def _print_cancelled(console: Console, found: Any) -> None:
+    over = found["state"] in FINAL
+    console.line(
+        f"{shown(found['task'])} "
+        + (f"is {shown(found['state'])}" if over else "will be cancelled as soon as its machine gets the request")
+    )
 
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "retry", {"task": arguments.id} | variables_of(arguments.id, console))
-    if console.as_json:
-        console.json(found)
-    else:
-        console.line(shown(found["task"]))
-        console.note(f"attempt {shown(found['attempt'])} on {shown(found['name'])}; follow it: hivemesh logs {shown(str(found['task'])[:12])} -f")
-    return 0
+    return console.show(found, _print_retried)
+
+
+def _print_retried(console: Console, found: Any) -> None:
+    console.line(shown(found["task"]))
+    console.note(
+        f"attempt {shown(found['attempt'])} on {shown(found['name'])}; follow it: "
+        f"hivemesh logs {shown(str(found['task'])[:12])} -f"
+    )

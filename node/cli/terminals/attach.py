@@ -9,20 +9,25 @@ import select
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from node.base.messages.attach import CELLS_MAX
 from node.cli.client import ANSWER_S, NodeError, call
 from node.cli.console import Console, shown
 from node.cli.terminals.attach_view import AttachView
 from node.cli.terminals.local_terminal import open_local_terminal
 from node.cli.terminals.node_link import NodeLink
 from node.cli.terminals.prefix_key import parse_prefix
-from node.messages.attach import CELLS_MAX
 
 _JOB = re.compile(r"[a-z2-7]{4,26}(/[\w.-]+)?")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``attach``."""
-    parser.add_argument("id", metavar="ID", nargs="?", help="name or id of a terminal or session, also as MACHINE:NAME; or JOB[/STEP], for its page")
+    parser.add_argument(
+        "id",
+        metavar="ID",
+        nargs="?",
+        help="name or id of a terminal or session, also as MACHINE:NAME; or JOB[/STEP], for its page",
+    )
     parser.add_argument("--watch", action="store_true", help="only look: send no keys, and leave the size as it is")
     parser.set_defaults(act=_attach)
 
@@ -36,7 +41,10 @@ def _attach(arguments: argparse.Namespace, console: Console) -> int:
         if error.kind != "unknown_terminal" or not _JOB.fullmatch(arguments.id) or not _is_job(console, arguments.id):
             raise
     if not (os.isatty(0) and os.isatty(1)):
-        raise Usage("the page of a job needs a terminal", hint=f"to follow it here: hivemesh wait {arguments.id.partition('/')[0]}")
+        raise Usage(
+            "the page of a job needs a terminal",
+            hint=f"to follow it here: hivemesh wait {arguments.id.partition('/')[0]}",
+        )
     screen = arguments.parser_of("tui").parse_args([arguments.id])
     return int(screen.act(screen, console))
 
@@ -56,10 +64,17 @@ def attach(console: Console, terminal: str, *, watch: bool = False) -> int:
         MeshError: It cannot be entered, or the right to see it has ended.
     """
     environ = console.environ
-    request = {"terminal": terminal, "watch": watch, "truecolor": environ.get("COLORTERM") in ("truecolor", "24bit"), "inside": environ.get("HIVEMESH_TERMINAL")}
+    request = {
+        "terminal": terminal,
+        "watch": watch,
+        "truecolor": environ.get("COLORTERM") in ("truecolor", "24bit"),
+        "inside": environ.get("HIVEMESH_TERMINAL"),
+    }
 
     def connect(size: tuple[int, int], mark: int, alternate: bool) -> NodeLink:
-        return NodeLink(console.home, {**request, "cols": size[0], "rows": size[1], "mark": mark, "alternate": alternate})
+        return NodeLink(
+            console.home, {**request, "cols": size[0], "rows": size[1], "mark": mark, "alternate": alternate}
+        )
 
     on_terminal = os.isatty(0) and os.isatty(1)
     cols, rows = os.get_terminal_size(1) if on_terminal else (0, 0)

@@ -1,10 +1,12 @@
-"""The picture of ``attach`` on the user's terminal: the program's output, the scrollback above it, and a notice over it."""
+"""The picture of ``attach`` on the user's terminal: the program's output, the scrollback above it, and a notice over
+it.
+"""
 
 from __future__ import annotations
 
+from node.base.messages.attach import SCROLLBACK_BYTES_MAX, Output
 from node.cli.terminals.local_terminal import LocalTerminal
 from node.cli.terminals.output_filter import styled_text_untrusted
-from node.messages.attach import SCROLLBACK_BYTES_MAX, Output
 
 _CLEAR = b"\x1b[1;2H\x1b[J\x1b[H\x1b[K"
 _HOLD, _RELEASE = b"\x1b[?2026h", b"\x1b[?2026l"
@@ -43,7 +45,8 @@ class Picture:
             lines = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
             scrolled = lines + b"\x1b[m\r" + b"\n" * terminal.size()[1] if self._scrollback else b""
             self._scrollback.clear()
-            # The main screen is left empty, because it has the first pictures of a program that has moved to the alternate one.
+            # The main screen is left empty, because it has the first pictures of a program that has moved to the
+            # alternate one.
             terminal.write(b"\x1b7\x1b[m" + _CLEAR + scrolled + (b"\x1b[H" if output.alternate else b"\x1b8"))
             terminal.switch_screen(alternate=output.alternate)
         if not output.scrolled:

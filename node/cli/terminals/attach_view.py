@@ -1,4 +1,6 @@
-"""The loop of ``attach``: shows a terminal, sends keys while they can arrive in time, and connects again after every loss."""
+"""The loop of ``attach``: shows a terminal, sends keys while they can arrive in time, and connects again after every
+loss.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +9,7 @@ from collections.abc import Callable
 
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError
-from node.cli.client import NodeError
-from node.cli.terminals.attach_picture import Picture
-from node.cli.terminals.local_terminal import LOOK_S, LocalTerminal
-from node.cli.terminals.node_link import NodeLink
-from node.cli.terminals.prefix_key import KeyReader, PasteReader, Prefix, is_report
-from node.messages.attach import (
+from node.base.messages.attach import (
     CELLS_MAX,
     PIECE_BYTES_MAX,
     Closed,
@@ -25,7 +22,12 @@ from node.messages.attach import (
     Submit,
     Text,
 )
-from node.system.key_frames import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
+from node.base.system.late_keys import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
+from node.cli.client import NodeError
+from node.cli.terminals.attach_picture import Picture
+from node.cli.terminals.local_terminal import LOOK_S, LocalTerminal
+from node.cli.terminals.node_link import NodeLink
+from node.cli.terminals.prefix_key import KeyReader, PasteReader, Prefix, is_report
 
 SILENT_MS = 3000
 """Time without a message after which the connection is shown as lost, and keys are refused."""
@@ -60,11 +62,22 @@ class AttachView:
     """
 
     def __init__(
-        self, terminal: LocalTerminal, link: NodeLink, size: tuple[int, int], connect: Callable[[tuple[int, int], int, bool], NodeLink], prefix: Prefix, machine: str
+        self,
+        terminal: LocalTerminal,
+        link: NodeLink,
+        size: tuple[int, int],
+        connect: Callable[[tuple[int, int], int, bool], NodeLink],
+        prefix: Prefix,
+        machine: str,
     ) -> None:
         self._terminal, self._connect, self._prefix = terminal, connect, prefix
         self._link: NodeLink | None = link
-        self._picture, self._keys, self._pastes, self._sender = Picture(terminal), KeyReader(prefix), PasteReader(), KeySender()
+        self._picture, self._keys, self._pastes, self._sender = (
+            Picture(terminal),
+            KeyReader(prefix),
+            PasteReader(),
+            KeySender(),
+        )
         terminal.filter.machine = machine
         self._entered: Entered | None = None
         self._size = size
@@ -75,7 +88,8 @@ class AttachView:
         self._notice, self._notice_ms, self._drawn_notice = "", 0, ""
 
     def run(self, first: list[object]) -> Closed | None:
-        """Show the terminal, beginning with some messages; returns why its machine ended that, or None if the user left.
+        """Show the terminal, beginning with some messages; returns why its machine ended that, or None if the user
+        left.
 
         Raises:
             MeshError: A new connection was refused for good.
@@ -93,7 +107,11 @@ class AttachView:
                     self._lose(error)
                 self._draw_notice(again=bool(messages))
                 link, waits = self._link, self._pastes.is_waiting or self._size == (0, 0)
-                data, ready = self._terminal.wait([link.fd] if link else [], ESCAPE_S if waits and link else LOOK_S, writing=[link.fd] if link and link.unsent else [])
+                data, ready = self._terminal.wait(
+                    [link.fd] if link else [],
+                    ESCAPE_S if waits and link else LOOK_S,
+                    writing=[link.fd] if link and link.unsent else [],
+                )
                 messages = link.receive() if link and ready else []
         finally:
             if self._link is not None:
@@ -125,7 +143,9 @@ class AttachView:
             self._send(Resize(*size))
 
     def _note_loss(self) -> None:
-        self._lost_since = self._lost_since or time.strftime("%H:%M:%S %Z", time.localtime(time.time() - (steady_ms() - self._heard_ms) / 1000))
+        self._lost_since = self._lost_since or time.strftime(
+            "%H:%M:%S %Z", time.localtime(time.time() - (steady_ms() - self._heard_ms) / 1000)
+        )
 
     def _lose(self, error: MeshError) -> None:
         now_ms = steady_ms()
@@ -171,7 +191,10 @@ class AttachView:
                 self._picture.restart()
             self._entered = message
             self._terminal.write(self._terminal.filter.title(message.title).encode())
-            self._say(f"{self._terminal.filter.machine}:{message.title} - {f'read-only: {message.read_only} - ' * bool(message.read_only)}{self._prefix.name} d leaves")
+            self._say(
+                f"{self._terminal.filter.machine}:{message.title} - "
+                f"{f'read-only: {message.read_only} - ' * bool(message.read_only)}{self._prefix.name} d leaves"
+            )
 
     def _read_keys(self, data: bytes) -> bool:
         """Send the user's keys; returns True if the user leaves."""
@@ -191,7 +214,10 @@ class AttachView:
                 elif key == "r":
                     raise MeshError("the user asks for a new connection")
                 else:
-                    self._say(f"{self._prefix.name}, then: d leaves, r reconnects, {self._prefix.name} sends {self._prefix.name}")
+                    self._say(
+                        f"{self._prefix.name}, then: d leaves, r reconnects, {self._prefix.name} sends "
+                        f"{self._prefix.name}"
+                    )
         return False
 
     def _send_keys(self, data: bytes, *, is_paste: bool) -> None:
@@ -204,7 +230,11 @@ class AttachView:
             return
         stamp = self._sender.stamp(data, typed_ms) if typed else self._sender.current(typed_ms)
         if stamp is None:
-            self._say(self._notice if self._notice.startswith("keys dropped") else f"keys dropped: {DROPS['behind']}; pause for a second")
+            self._say(
+                self._notice
+                if self._notice.startswith("keys dropped")
+                else f"keys dropped: {DROPS['behind']}; pause for a second"
+            )
         elif len(data) > TEXT_BYTES_MAX:
             self._say(f"keys dropped: {DROPS['large']}")
         elif is_paste:

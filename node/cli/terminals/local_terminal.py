@@ -1,4 +1,6 @@
-"""The user's terminal while it shows a program of another machine: raw mode, filtered output, and a reset on every way out."""
+"""The user's terminal while it shows a program of another machine: raw mode, filtered output, and a reset on every way
+out.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +15,15 @@ from typing import Any, NoReturn
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
+from node.base.system.late_keys import LATE_MS, steady_ms
 from node.cli.terminals.output_filter import OutputFilter
 from node.cli.text_width import width_of, wrapped
-from node.system.key_frames import LATE_MS, steady_ms
 
 LOOK_S = 0.25
 """Longest wait for input. A much longer time between two looks shows that this process was stopped or blocked."""
 SETTLE_S = 0.05
-"""Time without input after which the terminal is taken to have sent all, such as mouse reports or the rest of a paste."""
+"""Time without input after which the terminal is taken to have sent all, such as mouse reports or the rest of a paste.
+"""
 LEAVE_MS = 1000
 """Longest wait for the terminal when leaving."""
 _ENDING = (signal.SIGHUP, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
@@ -50,7 +53,9 @@ class LocalTerminal:
         return cols or 80, rows or 24
 
     def wait(self, others: Sequence[int], timeout_s: float, *, writing: Sequence[int] = ()) -> tuple[bytes, list[int]]:
-        """Wait for keys, a change of size or other files, for LOOK_S at most; returns the keys and the readable files."""
+        """Wait for keys, a change of size or other files, for LOOK_S at most; returns the keys and the
+        readable files.
+        """
         ready = select.select([0, self._signals, *others], writing, [], max(0.0, min(timeout_s, LOOK_S)))[0]
         self.typed_ms, self._looked_ms = self._looked_ms, steady_ms()
         if self._signals in ready and signal.SIGCONT in os.read(self._signals, 256):
@@ -68,7 +73,9 @@ class LocalTerminal:
         """Draw a text over the top right of the picture."""
         cols, rows = self.size()
         room = max(1, cols - 2)
-        lines = [line[at : at + room] for line in wrapped(escaped(text), room, 0) for at in range(0, len(line), room)][:rows]
+        lines = [line[at : at + room] for line in wrapped(escaped(text), room, 0) for at in range(0, len(line), room)][
+            :rows
+        ]
         drawn = "".join(f"\x1b[{row};{max(1, cols - width_of(line) - 1)}H {line} " for row, line in enumerate(lines, 1))
         self.write(f"\x1b7\x1b[?7l\x1b(B\x1b[0;7m{drawn}\x1b[?7h\x1b8".encode())
 

@@ -17,18 +17,26 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", metavar="NODE", nargs="?", help="machine on which it goes on")
     parser.add_argument("--back", action="store_true", help="move it to the machine where it began")
     parser.add_argument("--here", action="store_true", help="after a broken move: let this machine's copy go on")
-    parser.add_argument("--yes-executes", action="store_true", help="also change files that run or configure programs, such as hooks, CI and build files")
+    parser.add_argument(
+        "--yes-executes",
+        action="store_true",
+        help="also change files that run or configure programs, such as hooks, CI and build files",
+    )
     parser.set_defaults(act=_move)
 
 
-def _ask(console: Console, verb: str, args: dict[str, object]) -> dict[str, Any]:
+def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str, Any]:
     """Call the node; if it needs a yes and there is a terminal, ask for it and call again."""
     second = ("sure", "Go on here?") if args.get("here") else ("merge", "Merge them?")
-    questions = {"untracked": ("untracked", "Send them?"), "unfinished": ("abandon", "Move it anyway?"), "needs_yes": second}
+    questions = {
+        "untracked": ("untracked", "Send them?"),
+        "unfinished": ("abandon", "Move it anyway?"),
+        "needs_yes": second,
+    }
     args |= {flag: console.yes for flag, _ in questions.values()}
     while True:
         try:
-            found: Any = call(console.home, verb, args, timeout_s=None, on_event=console.show_event)
+            found: Any = call(console.home, operation, args, timeout_s=None, on_event=console.show_event)
         except NodeError as refusal:
             if refusal.reason not in questions or not console.may_ask():
                 raise
@@ -41,10 +49,15 @@ def _ask(console: Console, verb: str, args: dict[str, object]) -> dict[str, Any]
 
 
 def _move(arguments: argparse.Namespace, console: Console) -> int:
-    found = _ask(console, "move", {name: getattr(arguments, name) for name in ("session", "node", "back", "here", "yes_executes")})
-    if console.as_json:
-        console.json(found)
-        return 0
+    found = _ask(
+        console,
+        "move",
+        {name: getattr(arguments, name) for name in ("session", "node", "back", "here", "yes_executes")},
+    )
+    return console.show(found, _print_moved, arguments)
+
+
+def _print_moved(console: Console, found: Any, arguments: argparse.Namespace) -> None:
     session, machine = shown(found["session"]), shown(found["name"])
     how = f"goes on here, on {machine}" if arguments.here else f"moved from {shown(found['from'])} to {machine}"
     console.text(f"{shown(found['agent'])} session {session[:13]} {how}, in {shown(found['folder'])}")
@@ -53,7 +66,6 @@ def _move(arguments: argparse.Namespace, console: Console) -> int:
         console.note(f"to resume it: hivemesh new --resume {session}")
     else:
         console.note(f"to enter it: hivemesh attach {quote(machine + ':' + shown(found['title']))}")
-    return 0
 
 
 def fork(console: Console, session: str, node: str | None, name: str) -> dict[str, Any]:

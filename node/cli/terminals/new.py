@@ -8,19 +8,26 @@ import sys
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.tree_questions import add_setup_options, with_questions
-from node.control.protocol import PROMPT_BYTES_MAX
 
 _TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort", "resume")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``new``."""
-    parser.add_argument("node", metavar="NODE", nargs="?", help="another machine; in a repository your work tree goes along")
-    parser.add_argument("--agent", "--runtime", choices=("claude", "codex", "shell"), help="program in the terminal; default: the setting terminals.agent")
+    parser.add_argument(
+        "node", metavar="NODE", nargs="?", help="another machine; in a repository your work tree goes along"
+    )
+    parser.add_argument(
+        "--agent",
+        "--runtime",
+        choices=("claude", "codex", "shell"),
+        help="program in the terminal; default: the setting terminals.agent",
+    )
     parser.add_argument("--name", metavar="N", help="name of the terminal")
     parser.add_argument("--role", metavar="NAME", help="role of the agent's session in it, by which it gets mail")
     parser.add_argument("--dir", "--cwd", metavar="DIR", help="start in this folder of the terminal's machine")
@@ -40,9 +47,14 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     if empty := next((name for name in (*_TEXTS, "fork", "prompt", "role") if getattr(arguments, name) == ""), None):
-        raise Usage(f"new: {'NODE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty", hint="hivemesh new --help")
+        raise Usage(
+            f"new: {'NODE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty",
+            hint="hivemesh new --help",
+        )
     if arguments.attach and (console.as_json or not (os.isatty(0) and os.isatty(1))):
-        raise Usage("--attach needs a terminal, and does not go with --json", hint="leave it out, and later: hivemesh attach ID")
+        raise Usage(
+            "--attach needs a terminal, and does not go with --json", hint="leave it out, and later: hivemesh attach ID"
+        )
     if arguments.role:
         call(console.home, "role.bind", {"role": arguments.role, "check": True})
     found = _fork(arguments, console) if arguments.fork else _open(arguments, console)
@@ -52,18 +64,26 @@ def _new(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.terminals.attach import attach
 
         return attach(console, found["terminal"])
-    if console.as_json:
-        console.json(found)
-        return 0
+    return console.show(found, _print_opened)
+
+
+def _print_opened(console: Console, found: Any) -> None:
     console.line(shown(found["terminal"]))
     console.flush()
-    console.note(f"{shown(found['title'] or 'the terminal')} runs on {shown(found['name'])}; to enter it: hivemesh attach {shown(found['terminal'][:8])}")
-    return 0
+    console.note(
+        f"{shown(found['title'] or 'the terminal')} runs on {shown(found['name'])}; to enter it: "
+        f"hivemesh attach {shown(found['terminal'][:8])}"
+    )
 
 
 def _bind_role(console: Console, role: str, terminal: dict[str, Any]) -> str:
     try:
-        bound: Any = call(console.home, "role.bind", {"role": role, "session": terminal["terminal"], "node": terminal["node"]}, timeout_s=None)
+        bound: Any = call(
+            console.home,
+            "role.bind",
+            {"role": role, "session": terminal["terminal"], "node": terminal["node"]},
+            timeout_s=None,
+        )
     except NodeError as fault:
         fault.hint = f"the terminal runs without the role; to end it: hivemesh kill {shown(terminal['terminal'][:8])}"
         raise
@@ -74,24 +94,35 @@ def _fork(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
     from node.cli.terminals.move import fork
 
     if arguments.there or any(getattr(arguments, name) for name in (*_TEXTS[3:], "agent", "prompt")):
-        raise Usage("--fork takes agent and folder from the session, and goes only with NODE, --name, --role and --attach")
+        raise Usage(
+            "--fork takes agent and folder from the session, and goes only with NODE, --name, --role and --attach"
+        )
     return fork(console, arguments.fork, arguments.node, arguments.name or "")
 
 
 def _open(arguments: argparse.Namespace, console: Console) -> Any:
     args: dict[str, object] = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
     if arguments.node and arguments.dir and f"{arguments.dir}/".startswith(f"{(home := os.path.expanduser('~'))}/"):
-        args["dir"] = "~" + arguments.dir.removeprefix(home)  # The user's shell has expanded a ~ that means the home there.
+        # The user's shell has expanded a ~ that means the home there.
+        args["dir"] = "~" + arguments.dir.removeprefix(home)
     args |= {"cwd": current_folder(), "there": arguments.there, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
-    return with_questions(lambda: call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event), args, arguments, console)
+    return with_questions(
+        lambda: call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event),
+        args,
+        arguments,
+        console,
+    )
 
 
 def _prompt(given: str | None) -> str | None:
     data = sys.stdin.buffer.read(PROMPT_BYTES_MAX + 1) if given == "-" else os.fsencode(given or "")
     if len(data) > PROMPT_BYTES_MAX:
-        raise Usage(f"the prompt is longer than {PROMPT_BYTES_MAX >> 10} KiB", hint="put the text into a file, and name that in the prompt")
+        raise Usage(
+            f"the prompt is longer than {PROMPT_BYTES_MAX >> 10} KiB",
+            hint="put the text into a file, and name that in the prompt",
+        )
     try:
         text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
     except UnicodeDecodeError:

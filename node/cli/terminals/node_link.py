@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, OurFault
+from node.base.home.paths import Home
+from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX
+from node.base.operations.protocol import VERSION
+from node.base.system.late_keys import TEXT_BYTES_MAX
 from node.cli.client import NodeGone, answered, connect
-from node.control.protocol import VERSION
-from node.home.paths import Home
-from node.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX
-from node.system.key_frames import TEXT_BYTES_MAX
 
 UNSENT_BYTES_MAX = 2 * TEXT_BYTES_MAX
 """Bytes that wait for the node; with more the connection counts as lost."""
@@ -30,7 +30,9 @@ class NodeLink:
         self._socket.setblocking(False)
         self._received = bytearray()
         self.fd = self._socket.fileno()
-        self.unsent = bytearray(json.dumps({"v": VERSION, "verb": "terminal.attach", "args": args, "data": True}).encode() + b"\n")
+        self.unsent = bytearray(
+            json.dumps({"v": VERSION, "verb": "terminal.attach", "args": args, "data": True}).encode() + b"\n"
+        )
         self.flush()
 
     def send(self, message: Struct) -> None:
@@ -52,7 +54,9 @@ class NodeLink:
             self.unsent.clear()
 
     def receive(self) -> list[object]:
-        """Read what has arrived: the node's own events as dictionaries, messages, and last a MeshError if the call has ended."""
+        """Read what has arrived: the node's own events as dictionaries, messages, and last a MeshError if the call has
+        ended.
+        """
         found: list[object] = []
         try:
             found.extend(self._read())
@@ -73,7 +77,9 @@ class NodeLink:
         while (end := self._received.find(b"\n") + 1) > 0:
             line = json.loads(self._received[:end])
             if "event" not in line:
-                raise answered(line["error"]) if "error" in line else OurFault("the connection to the terminal has ended")
+                raise (
+                    answered(line["error"]) if "error" in line else OurFault("the connection to the terminal has ended")
+                )
             count = line["event"].get("bytes", 0)
             if len(self._received) < end + count:
                 return

@@ -1,4 +1,4 @@
-"""``open``: go to a terminal or session by the shortest way, or bring one of its ports here."""
+"""``open``: go to a terminal, session, task or job by the shortest way, or bring one of its ports here."""
 
 from __future__ import annotations
 
@@ -6,22 +6,32 @@ import argparse
 import sys
 
 from mesh.base.errors import Refused, Usage
-from node.cli.client import call, stream
+from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, shown
+from node.cli.names.resolve import EXIT_USAGE, NAME_HELP, misfit, resolve, run_instead
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
 
+    from node.cli.names.targets import Target
+
 _NAMES = ("node", "name", "terminal", "session")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
-    parser.add_argument("terminal", metavar="ID", help="name or id of a terminal, or id of a session; also MACHINE:ID")
-    parser.add_argument("--port", metavar="N", type=_port, help="bring the server on this port there to localhost here, until Ctrl-C")
-    parser.add_argument("--local-port", metavar="N", type=_port, help="port to use here; default: the same, or a free one if it is taken")
+    parser.add_argument("terminal", metavar="NAME", help=NAME_HELP)
+    parser.add_argument(
+        "--port", metavar="N", type=_port, help="bring the server on this port there to localhost here, until Ctrl-C"
+    )
+    parser.add_argument(
+        "--local-port",
+        metavar="N",
+        type=_port,
+        help="port to use here; default: the same, or a free one if it is taken",
+    )
     parser.set_defaults(act=_open)
 
 
@@ -33,10 +43,19 @@ def _port(text: str) -> int:
 
 def _open(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.port:
-        return _forward(console, {"terminal": arguments.terminal, "port": arguments.port, "local_port": arguments.local_port})
+        return _forward(
+            console, {"terminal": arguments.terminal, "port": arguments.port, "local_port": arguments.local_port}
+        )
     if arguments.local_port:
-        raise Usage("--local-port needs --port", hint=f"hivemesh open ID --port {arguments.local_port}")
-    way: Any = call(console.home, "open", {"terminal": arguments.terminal})
+        raise Usage("--local-port needs --port", hint=f"hivemesh open NAME --port {arguments.local_port}")
+    try:
+        way: Any = call(console.home, "open", {"terminal": arguments.terminal})
+    except NodeError as error:
+        if error.exit_code != EXIT_USAGE or not (target := resolve(console, arguments.terminal, machines=True)):
+            raise
+        if target.kind not in ("terminal", "session"):
+            return _open_other(arguments, console, target)
+        way = call(console.home, "open", {"terminal": target.id})
     window = _focus(way["pids"], console)
     if not window and way["enter"] and console.on_terminal and sys.stdin.isatty():
         from node.cli.terminals.attach import attach
@@ -46,11 +65,29 @@ def _open(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused(way["why"], reason="no_pane", hint=f"hivemesh session show {way['session']}")
     command = None if window else _command(way["words"], console)
     if console.as_json:
-        console.json({**{name: way[name] for name in _NAMES}, "focused": window or None, "can_attach": bool(way["enter"]), "command": command})
+        console.json(
+            {
+                **{name: way[name] for name in _NAMES},
+                "focused": window or None,
+                "can_attach": bool(way["enter"]),
+                "command": command,
+            }
+        )
     elif command:
         console.note(f"{shown(way['why']) or 'to enter it, type on a terminal'}:")
         console.line(command)
     return 0
+
+
+def _open_other(arguments: argparse.Namespace, console: Console, target: Target) -> int:
+    """Follow a task, or show a job on the full screen."""
+    if target.kind == "task":
+        return run_instead(arguments, console, ("logs", "--follow"), target.id)
+    if target.kind == "job" and console.on_terminal and sys.stdin.isatty():
+        return run_instead(arguments, console, ("tui",), target.whole_name)
+    if target.kind == "machine":
+        raise misfit(target, "has no screen of its own", f"to open a terminal there: hivemesh new {shown(target.id)}")
+    return run_instead(arguments, console, ("show",), target.whole_name)
 
 
 def _focus(pids: list[int], console: Console) -> str:

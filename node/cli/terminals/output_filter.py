@@ -1,7 +1,8 @@
 """Allow-list for the output of another machine on the user's terminal.
 
 Text, colours, and the control of cursor, screen, keyboard, mouse and paste modes pass. Queries, and sequences for the
-clipboard, files, notices, windows and pass-through do not. Only whole sequences pass, so that no cut joins two into a third.
+clipboard, files, notices, windows and pass-through do not. Only whole sequences pass, so that no cut joins two into a
+third.
 
 Source: xterm's "Control Sequences".
 """
@@ -21,11 +22,15 @@ KEYBOARD_DEPTH_MAX = 8
 _MODES_OFF = ("1", "5", "9", "12", "66", "1000", "1002", "1003", "1004", "1005", "1006", "1015", "1016", "2004", "2026")
 _MODES = frozenset({*_MODES_OFF, "6", "7", "25"})
 _ALTERNATE = ("47", "1047", "1049")
-_RESET = "".join(f"\x1b[?{mode}l" for mode in _MODES_OFF) + "\x1b7\x1b[r\x1b8\x1b[?7h\x1b[?25h\x1b[4l\x1b>\x1b(B\x1b)B\x0f\x1b[m"
+_RESET = (
+    "".join(f"\x1b[?{mode}l" for mode in _MODES_OFF)
+    + "\x1b7\x1b[r\x1b8\x1b[?7h\x1b[?25h\x1b[4l\x1b>\x1b(B\x1b)B\x0f\x1b[m"
+)
 
 _PLAIN = (
     r"[^\x00-\x06\x10-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]++"
-    r"|\x1b(?:\[(?:[0-9;:]{0,128}m|[0-9]{0,4}(?:;[0-9]{0,4})?[Hfr]|[0-9]{0,4}[@A-GILMPSTXZ`abde]|[012]?[JK]|4[hl]|[su])|[78=>DEM]|[()][0AB])"
+    r"|\x1b(?:\[(?:[0-9;:]{0,128}m|[0-9]{0,4}(?:;[0-9]{0,4})?[Hfr]|[0-9]{0,4}[@A-GILMPSTXZ`abde]|[012]?[JK]|4[hl]|"
+    r"[su])|[78=>DEM]|[()][0AB])"
 )
 _TOKEN = re.compile(
     rf"(?P<plain>(?:{_PLAIN})++)"
@@ -38,11 +43,10 @@ _TOKEN = re.compile(
 _NOT_STYLE = re.compile(rb"\x1b(?!\[[0-9;:]*m)(?:\[[ -?]*[@-~]|\][^\x07]*\x07|[()].|.)|[\x07\x08\x0b-\x0f]")
 _SET_MODES = re.compile(r"\?([0-9;]{1,64})([hl])")
 _KEYBOARD_STACK = re.compile(r"([<>])([0-9]{0,2})u")
-_UNDONE = (
-    (re.compile(r"[0-6]? q"), "\x1b[0 q"),
-    (re.compile(r">4(?:;[0-2]?)?m"), "\x1b[>4m"),
-)
-"""Cursor shape and xterm's extended keys, with their resets. Not every terminal knows those, so they are sent only if needed."""
+_UNDONE = ((re.compile(r"[0-6]? q"), "\x1b[0 q"), (re.compile(r">4(?:;[0-2]?)?m"), "\x1b[>4m"))
+"""Cursor shape and xterm's extended keys, with their resets. Not every terminal knows those, so they are sent only if
+needed.
+"""
 
 
 def styled_text_untrusted(text: bytes) -> bytes:
@@ -78,7 +82,8 @@ class OutputFilter:
             if token.lastgroup == "plain":
                 passed.append(token[0])
             elif token.lastgroup == "open":
-                self._held = token[0][:HELD_CHARS_MAX]  # No allowed control sequence is that long, so the cut cannot produce one.
+                # No allowed control sequence is that long, so the cut cannot produce one.
+                self._held = token[0][:HELD_CHARS_MAX]
             elif token.lastgroup == "control":
                 passed.append(self._control(token["control"]))
             elif token.lastgroup == "command" and token["command"].startswith(("0;", "2;")):

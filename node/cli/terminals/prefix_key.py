@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from mesh.base.errors import Usage
-from node.system.key_frames import PASTE_END as PASTE_END
-from node.system.key_frames import PASTE_START as PASTE_START
-from node.system.key_frames import TEXT_BYTES_MAX
-from node.system.key_frames import without_paste_markers as without_paste_markers
+from node.base.system.late_keys import PASTE_END as PASTE_END
+from node.base.system.late_keys import PASTE_START as PASTE_START
+from node.base.system.late_keys import TEXT_BYTES_MAX
+from node.base.system.late_keys import without_paste_markers as without_paste_markers
 
 _SETTING = re.compile(r"(?:\^|(?:c|ctrl|control)[-+])([a-z\\\]^_@]|space)")
 _KEY = re.compile(rb"\x1b\[M...|\x1b\[[0-?]{0,32}[@-~]|\x1bO[@-~]|[\xc0-\xff][\x80-\xbf]{0,3}|.", re.DOTALL)
@@ -34,7 +34,8 @@ class Prefix(NamedTuple):
 
 
 def parse_prefix(setting: str, environ: Mapping[str, str]) -> Prefix:
-    """Parse ``terminals.prefix``; empty is Ctrl-b, and Ctrl-] inside tmux or one of our terminals, which take Ctrl-b themselves.
+    """Parse ``terminals.prefix``; empty is Ctrl-b, and Ctrl-] inside tmux or one of our terminals, which take Ctrl-b
+    themselves.
 
     Raises:
         Usage: It is no control key, or the same as Tab, Enter or Backspace.
@@ -42,7 +43,10 @@ def parse_prefix(setting: str, environ: Mapping[str, str]) -> Prefix:
     nested = environ.get("TMUX") or environ.get("HIVEMESH_TERMINAL")
     found = _SETTING.fullmatch(setting.strip().lower() or ("^]" if nested else "^b"))
     if found is None or found[1] in ("h", "i", "j", "m"):
-        raise Usage(f"terminals.prefix is {setting[:40]!r}, which is no usable control key", hint="hivemesh config set terminals.prefix C-a")
+        raise Usage(
+            f"terminals.prefix is {setting[:40]!r}, which is no usable control key",
+            hint="hivemesh config set terminals.prefix C-a",
+        )
     return Prefix(0 if found[1] == "space" else ord(found[1]) & 0x1F, f"Ctrl-{found[1]}")
 
 
@@ -52,7 +56,9 @@ def is_report(data: bytes) -> bool:
 
 
 def plain_key(key: bytes) -> bytes:
-    """Convert a key in kitty's or xterm's extended encoding to its ASCII character; empty for a release or a modifier key."""
+    """Convert a key in kitty's or xterm's extended encoding to its ASCII character; empty for a release or a modifier
+    key.
+    """
     found = (_KITTY.fullmatch(key) or _XTERM.fullmatch(key)) if len(key) < 40 else None
     if found is None:
         return key
@@ -105,7 +111,8 @@ class KeyReader:
 class PasteReader:
     """Separates bracketed pastes from keys.
 
-    A paste ends at the last end marker before a pause, so that a marker inside the pasted text cannot turn the rest into keys.
+    A paste ends at the last end marker before a pause, so that a marker inside the pasted text cannot turn the rest
+    into keys.
     """
 
     def __init__(self) -> None:
@@ -130,7 +137,10 @@ class PasteReader:
             del held[:end]
         elif quiet_ms >= QUIET_MS and PASTE_END in held:
             paste, _, keys = bytes(held).rpartition(PASTE_END)
-            found += [(paste if len(paste) > TEXT_BYTES_MAX + len(PASTE_START) else without_paste_markers(paste), True), (keys, False)]
+            found += [
+                (paste if len(paste) > TEXT_BYTES_MAX + len(PASTE_START) else without_paste_markers(paste), True),
+                (keys, False),
+            ]
             held.clear()
         elif quiet_ms >= PASTE_QUIET_MS:
             held.clear()

@@ -7,9 +7,9 @@ import os
 import sys
 
 from mesh.base.errors import Refused, Usage
+from node.base.messages.reach import FILE_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.messages.reach import FILE_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,11 +29,7 @@ def _put(arguments: argparse.Namespace, console: Console) -> int:
     name = arguments.name or ("stdin" if arguments.file == "-" else os.path.basename(arguments.file))
     args = {"terminal": arguments.terminal, "file_name": name, "bytes": len(content)}
     stored: Any = call(console.home, "put", args, data=content, timeout_s=None)
-    if console.as_json:
-        console.json(stored)
-    else:
-        console.line(shown(stored["path"]))
-    return 0
+    return console.show(stored, lambda *_: console.line(shown(stored["path"])))
 
 
 def _read(path: str) -> bytes:
@@ -41,7 +37,10 @@ def _read(path: str) -> bytes:
         raise Usage("- reads the file from a pipe, and there is none", hint="COMMAND | hivemesh put ID - --name NAME")
     try:
         with open(0 if path == "-" else path, "rb", closefd=path != "-") as file:
-            if os.fstat(file.fileno()).st_size <= FILE_BYTES_MAX and len(content := file.read(FILE_BYTES_MAX + 1)) <= FILE_BYTES_MAX:
+            if (
+                os.fstat(file.fileno()).st_size <= FILE_BYTES_MAX
+                and len(content := file.read(FILE_BYTES_MAX + 1)) <= FILE_BYTES_MAX
+            ):
                 return content
     except IsADirectoryError:
         raise Usage(f"{path} is a folder", hint="pack it first, for example with tar") from None

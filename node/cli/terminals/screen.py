@@ -20,7 +20,9 @@ ANSWER_S = 60.0
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``screen``."""
-    parser.add_argument("id", metavar="ID", help="name or id of a terminal, also as MACHINE:NAME, or the id of a session in tmux")
+    parser.add_argument(
+        "id", metavar="ID", help="name or id of a terminal, also as MACHINE:NAME, or the id of a session in tmux"
+    )
     parser.add_argument("--lines", metavar="N", type=int, help="print the last N lines, from the scrollback too")
     parser.add_argument("--ansi", action="store_true", help="keep the colours")
     parser.set_defaults(act=_screen)
@@ -30,7 +32,12 @@ def _screen(arguments: argparse.Namespace, console: Console) -> int:
     count = arguments.lines
     if count is not None and not 1 <= count <= LINES_MAX:
         raise Usage(f"--lines must be a number from 1 to {LINES_MAX}")
-    found: Any = call(console.home, "terminal.screen", {"terminal": arguments.id, "history": count, "ansi": arguments.ansi}, timeout_s=ANSWER_S)
+    found: Any = call(
+        console.home,
+        "terminal.screen",
+        {"terminal": arguments.id, "history": count, "ansi": arguments.ansi},
+        timeout_s=ANSWER_S,
+    )
     lines = found["lines"]
     if count or not console.as_json:
         while lines and not lines[-1]:

@@ -27,7 +27,11 @@ _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Ru
 _WITH_TEXT = ("say", "deny", "rename", "role")
 _LONG = {"move": "moving", "terminal.new": "opening"}
 """Operations that may wait for a turn or a person, with their word in the bottom line."""
-_MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "unfinished": ("abandon", "Move it anyway?"), "needs_yes": ("merge", "Merge them?")}
+_MOVE_QUESTIONS = {
+    "untracked": ("untracked", "Send them?"),
+    "unfinished": ("abandon", "Move it anyway?"),
+    "needs_yes": ("merge", "Merge them?"),
+}
 
 
 class Host(Protocol):
@@ -99,7 +103,10 @@ class Actions:
             self._app.show_job(entry.row["job"], entry.row["step"], menu=True)
             return
         known = (action for action in actions_of(entry, self._state) if hasattr(self, f"_do_{action['do']}"))
-        items = [MenuItem(one["do"], one["label"], first_key(f"do:{one['do']}", self._app.list_keys), one["refused"]) for one in known]
+        items = [
+            MenuItem(one["do"], one["label"], first_key(f"do:{one['do']}", self._app.list_keys), one["refused"])
+            for one in known
+        ]
         if items:
             await self._app.ask(Menu(self._named(entry), items), lambda do: self.perform(do, entry))
         else:
@@ -125,18 +132,29 @@ class Actions:
     def _named(self, entry: Entry) -> str:
         return f"{entry.name} on {self._state.machine_name(entry.row)}"
 
-    def _call(self, verb: str, args: Mapping[str, object], then: str | Callable[[Any, int], object], questions: Mapping[str, tuple[str, str]] = _QUESTIONS) -> None:
-        """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's ``inputs`` at its start."""
+    def _call(
+        self,
+        operation: str,
+        args: Mapping[str, object],
+        then: str | Callable[[Any, int], object],
+        questions: Mapping[str, tuple[str, str]] = _QUESTIONS,
+    ) -> None:
+        """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
+        ``inputs`` at its start.
+        """
         app, inputs = self._app, self._app.inputs
 
         async def work() -> None:
             try:
-                result = await self._exchange(verb, args)
+                result = await self._exchange(operation, args)
             except (MeshError, OSError) as error:
                 question = questions.get(error.reason) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
                 if question and question[0] not in args and app.inputs == inputs:
-                    await app.ask(Confirmation("Confirm", f"{str(error).rstrip('.')}. {question[1]}"), lambda _: self._call(verb, {**args, question[0]: True}, then, questions))
+                    await app.ask(
+                        Confirmation("Confirm", f"{str(error).rstrip('.')}. {question[1]}"),
+                        lambda _: self._call(operation, {**args, question[0]: True}, then, questions),
+                    )
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
                 return
@@ -144,11 +162,11 @@ class Actions:
 
         app.start(work)
 
-    async def _exchange(self, verb: str, args: Mapping[str, object]) -> Any:
-        under_way = self._state.under_way if verb in _LONG else []
-        under_way.append(word := _LONG.get(verb, verb))
+    async def _exchange(self, operation: str, args: Mapping[str, object]) -> Any:
+        under_way = self._state.under_way if operation in _LONG else []
+        under_way.append(word := _LONG.get(operation, operation))
         try:
-            async with self._app.client.open(verb, args) as exchange:
+            async with self._app.client.open(operation, args) as exchange:
                 async for event, _ in exchange.events():
                     if event.get("kind") in ("note", "warning"):
                         self._app.tell(str(event.get("text")))
@@ -160,10 +178,16 @@ class Actions:
         if entry.row.get("terminal"):
             await self._app.open_pane("terminal", entry)
             return
-        self._call("open", {"terminal": _id(entry.row)}, lambda way, inputs: self._app.start(partial(self._follow, way, entry, inputs)))
+        self._call(
+            "open",
+            {"terminal": _id(entry.row)},
+            lambda way, inputs: self._app.start(partial(self._follow, way, entry, inputs)),
+        )
 
     async def _follow(self, way: Row, entry: Entry, inputs: int) -> None:
-        """Go to a session outside our terminals as ``open`` does: by its window, by its pane of tmux, or by a command to type."""
+        """Go to a session outside our terminals as ``open`` does: by its window, by its pane of tmux, or by a command
+        to type.
+        """
         import trio
 
         from node.terminals.reach.commands import command_text
@@ -174,12 +198,17 @@ class Actions:
                 self._app.tell(f"focused {entry.name} in {window}")
                 return
         if not way["enter"]:
-            self._app.tell(": ".join(part for part in (way["why"], way["words"] and command_text(way["words"])) if part), error=not way["words"])
+            self._app.tell(
+                ": ".join(part for part in (way["why"], way["words"] and command_text(way["words"])) if part),
+                error=not way["words"],
+            )
         else:
             self._app.expect(entry.key, inputs)
 
     async def _do_show(self, entry: Entry) -> None:
-        await self._app.open_pane("task" if entry.row.get("task") and not entry.row.get("terminal") else "conversation", entry)
+        await self._app.open_pane(
+            "task" if entry.row.get("task") and not entry.row.get("terminal") else "conversation", entry
+        )
 
     async def _do_diff(self, entry: Entry) -> None:
         await self._app.open_pane("diff", entry)
@@ -191,24 +220,40 @@ class Actions:
         async def record(path: str, since: str, *, replaces: bool = False) -> None:
             try:
                 if check_target(path) and not replaces:
-                    await self._app.ask(Confirmation("Replace", f"Replace {path}?"), lambda _: self._app.start(partial(record, path, since, replaces=True)))
+                    await self._app.ask(
+                        Confirmation("Replace", f"Replace {path}?"),
+                        lambda _: self._app.start(partial(record, path, since, replaces=True)),
+                    )
                     return
                 self._app.tell(f"recording {self._named(entry)}")
-                found = await asyncio.to_thread(record_session, self._app.client.home, entry.row["session"], path, period_of(since, None))
+                found = await asyncio.to_thread(
+                    record_session, self._app.client.home, entry.row["session"], path, period_of(since, None)
+                )
                 self._app.tell(recorded_text(found))
             except MeshError as error:
                 self._app.tell("; ".join(filter(None, (error.message, error.hint))), error=True)
 
         def start(values: dict[str, str]) -> None:
-            self._app.start(partial(record, os.path.join(self._app.folder, os.path.expanduser(values["file"].strip())), values["since"].strip()))
+            self._app.start(
+                partial(
+                    record,
+                    os.path.join(self._app.folder, os.path.expanduser(values["file"].strip())),
+                    values["since"].strip(),
+                )
+            )
 
-        fields = [Field("file", "file", free_name(self._app.folder, entry.name), needed=True), Field("since", "since", placeholder="optional, such as 1h")]
+        fields = [
+            Field("file", "file", free_name(self._app.folder, entry.name), needed=True),
+            Field("since", "since", placeholder="optional, such as 1h"),
+        ]
         about = "Prompts, edits, commands and errors as .gif, .svg or .cast, without idle time and recognised secrets."
         await self._app.ask(Form(f"Record {self._named(entry)}", "record", fields, about), start)
 
     async def _do_say(self, entry: Entry) -> None:
         def said(found: Row, _: int) -> None:
-            text = f"{found['state']}: your message to {self._named(entry)}" + (f": {found['reason']}" if found["reason"] else "")
+            text = f"{found['state']}: your message to {self._named(entry)}" + (
+                f": {found['reason']}" if found["reason"] else ""
+            )
             self._app.tell(text, error=found["state"] == "dropped")
 
         args = {key: entry.row[key] for key in ("node", "agent", "session")}
@@ -230,16 +275,32 @@ class Actions:
             await self._refuse("deny", f"no request of {entry.name} is in the inbox")
             return
         about = ": ".join(part for part in (items[0]["what"], " ".join(items[0]["command"][:400].split())) if part)
-        form = Form(f"Deny {self._named(entry)}", "deny", [Field("reason", "reason", placeholder="optional; the agent reads it")], about)
-        await self._app.ask(form, lambda values: self._answer(items[0], {"answer": "deny", "reason": values["reason"] or None}, f"denied: {about}"))
+        form = Form(
+            f"Deny {self._named(entry)}",
+            "deny",
+            [Field("reason", "reason", placeholder="optional; the agent reads it")],
+            about,
+        )
+        await self._app.ask(
+            form,
+            lambda values: self._answer(
+                items[0], {"answer": "deny", "reason": values["reason"] or None}, f"denied: {about}"
+            ),
+        )
 
     def _answer(self, item: Row, args: Mapping[str, object], done: str) -> None:
-        self._call("answer", {"id": item["id"], "digest": item["digest"], **args}, done, {"needs_yes": ("secret", "Send it?")})
+        self._call(
+            "answer", {"id": item["id"], "digest": item["digest"], **args}, done, {"needs_yes": ("secret", "Send it?")}
+        )
 
     async def _do_compact(self, entry: Entry) -> None:
         def is_idle() -> bool:
             # During a turn a permission dialog can open at any moment, and the Enter would answer it.
-            rows = [row for row in self._state.rows if (row["node"], row["session"]) == (entry.row["node"], entry.row["session"])]
+            rows = [
+                row
+                for row in self._state.rows
+                if (row["node"], row["session"]) == (entry.row["node"], entry.row["session"])
+            ]
             if not (idle := any(row["status"] == "your_turn" for row in rows)):
                 self._app.tell(f"{entry.name} can be compacted when its turn has ended", error=True)
             return idle
@@ -250,13 +311,19 @@ class Actions:
                 why = "has an unsent draft" if box else "shows no input box"
                 self._app.tell(f"{entry.name} {why}; open it, and type there: /compact", error=True)
             elif is_idle():
-                self._call("terminal.type", {"terminal": _id(entry.row), "text": "/compact", "enter": True}, f"typed /compact into {self._named(entry)}")
+                self._call(
+                    "terminal.type",
+                    {"terminal": _id(entry.row), "text": "/compact", "enter": True},
+                    f"typed /compact into {self._named(entry)}",
+                )
 
         def compact(_: object) -> None:
             if is_idle():
                 self._call("terminal.screen", {"terminal": _id(entry.row), "ansi": True}, type_command)
 
-        question = Confirmation("Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary.", "c")
+        question = Confirmation(
+            "Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary.", "c"
+        )
         if is_idle():
             await self._app.ask(question, compact)
 
@@ -272,11 +339,22 @@ class Actions:
             self._call("move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
 
         about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
-        await self._app.ask(Form(f"Move {self._named(entry)}", "move", [Field("node", "to", choices=list(machines))], about), move)
+        await self._app.ask(
+            Form(f"Move {self._named(entry)}", "move", [Field("node", "to", choices=list(machines))], about), move
+        )
 
     async def _do_rename(self, entry: Entry) -> None:
-        form = Form(f"Rename {self._named(entry)}", "rename", [Field("name", "name", entry.row.get("terminal_name") or "", needed=True)])
-        await self._app.ask(form, lambda values: self._call("terminal.rename", {"terminal": _id(entry.row), **values}, f"renamed to {values['name']}"))
+        form = Form(
+            f"Rename {self._named(entry)}",
+            "rename",
+            [Field("name", "name", entry.row.get("terminal_name") or "", needed=True)],
+        )
+        await self._app.ask(
+            form,
+            lambda values: self._call(
+                "terminal.rename", {"terminal": _id(entry.row), **values}, f"renamed to {values['name']}"
+            ),
+        )
 
     async def _do_role(self, entry: Entry) -> None:
         row, old = entry.row, entry.row.get("role") or ""
@@ -291,36 +369,84 @@ class Actions:
             elif old:
                 self._call("role.free", {"role": old, "session": row["session"]}, f"{old} is free")
 
-        about = "Mail to this name reaches the session, also after /clear." + " An empty name frees the role." * bool(old)
-        await self._app.ask(Form(f"Role of {self._named(entry)}", "set", [Field("role", "role", old, placeholder="such as impl")], about), set_role)
+        about = "Mail to this name reaches the session, also after /clear." + " An empty name frees the role." * bool(
+            old
+        )
+        await self._app.ask(
+            Form(
+                f"Role of {self._named(entry)}", "set", [Field("role", "role", old, placeholder="such as impl")], about
+            ),
+            set_role,
+        )
 
     async def _do_restart(self, entry: Entry) -> None:
         def restart(_: object) -> None:
-            self._call("terminal.restart", {"terminal": _id(entry.row), "yes": entry.status != "ended"}, f"restarted {self._named(entry)}")
+            self._call(
+                "terminal.restart",
+                {"terminal": _id(entry.row), "yes": entry.status != "ended"},
+                f"restarted {self._named(entry)}",
+            )
 
         if entry.status == "ended":
             restart(None)
         else:
-            await self._app.ask(Confirmation("Restart", f"End {self._named(entry)} and start it again? An agent resumes its session.", "R"), restart)
+            await self._app.ask(
+                Confirmation(
+                    "Restart", f"End {self._named(entry)} and start it again? An agent resumes its session.", "R"
+                ),
+                restart,
+            )
 
     async def _do_kill(self, entry: Entry) -> None:
         row = entry.row
-        verb, args = ("cancel", {"task": row["task"]}) if row.get("task") and not row.get("terminal") else ("terminal.kill", {"terminal": _id(row)})
+        operation, args = (
+            ("cancel", {"task": row["task"]})
+            if row.get("task") and not row.get("terminal")
+            else ("terminal.kill", {"terminal": _id(row)})
+        )
         question = Confirmation("End", f"End {self._named(entry)} with all its processes?", "x")
-        await self._app.ask(question, lambda _: self._call(verb, args, f"{'cancelling' if verb == 'cancel' else 'ended'} {self._named(entry)}"))
+        await self._app.ask(
+            question,
+            lambda _: self._call(
+                operation, args, f"{'cancelling' if operation == 'cancel' else 'ended'} {self._named(entry)}"
+            ),
+        )
 
     async def _do_rm(self, entry: Entry) -> None:
         def removed(found: Row, _: int) -> None:
             self._app.leave(entry)
-            aside = f"; to bring back its files: hivemesh undo {found['set_aside']['id']}" if found.get("set_aside") else ""
-            self._app.tell(f"removed {self._named(entry)}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else "") + aside)
+            aside = (
+                f"; to bring back its files: hivemesh undo {found['set_aside']['id']}" if found.get("set_aside") else ""
+            )
+            self._app.tell(
+                f"removed {self._named(entry)}"
+                + (f"; its changes are kept under {found['kept']}" if found["kept"] else "")
+                + aside
+            )
 
         def remove(values: dict[str, str]) -> None:
-            args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", **({"force": True} if values["tree"] == "force" else {})}
-            self._call("terminal.rm", args, removed, {"uncommitted": ("force", "Remove it, and keep that work under a ref?")})
+            args = {
+                "terminal": _id(entry.row),
+                "worktree": values["tree"] != "keep",
+                **({"force": True} if values["tree"] == "force" else {}),
+            }
+            self._call(
+                "terminal.rm", args, removed, {"uncommitted": ("force", "Remove it, and keep that work under a ref?")}
+            )
 
-        about = "The terminal is ended and forgotten. A work tree that was made for it can go too, by force also with uncommitted work, which is kept under a ref. Its branch stays."
-        await self._app.ask(Form(f"Remove {self._named(entry)}", "remove", [Field("tree", "work tree", choices=("keep", "remove", "force"))], about), remove)
+        about = (
+            "The terminal is ended and forgotten. A work tree that was made for it can go too, "
+            "by force also with uncommitted work, which is kept under a ref. Its branch stays."
+        )
+        await self._app.ask(
+            Form(
+                f"Remove {self._named(entry)}",
+                "remove",
+                [Field("tree", "work tree", choices=("keep", "remove", "force"))],
+                about,
+            ),
+            remove,
+        )
 
     async def close_all(self) -> None:
         """End all terminals of this machine."""
@@ -329,31 +455,53 @@ class Actions:
         if not names:
             self._app.tell("no terminal runs on this machine")
             return
-        question = Confirmation("End all", f"End {counted(len(names), 'terminal')} on {self._state.me['name']}: {', '.join(names)}?", "Q")
-        await self._app.ask(question, lambda _: self._call("terminal.close_all", {}, f"ended {counted(len(names), 'terminal')}"))
+        question = Confirmation(
+            "End all", f"End {counted(len(names), 'terminal')} on {self._state.me['name']}: {', '.join(names)}?", "Q"
+        )
+        await self._app.ask(
+            question, lambda _: self._call("terminal.close_all", {}, f"ended {counted(len(names), 'terminal')}")
+        )
 
     async def hold(self) -> None:
         """Put the fleet on hold, or end the hold that the bottom line shows; the answer applies to what was asked."""
         if self._state.held() == "HELD":
-            verb, question = "hold.off", Confirmation("End the hold", "End the hold, so that the waiting tasks start?")
+            operation, question = (
+                "hold.off",
+                Confirmation("End the hold", "End the hold, so that the waiting tasks start?"),
+            )
         else:
-            verb, question = "hold.on", Confirmation("Hold", "Put the fleet on hold? Nothing new starts on any machine; what has begun finishes.")
-        await self._app.ask(question, lambda _: self._call(verb, {"wide": True}, self._tell_hold))
+            operation, question = (
+                "hold.on",
+                Confirmation(
+                    "Hold", "Put the fleet on hold? Nothing new starts on any machine; what has begun finishes."
+                ),
+            )
+        await self._app.ask(question, lambda _: self._call(operation, {"wide": True}, self._tell_hold))
 
     def _tell_hold(self, found: Any, _: int) -> None:
         self._state.holds = found["holds"]
-        text = f"the hold has ended; tasks that start: {found['starting']}" if "starting" in found else "the fleet is on hold"
-        missing = [one["name"] + " (too old)" * one["too_old"] for one in found["machines"] if one["state"] == "unheard"]
+        text = (
+            f"the hold has ended; tasks that start: {found['starting']}"
+            if "starting" in found
+            else "the fleet is on hold"
+        )
+        missing = [
+            one["name"] + " (too old)" * one["too_old"] for one in found["machines"] if one["state"] == "unheard"
+        ]
         self._app.tell(text + (f"; not heard of: {', '.join(missing)}" if missing else ""))
 
     def _machines(self) -> dict[str, Row]:
         """Return this machine and the user's live ones by their shown names."""
         state = self._state
-        live = sorted((peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"])
+        live = sorted(
+            (peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"]
+        )
         return {state.machine_name(row): row for row in ({"node": state.me["id"], "name": state.me["name"]}, *live)}
 
     async def new(self, entry: Entry | None) -> None:
-        """Ask for a new terminal; it starts in the folder of the chosen session if that is on this machine, else in the current one."""
+        """Ask for a new terminal; it starts in the folder of the chosen session if that is on this machine, else in the
+        current one.
+        """
         machines, row = self._machines(), entry.row if entry else {}
         folder = (row.get("node") == self._state.me["id"] and row.get("cwd")) or self._app.folder
         here, *others = machines
@@ -362,7 +510,9 @@ class Actions:
             Field("agent", "agent", self._app.options.agent, AGENTS),
             Field("node", "machine", here, list(machines)),
             Field("cwd", "folder", folder, needed=True),
-            Field("there", "checkout", choices=("take this tree along", "that machine's own"), shown_if=("node", others)),
+            Field(
+                "there", "checkout", choices=("take this tree along", "that machine's own"), shown_if=("node", others)
+            ),
             Field("tree", "work tree", choices=("no", "yes")),
             Field("worktree", "branch", placeholder="new or existing", needed=True, shown_if=("tree", ["yes"])),
             Field("name", "name", placeholder="optional"),
@@ -376,18 +526,31 @@ class Actions:
 
         def create(values: dict[str, str]) -> None:
             cols, rows = self._app.pane_size
-            args: dict[str, object] = {name: values[name] or None for name in ("agent", "name", "worktree", "model", "prompt")}
-            args |= {"node": None if values["node"] == here else machine(machines[values["node"]]), "there": values["there"].startswith("that")}
-            args |= {"cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))), "cols": cols, "rows": rows}
+            args: dict[str, object] = {
+                name: values[name] or None for name in ("agent", "name", "worktree", "model", "prompt")
+            }
+            args |= {
+                "node": None if values["node"] == here else machine(machines[values["node"]]),
+                "there": values["there"].startswith("that"),
+            }
+            args |= {
+                "cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))),
+                "cols": cols,
+                "rows": rows,
+            }
             self._app.tell(f"opening a terminal on {values['node']}")
             self._call("terminal.new", args, created)
 
         await self._app.ask(Form("New terminal", "open", fields), create)
 
     async def goal(self, entry: Entry | None, listed: Sequence[Entry]) -> None:
-        """Ask for a goal; its repository is that of the chosen session or group if that is on this machine, else the current one."""
+        """Ask for a goal; its repository is that of the chosen session or group if that is on this machine, else the
+        current one.
+        """
         rows = [one.row for one in listed if entry and entry.key in (one.key, one.parent) and one.kind == "session"]
-        folder = next((row["cwd"] for row in rows if row.get("node") == self._state.me["id"] and row.get("cwd")), self._app.folder)
+        folder = next(
+            (row["cwd"] for row in rows if row.get("node") == self._state.me["id"] and row.get("cwd")), self._app.folder
+        )
         fields = [
             self._goal,
             Field("cwd", "folder", folder, needed=True),
@@ -405,4 +568,7 @@ class Actions:
             values["cwd"] = os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"])))
             self._call("job.start", {name: value for name, value in values.items() if value}, started)
 
-        await self._app.ask(Form("New job", "start", fields, "An agent plans it. Nothing reaches your branch before you accept it."), start)
+        await self._app.ask(
+            Form("New job", "start", fields, "An agent plans it. Nothing reaches your branch before you accept it."),
+            start,
+        )

@@ -14,7 +14,9 @@ _OWN_ITEMS = ("task", "gate", "problem")
 
 
 class Alerts:
-    """Compares each list with the earlier ones. Rows that vanish for a while, as in a restart of the node, do not ring again."""
+    """Compares each list with the earlier ones. Rows that vanish for a while, as in a restart of the node, do not ring
+    again.
+    """
 
     def __init__(self, state: FleetState) -> None:
         self._last: dict[str, str] = {}

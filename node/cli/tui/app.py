@@ -17,6 +17,7 @@ from textual.containers import Container
 from textual.widget import Widget
 
 from mesh.base.errors import MeshError
+from node.base.operations.unheard import away_names
 from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts, window_title
 from node.cli.tui.bar import bar_line
@@ -30,7 +31,6 @@ from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
 from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
-from node.control.unheard import away_names
 
 if TYPE_CHECKING:
     from node.cli.tui.actions import Actions
@@ -46,7 +46,13 @@ RECENT_WAIT_S = 0.15
 NOTICE_LINES_MAX = 4
 LOW_ROWS = 10
 """Least height of the inspector below the graph, with its border and the line of hints."""
-_CONTROL_NAMES = {"]": "right_square_bracket", "\\": "backslash", "^": "circumflex_accent", "_": "underscore", "space": "@"}
+_CONTROL_NAMES = {
+    "]": "right_square_bracket",
+    "\\": "backslash",
+    "^": "circumflex_accent",
+    "_": "underscore",
+    "space": "@",
+}
 
 
 class FleetApp(App[None], inherit_bindings=False):
@@ -83,7 +89,14 @@ class FleetApp(App[None], inherit_bindings=False):
     #notice { layer: above; dock: bottom; height: 1; margin-bottom: 1; background: $background; }
     """
 
-    def __init__(self, client: NodeClient, state: FleetState, read_options: Callable[[], Options], folder: str, now: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self,
+        client: NodeClient,
+        state: FleetState,
+        read_options: Callable[[], Options],
+        folder: str,
+        now: Callable[[], float] = time.time,
+    ) -> None:
         super().__init__()
         self.theme, self.animation_level = "ansi-dark", "none"
         self.client, self.state, self.folder, self.options, self.view = client, state, folder, read_options(), View()
@@ -93,7 +106,11 @@ class FleetApp(App[None], inherit_bindings=False):
         self.key_table = keys.KEYS
         self.first: tuple[str, Row] | None = None
         self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
-        self._main, self._bar, self._notice_view = Container(self.graph, self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
+        self._main, self._bar, self._notice_view = (
+            Container(self.graph, self.inspector, id="main"),
+            LinesView(id="bar"),
+            LinesView(id="notice"),
+        )
         self._navigation = Navigation(self.sidebar, self.view)
         self._opened: tuple[str, Entry | None] | None = None
         self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
@@ -129,7 +146,9 @@ class FleetApp(App[None], inherit_bindings=False):
     # The node
 
     def start(self, work: Callable[[], Awaitable[None]], group: str = "default") -> None:
-        """Run something in the background. It is given as a function, since a worker may be cancelled before it begins."""
+        """Run something in the background. It is given as a function, since a worker may be cancelled
+        before it begins.
+        """
         self.run_worker(work, group=group)
 
     def _connect(self) -> None:
@@ -189,7 +208,10 @@ class FleetApp(App[None], inherit_bindings=False):
     @property
     def _columns(self) -> int:
         """Width of the list with its border; 0 while it is hidden, which it is only behind a pane."""
-        wanted = max(WIDTH_MIN, min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4))))
+        wanted = max(
+            WIDTH_MIN,
+            min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4))),
+        )
         return 0 if self.pane and self._list_hidden else min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
 
     @property
@@ -239,8 +261,14 @@ class FleetApp(App[None], inherit_bindings=False):
 
     def _draw_inspector(self) -> None:
         entry = self.sidebar.chosen
-        size = (self.size.width - 2, self._low_rows - 2) if self._overview else (self.pane_size[0] - 2, self.pane_size[1] - 1)
-        items = self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
+        size = (
+            (self.size.width - 2, self._low_rows - 2)
+            if self._overview
+            else (self.pane_size[0] - 2, self.pane_size[1] - 1)
+        )
+        items = (
+            self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
+        )
         if not items or self._inspector_hidden or not fits(items[0], *size):
             self._request = None
         elif self._request is None or any(self._request[0][name] != items[0][name] for name in ("id", "digest")):
@@ -253,14 +281,24 @@ class FleetApp(App[None], inherit_bindings=False):
         if self.pane is not None:
             return
         if entry is None or entry.kind == "group":
-            self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0], away_names(self.state.peers)))
+            self.inspector.show(
+                overview_lines(entry, self.sidebar.entries, self.view, size[0], away_names(self.state.peers))
+            )
             return
         row, (key, mark, recent) = entry.row, self._recent
-        if entry.kind == "session" and row["session"] and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"])):
+        if (
+            entry.kind == "session"
+            and row["session"]
+            and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"]))
+        ):
             self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
             self.workers.cancel_group(self, "recent")
             self.start(partial(self._fetch_recent, key, mark, row["session"]), "recent")
-        self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now(), low=self._overview))
+        self.inspector.show(
+            inspector_lines(
+                entry, self.state, recent if key == entry.key else [], size, self._now(), low=self._overview
+            )
+        )
 
     def _draw_bottom(self) -> None:
         entry, columns = self.sidebar.chosen, self.size.width
@@ -269,7 +307,9 @@ class FleetApp(App[None], inherit_bindings=False):
             kind, opened = self._opened
             entry = None if opened is None else entry or opened
             title = entry.name if entry and kind != "inbox" else kind
-        self._bar.show([bar_line(self.state, title, entry.row if entry else {}, self.options.prefix.name, columns, self._now())])
+        self._bar.show(
+            [bar_line(self.state, title, entry.row if entry else {}, self.options.prefix.name, columns, self._now())]
+        )
         lines = self._notice_lines(entry, columns)
         self._notice_view.display, self._notice_view.styles.height = bool(lines), len(lines)
         self._notice_view.show(lines)
@@ -278,12 +318,24 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._after_prefix:
             return [keys.hint_line(keys.PREFIX_HINTS, columns, prefixed=True)]
         if self._notice is not None:
-            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[:NOTICE_LINES_MAX]
+            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[
+                :NOTICE_LINES_MAX
+            ]
             return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
         if self.pane is not None or self._dialog is not None:
             return []
         if self._navigation.searching:
-            return [clipped([(" /", "bold"), (self.view.search, ""), (" ", "reverse"), ("  Enter keeps it, Esc clears it", "dim")], columns)]
+            return [
+                clipped(
+                    [
+                        (" /", "bold"),
+                        (self.view.search, ""),
+                        (" ", "reverse"),
+                        ("  Enter keeps it, Esc clears it", "dim"),
+                    ],
+                    columns,
+                )
+            ]
         allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]] if entry else []
         return [keys.list_hints(["show"] if entry and entry.kind == "job" else allowed, columns, self.list_keys)]
 
@@ -300,24 +352,35 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
         """Fill the main pane with the widget of a module of ``panes``, and give it the keys."""
-        subject: Mapping[str, Any] | None = {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
+        subject: Mapping[str, Any] | None = (
+            {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
+        )
         if entry and kind == "inbox":
             subject = next(iter(self.state.items_of(entry.row)), None)
         await self._fill(kind, subject, (kind, entry))
 
     async def on_show_pane(self, wish: ShowPane) -> None:
         """Go from one pane of jobs to the next."""
-        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge", "models") else "jobs", None))
+        await self._fill(
+            wish.kind,
+            wish.subject,
+            (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge", "models") else "jobs", None),
+        )
 
     async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
-        create, entry = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"), opened[1]
+        create, entry = (
+            getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"),
+            opened[1],
+        )
         await self._remove_pane()
         pane = self.pane = create(self.client, *([subject] if subject else []))
         self._opened = opened
         self.sidebar.cursor = entry.key if entry else self.sidebar.cursor
         self.draw()
         await self._main.mount(pane)
-        self._main.screen.set_focus(next((one for one in pane.walk_children(Widget, with_self=True) if one.focusable), None))
+        self._main.screen.set_focus(
+            next((one for one in pane.walk_children(Widget, with_self=True) if one.focusable), None)
+        )
 
     async def _remove_pane(self) -> None:
         pane, self.pane = self.pane, None
@@ -363,7 +426,9 @@ class FleetApp(App[None], inherit_bindings=False):
             await self.on_close_pane()
 
     def expect(self, key: str, inputs: int) -> None:
-        """Show the terminal of a row as soon as it is listed, unless the user has gone on to something else since ``inputs``."""
+        """Show the terminal of a row as soon as it is listed, unless the user has gone on to something else since
+        ``inputs``.
+        """
         self._expected = key, inputs
         self.call_later(self._enter_expected)
 
@@ -380,7 +445,9 @@ class FleetApp(App[None], inherit_bindings=False):
                 await self.open_pane("terminal", entry)
 
     def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
-        """Return the inbox item of an entry if the inspector shows all of it now, and whether it has been there for READ_S."""
+        """Return the inbox item of an entry if the inspector shows all of it now, and whether it has been there for
+        READ_S.
+        """
         if self._request is None or entry.key != self.sidebar.cursor or self.inspector.scroll_offset.y:
             return None
         return self._request[0], time.monotonic() - self._request[1] >= READ_S
@@ -395,14 +462,18 @@ class FleetApp(App[None], inherit_bindings=False):
         return Actions(self)
 
     async def ask(self, dialog: Dialog, then: Callable[[Any], object] | None = None) -> None:
-        """Show a dialog, unless one is open; if it is not cancelled, ``then`` is called with its result, and awaited if need be."""
+        """Show a dialog, unless one is open; if it is not cancelled, ``then`` is called with its result, and awaited if
+        need be.
+        """
         if self._dialog is None:
             self._dialog = dialog, then
             self._draw_bottom()
             await self.push_screen(dialog)
 
     async def on_event(self, event: events.Event) -> None:
-        """Handle all input that is not a pane's here, in order, so that each later key goes where the earlier ones lead."""
+        """Handle all input that is not a pane's here, in order, so that each later key goes where the earlier ones
+        lead.
+        """
         if not isinstance(event, (events.Key, events.MouseUp, events.Paste)) or event.is_forwarded:
             await super().on_event(event)
             return
@@ -410,7 +481,11 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._notice is not None:
             self._notice = None
             self._draw_bottom()
-        name = ((event.is_printable and event.key != "space" and event.character) or event.key) if isinstance(event, events.Key) else ""
+        name = (
+            ((event.is_printable and event.key != "space" and event.character) or event.key)
+            if isinstance(event, events.Key)
+            else ""
+        )
         if self._dialog is not None:
             await self._give_to_dialog(event, name)
         elif isinstance(event, events.Paste) and self._navigation.searching:
@@ -433,7 +508,10 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _take_key(self, event: events.Key, name: str) -> bool:
         prefix = self.options.prefix
         letter = prefix.name.partition("-")[2]
-        is_prefix = event.character == chr(prefix.code) or event.key in (f"ctrl+{letter}", f"ctrl+{_CONTROL_NAMES.get(letter)}")
+        is_prefix = event.character == chr(prefix.code) or event.key in (
+            f"ctrl+{letter}",
+            f"ctrl+{_CONTROL_NAMES.get(letter)}",
+        )
         after_prefix, self._after_prefix = self._after_prefix, is_prefix and not self._after_prefix
         if self._after_prefix:
             self._navigation.searching = False
@@ -469,7 +547,11 @@ class FleetApp(App[None], inherit_bindings=False):
         if target is None and kind == "waiting" and self.state.inbox:
             await self.open_pane("inbox")
         elif target is None:
-            self.tell({"waiting": "nobody in the list needs you", "number": "no session in the list has that number"}.get(kind, "no session is listed"))
+            self.tell(
+                {"waiting": "nobody in the list needs you", "number": "no session in the list has that number"}.get(
+                    kind, "no session is listed"
+                )
+            )
         else:
             await self.enter(target)
 
@@ -479,7 +561,10 @@ class FleetApp(App[None], inherit_bindings=False):
             self.workers.cancel_group(self, "focus")
             self.view.focused = frozenset()
         if kind == "focus" and self.view.focus:
-            self.start(partial(run_watch, self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused), "focus")
+            self.start(
+                partial(run_watch, self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused),
+                "focus",
+            )
 
     async def _press_enter(self, key: str) -> None:
         entry = self.sidebar.chosen
@@ -562,7 +647,9 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _press_help(self, _: str) -> None:
         from node.cli.tui.dialogs import Help
 
-        pane = (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
+        pane = (
+            (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
+        )
         await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.list_keys)))
 
     async def _press_quit(self, _: str) -> None:
@@ -571,7 +658,10 @@ class FleetApp(App[None], inherit_bindings=False):
             return
         from node.cli.tui.dialogs import Confirmation
 
-        text = f"The screen is still {' and '.join(sorted(set(self.state.under_way)))} a session; leaving interrupts that as Ctrl-C would. Leave?"
+        text = (
+            f"The screen is still {' and '.join(sorted(set(self.state.under_way)))} a session; "
+            "leaving interrupts that as Ctrl-C would. Leave?"
+        )
         await self.ask(Confirmation("Leave", text), lambda _: self.exit())
 
     async def on_graph_view_clicked(self, click: GraphView.Clicked) -> None:

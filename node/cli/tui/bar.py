@@ -28,7 +28,9 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
     waits: Span = (f" {count} wait{'s' * (count == 1)} ", "bold red reverse") if count else ("none waits", "dim")
     right = [waits, _GAP, (prefix, "bold"), (" ? help ", "dim")]
     if state.gone_s is not None:
-        return spread([(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns)
+        return spread(
+            [(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns
+        )
     right[:0] = [(f"{state.under_way[0]}…", "yellow"), _GAP] if state.under_way else []
     right[:0] = [(f" {held} ", "bold yellow reverse"), _GAP] if (held := state.held()) else []
     place = [_GAP, *_machine(state, row)]
@@ -37,7 +39,10 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
     marks = [(f" {git_marks(row['git'])}", "yellow")] if row.get("git") else []
     git = [_GAP, (branch, "magenta")] if branch else []
     room -= width_of_line(marks)
-    name = (*clipped([(f" {title}", "bold reverse")], max(10, min(32, room - width_of_line(git) - 1))), (" ", "reverse"))
+    name = (
+        *clipped([(f" {title}", "bold reverse")], max(10, min(32, room - width_of_line(git) - 1))),
+        (" ", "reverse"),
+    )
     return spread([*name, *clipped(git, room - width_of_line(name)), *marks, *place], right, columns)
 
 

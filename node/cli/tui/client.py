@@ -1,4 +1,6 @@
-"""Client of the control socket for asyncio, on which Textual runs. It has the protocol and the errors of ``node.cli.client``."""
+"""Client of the control socket for asyncio, on which Textual runs. It has the protocol and the errors of
+``node.cli.client``.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +12,9 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from mesh.base.errors import OurFault
+from node.base.home.paths import Home
+from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, VERSION
 from node.cli.client import ANSWER_S, NodeGone, answered, connect
-from node.control.protocol import ANSWER_LINE_BYTES_MAX, VERSION
-from node.home.paths import Home
 
 RETRY_S = 1.0
 """Pause before a stream that has failed is opened again."""
@@ -46,7 +48,9 @@ class Exchange:
             except (OSError, asyncio.IncompleteReadError):
                 raise NodeGone("the node stopped before it answered") from None
             except (ValueError, KeyError, TypeError, AttributeError, asyncio.LimitOverrunError):
-                raise OurFault("the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d") from None
+                raise OurFault(
+                    "the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d"
+                ) from None
             yield event, data
 
     async def send(self, piece: bytes) -> None:
@@ -64,20 +68,27 @@ class NodeClient:
         self.home = home
 
     @asynccontextmanager
-    async def open(self, verb: str, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Exchange]:
-        """Start an operation, which is cancelled at the end of the block; with ``data`` it reads what ``Exchange.send`` sends."""
+    async def open(self, operation: str, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Exchange]:
+        """Start an operation, which is cancelled at the end of the block; with ``data`` it reads what ``Exchange.send``
+        sends.
+        """
         connection = socket.socket(fileno=connect(self.home).detach())
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=ANSWER_LINE_BYTES_MAX)
         try:
-            writer.write(json.dumps({"v": VERSION, "verb": verb, "args": args, **({"data": True} if data else {})}).encode() + b"\n")
+            writer.write(
+                json.dumps({"v": VERSION, "verb": operation, "args": args, **({"data": True} if data else {})}).encode()
+                + b"\n"
+            )
             yield Exchange(reader, writer)
         finally:
             writer.transport.abort()
 
-    async def call(self, verb: str, args: Mapping[str, object] | None = None, *, timeout_s: float | None = ANSWER_S) -> Any:
+    async def call(
+        self, operation: str, args: Mapping[str, object] | None = None, *, timeout_s: float | None = ANSWER_S
+    ) -> Any:
         """Call an operation and return its result."""
         try:
-            async with asyncio.timeout(timeout_s), self.open(verb, args or {}) as exchange:
+            async with asyncio.timeout(timeout_s), self.open(operation, args or {}) as exchange:
                 async for _ in exchange.events():
                     continue
         except TimeoutError:

@@ -10,8 +10,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
+from mesh.base.quantities import parse_duration_s
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, shown, size
 from node.cli.limits.report import show_on_return
@@ -27,9 +27,27 @@ _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``tui``."""
     parser.add_argument("id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]")
-    parser.add_argument("--keys", metavar="TOOL", choices=("hivemesh", "anthrex", "claudectl"), default="hivemesh", help="the keys of anthrex or claudectl, where they differ")
-    parser.add_argument("--status", metavar="S", choices=STATUSES, help="begin with only the sessions of this status, as in fleet")
-    parser.add_argument("--focus", metavar="F", choices=FOCUSES, help="begin with only those that stand out, as in fleet")
+    parser.add_argument(
+        "--keys",
+        metavar="TOOL",
+        choices=("hivemesh", "anthrex", "claudectl"),
+        default="hivemesh",
+        help="the keys of anthrex or claudectl, where they differ",
+    )
+    parser.add_argument(
+        "--status",
+        metavar="S",
+        type=str.lower,
+        choices=STATUSES,
+        help="begin with only the sessions of this status, as in fleet",
+    )
+    parser.add_argument(
+        "--focus",
+        metavar="F",
+        type=str.lower,
+        choices=FOCUSES,
+        help="begin with only those that stand out, as in fleet",
+    )
     parser.add_argument("--search", metavar="TEXT", default="", help="begin with only those that contain these words")
     parser.add_argument("--record", metavar="OUT", help="record the screen until you leave it, as .gif, .svg or .cast")
     parser.add_argument("--duration", metavar="TIME", help="with --record: leave after this time, such as 30s")
@@ -42,16 +60,22 @@ def _tui(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.duration is not None:
             raise Usage("--duration is the length of a recording; add --record demo.gif")
         return run_tui(console, arguments.id, arguments.keys, filters=filters)
-    from node.cli.record.output import confirm_target, film_encoder, write_file
+    from node.cli.record.output import animation_encoder, confirm_target, write_file
     from node.cli.tui.recorder import FRAMES_MAX, Recorder
 
-    encode_film, recorder = film_encoder(arguments.record), Recorder(None if arguments.duration is None else parse_duration_s(arguments.duration))
+    encode_animation, recorder = (
+        animation_encoder(arguments.record),
+        Recorder(None if arguments.duration is None else parse_duration_s(arguments.duration)),
+    )
     confirm_target(console, arguments.record)
     code = run_tui(console, arguments.id, arguments.keys, recorder, filters)
-    if (film := recorder.film()) is None:
+    if (animation := recorder.animation()) is None:
         raise Usage("nothing was recorded: the screen was left before its first picture")
-    written = write_file(arguments.record, encode_film(film))
-    console.text(f"wrote {shown(arguments.record)}: {age(film.length_ms / 1000)}, {size(written)}B" + f", only the first {FRAMES_MAX} pictures" * recorder.is_full)
+    written = write_file(arguments.record, encode_animation(animation))
+    console.text(
+        f"wrote {shown(arguments.record)}: {age(animation.length_ms / 1000)}, {size(written)}B"
+        + f", only the first {FRAMES_MAX} pictures" * recorder.is_full
+    )
     console.flush()
     console.note("recognised secrets are blanked; look at it before you share it")
     return code
@@ -83,19 +107,35 @@ def _first_pane(console: Console, named: str) -> tuple[str, dict[str, Any]]:
     return "terminal", {"terminal": found["terminal"]}
 
 
-def run_tui(console: Console, named: str | None = None, key_table: str = "hivemesh", recorder: Recorder | None = None, filters: tuple[str | None, str | None, str] = (None, None, "")) -> int:
-    """Show the screen until the user leaves it, at first with a named terminal or job, and filtered by status, focus and search.
+def run_tui(
+    console: Console,
+    named: str | None = None,
+    key_table: str = "hivemesh",
+    recorder: Recorder | None = None,
+    filters: tuple[str | None, str | None, str] = (None, None, ""),
+) -> int:
+    """Show the screen until the user leaves it, at first with a named terminal or job, and filtered by status, focus
+    and search.
 
     Raises:
         Usage: There is no terminal, or the settings are invalid.
         NotRunning: No node runs on this home.
     """
-    if not (console.on_terminal and sys.stdin.isatty() and sys.stderr.isatty()) or console.environ.get("TERM") == "dumb":
+    if (
+        not (console.on_terminal and sys.stdin.isatty() and sys.stderr.isatty())
+        or console.environ.get("TERM") == "dumb"
+    ):
         raise Usage("the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
 
-    options = partial(read_options, console.home.config_file, console.environ, _of_anthrex(console) if key_table == "anthrex" else None, "C-]" * (key_table == "claudectl"))
+    options = partial(
+        read_options,
+        console.home.config_file,
+        console.environ,
+        _of_anthrex(console) if key_table == "anthrex" else None,
+        "C-]" * (key_table == "claudectl"),
+    )
     options()
     first = None if named is None else _first_pane(console, named)
     if show_on_return(console):
@@ -131,8 +171,8 @@ def _of_anthrex(console: Console) -> dict[str, object]:
     """Read the settings of the file that ``ANTHREX_CONFIG`` names."""
     if not console.environ.get("ANTHREX_CONFIG"):
         return {}
+    from node.base.config.settings import parse_setting
     from node.cli.compat.anthrex_environment import config_settings
-    from node.config.settings import parse_setting
 
     return {key: parse_setting(key, text) for key, text in config_settings(console, is_silent=True).items()}
 

@@ -1,6 +1,7 @@
 """Dialogs above the screen: forms, confirmations, the menu of actions and the help.
 
-The app hands them each key directly. Textual's own fields get theirs through queues, where keys that are typed ahead overtake each other.
+The app hands them each key directly. Textual's own fields get theirs through queues, where keys that are typed ahead
+overtake each other.
 """
 
 from __future__ import annotations
@@ -16,17 +17,7 @@ from textual.content import Content
 from textual.screen import ModalScreen
 
 from mesh.base.printable import escaped
-from node.cli.tui.lines import (
-    Line,
-    LinesView,
-    Span,
-    accent_of,
-    border_colour,
-    clipped,
-    folded,
-    spread,
-    width_of_line,
-)
+from node.cli.tui.lines import Line, LinesView, Span, accent_of, border_colour, clipped, folded, spread, width_of_line
 
 COLUMNS = 80
 """Width of a dialog on a screen that is wide enough."""
@@ -81,7 +72,9 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
 
     def take(self, event: events.Event, key: str) -> None:
         """Act on a key, a paste or a click; a click beside the box cancels."""
-        if key in CANCEL or (isinstance(event, events.MouseUp) and not self.view.region.contains(event.screen_x, event.screen_y)):
+        if key in CANCEL or (
+            isinstance(event, events.MouseUp) and not self.view.region.contains(event.screen_x, event.screen_y)
+        ):
             self.close(None)
         elif isinstance(event, events.MouseUp):
             self.click(event.screen_y - self.view.content_region.y + self.view.scroll_offset.y)
@@ -111,7 +104,9 @@ def _paragraph(text: str, columns: int) -> list[Line]:
 
 
 class Confirmation(Dialog):
-    """A question that ``y`` confirms, or the key that asked it; arrows scroll, and every other key declines, Enter too."""
+    """A question that ``y`` confirms, or the key that asked it; arrows scroll, and every other key
+    declines, Enter too.
+    """
 
     def __init__(self, heading: str, text: str, again: str = "") -> None:
         super().__init__(heading, f"y{f' or {again}' * bool(again)} yes · Esc no")
@@ -130,7 +125,9 @@ class Confirmation(Dialog):
 
 
 class Refusal(Dialog):
-    """Stands in for a form that cannot be opened, and swallows the text that was typed ahead for it, up to its Enter."""
+    """Stands in for a form that cannot be opened, and swallows the text that was typed ahead for it, up to
+    its Enter.
+    """
 
     def __init__(self, text: str) -> None:
         super().__init__("Not now", "Enter or Esc close")
@@ -186,7 +183,11 @@ class Field:
         if self.choices:
             at = self.choices.index(self.value) + 1
             following = [*self.choices[at:], *self.choices[:at]]
-            by_key = {one[:1]: one for one in reversed(following)} | {"right": following[0], "space": following[0], "left": following[-2:][0]}
+            by_key = {one[:1]: one for one in reversed(following)} | {
+                "right": following[0],
+                "space": following[0],
+                "left": following[-2:][0],
+            }
             self.value = by_key.get(key, self.value)
             return
         head, tail = self._halves()
@@ -196,10 +197,18 @@ class Field:
             head, tail = head[len(above) :], tail[: len(tail) - len(below)]
         start, end = ("", head + tail), (head + tail, "")
         head, tail = {
-            "left": (head[:-1], head[-1:] + tail), "right": (head + tail[:1], tail[1:]), "home": start, "ctrl+a": start, "end": end, "ctrl+e": end,
-            "backspace": (head[:-1], tail), "delete": (head, tail[1:]), "ctrl+u": ("", tail), "ctrl+k": (head, ""),
+            "left": (head[:-1], head[-1:] + tail),
+            "right": (head + tail[:1], tail[1:]),
+            "home": start,
+            "ctrl+a": start,
+            "end": end,
+            "ctrl+e": end,
+            "backspace": (head[:-1], tail),
+            "delete": (head, tail[1:]),
+            "ctrl+u": ("", tail),
+            "ctrl+k": (head, ""),
             "ctrl+w": (head[: len(head) - re.match(r"[\s/]*[^\s/]*", head[::-1]).end()], tail),  # type: ignore[union-attr]  # it always matches
-        }.get(key, (head, tail))  # fmt: skip
+        }.get(key, (head, tail))
         self.value, self.after = above + head + tail + below, len(tail + below)
 
     def move(self, by: int) -> bool:
@@ -216,11 +225,19 @@ class Field:
             return [self.spans(columns, focused=focused)]
         *above, head = self._halves()[0].split("\n")
         parts = [folded(f"{line} ", columns) for line in self.value.split("\n")]
-        texts, at, column = [text for part in parts for text in part], sum(map(len, parts[: len(above)])), len(escaped(head.expandtabs(4)))
+        texts, at, column = (
+            [text for part in parts for text in part],
+            sum(map(len, parts[: len(above)])),
+            len(escaped(head.expandtabs(4))),
+        )
         while column >= len(texts[at]) and at + 1 < len(texts):
             at, column = at + 1, column - len(texts[at])
         lines: list[Sequence[Span]] = [[(text, "")] for text in texts]
-        lines[at] = [(texts[at][:column], ""), (texts[at][column : column + 1], "reverse" if focused else ""), (texts[at][column + 1 :], "")]
+        lines[at] = [
+            (texts[at][:column], ""),
+            (texts[at][column : column + 1], "reverse" if focused else ""),
+            (texts[at][column + 1 :], ""),
+        ]
         top = max(0, min(at - rows // 2, len(lines) - rows))
         return [*lines[top:], *[()] * rows][:rows]
 
@@ -228,7 +245,11 @@ class Field:
         """Format the value: all choices where they fit, or the part of the text around the cursor."""
         mark = "reverse" if focused else ""
         if self.choices:
-            every = [span for one in self.choices for span in ((f"● {one}", mark) if one == self.value else (f"○ {one}", "dim"), ("  ", ""))]
+            every = [
+                span
+                for one in self.choices
+                for span in ((f"● {one}", mark) if one == self.value else (f"○ {one}", "dim"), ("  ", ""))
+            ]
             place = f" {self.choices.index(self.value) + 1} of {len(self.choices)}"
             return every if width_of_line(every) <= columns else [(f"‹ {self.value} ›", mark), (place, "dim")]
         if not self.value:
@@ -241,26 +262,50 @@ class Field:
 
 
 class Form(Dialog):
-    """Fields below an explanation; Enter or Ctrl-s closes it with the values by name, empty for a field that does not apply."""
+    """Fields below an explanation; Enter or Ctrl-s closes it with the values by name, empty for a field that does not
+    apply.
+    """
 
     def __init__(self, heading: str, verb: str, fields: Sequence[Field], about: str = "") -> None:
         send = [f"Ctrl-s {verb}", "Enter new line"] if fields[0].rows > 1 else [f"Enter {verb}"]
-        keys = [*send, *["Tab next"] * (len(fields) > 1), *["← → choose"] * any(one.choices for one in fields), "Esc cancel"]
+        keys = [
+            *send,
+            *["Tab next"] * (len(fields) > 1),
+            *["← → choose"] * any(one.choices for one in fields),
+            "Esc cancel",
+        ]
         super().__init__(heading, " · ".join(keys))
         self._fields, self._about, self._at = {field.name: field for field in fields}, about, fields[0]
         self._by_line: dict[int, Field] = {}
 
     def _shown(self) -> list[Field]:
-        return [one for one in self._fields.values() if one.shown_if is None or self._fields[one.shown_if[0]].value in one.shown_if[1]]
+        return [
+            one
+            for one in self._fields.values()
+            if one.shown_if is None or self._fields[one.shown_if[0]].value in one.shown_if[1]
+        ]
 
     def lines(self, columns: int) -> list[Line]:
         """Show the fields that apply."""
         lines = [*_paragraph(self._about, columns), ()] if self._about else []
         room, self._by_line = max(1, self.app.size.height - len(lines) - len(self._shown()) - 1), {}
         for field in self._shown():
-            for at, spans in enumerate(field.lines(columns - LABEL_COLUMNS, min(field.rows, room), focused=field is self._at)):
+            for at, spans in enumerate(
+                field.lines(columns - LABEL_COLUMNS, min(field.rows, room), focused=field is self._at)
+            ):
                 self._by_line[len(lines)] = field
-                lines.append(clipped([(f"{'' if at else field.label:<{LABEL_COLUMNS}}", "bold accent" if field is self._at else "dim"), *spans], columns))
+                lines.append(
+                    clipped(
+                        [
+                            (
+                                f"{'' if at else field.label:<{LABEL_COLUMNS}}",
+                                "bold accent" if field is self._at else "dim",
+                            ),
+                            *spans,
+                        ],
+                        columns,
+                    )
+                )
         return lines
 
     def press(self, key: str) -> None:
@@ -317,7 +362,11 @@ class Menu(Dialog):
         """Show the actions, and below them why the chosen one is refused."""
         lines: list[Line] = []
         for at, item in enumerate(self._items):
-            line = spread([(f" {item.key:<4}", "cyan"), (item.label, "dim" if item.refused else "")], [("not now " * bool(item.refused), "dim")], columns)
+            line = spread(
+                [(f" {item.key:<4}", "cyan"), (item.label, "dim" if item.refused else "")],
+                [("not now " * bool(item.refused), "dim")],
+                columns,
+            )
             lines.append(tuple((text, "reverse") for text, _ in line) if at == self._at else line)
         reasons = [["", *folded(item.refused, columns)] if item.refused else [] for item in self._items]
         room = max(map(len, reasons))

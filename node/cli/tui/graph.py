@@ -1,4 +1,6 @@
-"""Layout of a tree as boxes and lines, from left to right. A first child stands beside its parent, so that both are seen together."""
+"""Layout of a tree as boxes and lines, from left to right. A first child stands beside its parent, so that both are
+seen together.
+"""
 
 from __future__ import annotations
 
@@ -58,18 +60,24 @@ def draw_graph(nodes: Sequence[Node], chosen: str | None, label_columns: int = L
         cells: list[Sequence[Line]] = []
         for depth in range(max(band) + 1):
             below = children.get(above[depth].key, [])
-            cells.append(tuple(_box(band.get(depth), widths[depth], chosen, has_parent=depth > 0, has_children=bool(below))))
+            cells.append(
+                tuple(_box(band.get(depth), widths[depth], chosen, has_parent=depth > 0, has_children=bool(below)))
+            )
             cells.append([((text, "dim"),) for text in _links(at, below)])
         lines += [tuple(span for cell in cells for span in cell[row]) for row in range(BOX_ROWS)]
     lefts = [sum(widths[before] + _GAP for before in range(depth)) for depth in range(len(widths))]
-    return Graph(lines, {key: Box(lefts[depth], BOX_ROWS * band, widths[depth]) for key, (depth, band) in places.items()})
+    return Graph(
+        lines, {key: Box(lefts[depth], BOX_ROWS * band, widths[depth]) for key, (depth, band) in places.items()}
+    )
 
 
 def _box(node: Node | None, width: int, chosen: str | None, *, has_parent: bool, has_children: bool) -> Iterator[Line]:
     if node is None:
         yield from [((" " * width, ""),)] * BOX_ROWS
         return
-    (top, sides, bottom), style = (("┏━┓", "┃┨┠", "┗━┛"), "bold accent") if node.key == chosen else (("╭─╮", "│┤├", "╰─╯"), "dim")
+    (top, sides, bottom), style = (
+        (("┏━┓", "┃┨┠", "┗━┛"), "bold accent") if node.key == chosen else (("╭─╮", "│┤├", "╰─╯"), "dim")
+    )
     left: Span = (f"{sides[has_parent]} ", style)
     yield ((top[0] + top[1] * (width - 2) + top[2], style),)
     yield (left, *spread(node.label, (), width - _FRAME), (f" {sides[2 * has_children]}", style))

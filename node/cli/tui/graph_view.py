@@ -54,20 +54,29 @@ class GraphView(Widget):
     def pan(self, right: int, down: int) -> None:
         """Move the view, up to the edges of the graph."""
         width = max((box.x + box.width for box in self.graph.boxes.values()), default=0)
-        self.corner = Offset(max(0, min(self.corner.x + right, width - self.size.width)), max(0, min(self.corner.y + down, len(self.graph.lines) + 1 - self.size.height)))
+        self.corner = Offset(
+            max(0, min(self.corner.x + right, width - self.size.width)),
+            max(0, min(self.corner.y + down, len(self.graph.lines) + 1 - self.size.height)),
+        )
         self.refresh()
 
     def reveal(self) -> None:
         """Move the view just enough to show the chosen node, above a last line that hints may cover."""
         box = self.graph.boxes.get(self._shown[1] or "")
-        self.pan(*Region.get_scroll_to_visible(Region(*self.corner, *self.size), Region(*box).grow((0, 0, 1, 0))) if box and self.size else (0, 0))
+        self.pan(
+            *Region.get_scroll_to_visible(Region(*self.corner, *self.size), Region(*box).grow((0, 0, 1, 0)))
+            if box and self.size
+            else (0, 0)
+        )
 
     def press(self, key: str) -> None:
         """Pan by a word of PANS, zoom by ``+`` or ``-``, and return to the chosen node by any other key."""
         if key in PANS:
             self.pan(*PANS[key])
         elif key in ("+", "-"):
-            self.show(*self._shown[:2], ZOOMS[max(0, min(len(ZOOMS) - 1, ZOOMS.index(self._shown[2]) + int(f"{key}1")))])
+            self.show(
+                *self._shown[:2], ZOOMS[max(0, min(len(ZOOMS) - 1, ZOOMS.index(self._shown[2]) + int(f"{key}1")))]
+            )
         else:
             self.corner = Offset(0, 0)
             self.reveal()
@@ -75,7 +84,9 @@ class GraphView(Widget):
     def render_line(self, y: int) -> Strip:
         """Draw one visible line."""
         (left, top), lines, base = self.corner, self.graph.lines, self.rich_style
-        return strip_of(lines[top + y] if top + y < len(lines) else (), base, accent_of(self)).crop_extend(left, left + self.size.width, base)
+        return strip_of(lines[top + y] if top + y < len(lines) else (), base, accent_of(self)).crop_extend(
+            left, left + self.size.width, base
+        )
 
     def on_mouse_down(self, event: events.MouseDown) -> None:
         """Begin a click or a drag."""

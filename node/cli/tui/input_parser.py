@@ -1,7 +1,7 @@
 """Textual's parser of terminal input, changed so that a program in the main pane gets what was typed.
 
-The original drops the Escape before most keys, which turns Alt-Enter into Enter and a quick ``Esc :`` into a colon. It also
-repeats a part of a paste as keys if the paste holds an Escape.
+The original drops the Escape before most keys, which turns Alt-Enter into Enter and a quick ``Esc :`` into a colon. It
+also repeats a part of a paste as keys if the paste holds an Escape.
 """
 
 from __future__ import annotations
@@ -31,7 +31,9 @@ class InputParser(XTermParser):
             yield from super().feed(passed)
 
     def _without_pasted_escapes(self, data: str) -> str:
-        """``_tail`` may be the start of a marker; it is held back inside a paste, and outside it was passed on already."""
+        """``_tail`` may be the start of a marker; it is held back inside a paste, and outside it was passed
+        on already.
+        """
         passed = ""
         while data:
             text = self._tail + data

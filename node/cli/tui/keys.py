@@ -81,7 +81,11 @@ KEYS: tuple[Key, ...] = (
     Key("quit", "q ctrl+c", "d", "leave; everything keeps running"),
 )
 _OF_ANTHREX = {"parent": "h left", "inspector": "i", "hold": "H", "do:say": "I"}
-TABLES = {"hivemesh": KEYS, "claudectl": KEYS, "anthrex": tuple(key._replace(in_list=_OF_ANTHREX.get(key.command, key.in_list)) for key in KEYS)}
+TABLES = {
+    "hivemesh": KEYS,
+    "claudectl": KEYS,
+    "anthrex": tuple(key._replace(in_list=_OF_ANTHREX.get(key.command, key.in_list)) for key in KEYS),
+}
 """The tables by name; they differ only in the list."""
 OF_GRAPH = (
     Key("pan", "shift+left shift+right shift+up shift+down", "", "pan; so do the wheel and a drag"),
@@ -106,20 +110,41 @@ MEANINGS = (
     ("HELD", "nothing new starts here, or of the named project"),
 )
 STATUS_MEANINGS = {
-    "needs_you": "a permission or a question waits", "stuck": "busy by its own word, but nothing happens", "limited": "its quota is used up",
-    "your_turn": "its turn has ended", "working": "in the middle of a turn", "unknown": "no agent tells, as in a shell", "ended": "its process is gone",
-}  # fmt: skip
-MOUSE = (("click", "enter a session, or fold a group"), ("right click", "actions of the row"), ("wheel", "scroll"), ("Shift-drag", "select text"))
+    "needs_you": "a permission or a question waits",
+    "stuck": "busy by its own word, but nothing happens",
+    "limited": "its quota is used up",
+    "your_turn": "its turn has ended",
+    "working": "in the middle of a turn",
+    "unknown": "no agent tells, as in a shell",
+    "ended": "its process is gone",
+}
+MOUSE = (
+    ("click", "enter a session, or fold a group"),
+    ("right click", "actions of the row"),
+    ("wheel", "scroll"),
+    ("Shift-drag", "select text"),
+)
 _NAMES = {"down": "↓", "up": "↑", "left": "←", "right": "→", "escape": "Esc", "pageup": "PgUp", "pagedown": "PgDn"}
 _KEY_COLUMNS = 14
-PREFIX_HINTS = (("tree", "list"), ("next", "next"), ("waiting", "who waits"), ("new", "new"), ("page:inbox", "inbox"), ("quit", "leave"), ("menu", "actions"), ("help", "help"))
+PREFIX_HINTS = (
+    ("tree", "list"),
+    ("next", "next"),
+    ("waiting", "who waits"),
+    ("new", "new"),
+    ("page:inbox", "inbox"),
+    ("quit", "leave"),
+    ("menu", "actions"),
+    ("help", "help"),
+)
 _LIST_HINTS = (("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave"))
 _OVERVIEW_HINTS = (("pan", "pan"), ("inspector", "inspector"), ("fold", "fold"), ("search", "search"), ("back", "back"))
 
 
 def spelled(keys: str) -> str:
     """Return keys of the table as people write them."""
-    return {DIGITS: "1-9", OF_GRAPH[0].in_list: "Shift-arrows"}.get(keys) or " ".join(_NAMES.get(key) or (key.capitalize().replace("+", "-") if len(key) > 1 else key) for key in keys.split())
+    return {DIGITS: "1-9", OF_GRAPH[0].in_list: "Shift-arrows"}.get(keys) or " ".join(
+        _NAMES.get(key) or (key.capitalize().replace("+", "-") if len(key) > 1 else key) for key in keys.split()
+    )
 
 
 def in_list(name: str, table: Sequence[Key]) -> str | None:
@@ -133,7 +158,9 @@ def first_key(command: str, table: Sequence[Key] = KEYS, *, prefixed: bool = Fal
     return spelled(keys if keys in (DIGITS, OF_GRAPH[0].in_list) else keys.partition(" ")[0])
 
 
-def hint_line(hints: Sequence[tuple[str, str]], columns: int, table: Sequence[Key] = KEYS, *, prefixed: bool = False) -> Line:
+def hint_line(
+    hints: Sequence[tuple[str, str]], columns: int, table: Sequence[Key] = KEYS, *, prefixed: bool = False
+) -> Line:
     """Format commands with a word for each; those before the last one are left out where they do not fit."""
     parts = [(first_key(command, table, prefixed=prefixed), word) for command, word in hints]
     while len(parts) > 1 and sum(len(key) + len(word) + 3 for key, word in parts) > columns:
@@ -143,17 +170,33 @@ def hint_line(hints: Sequence[tuple[str, str]], columns: int, table: Sequence[Ke
 
 def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key]) -> Line:
     """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
-    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in ("allow", "deny", "say") if do in allowed), ("menu", "actions")]
-    return hint_line([*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table)
+    of_row = [
+        ("enter", "go there"),
+        *((f"do:{do}", do) for do in ("allow", "deny", "say") if do in allowed),
+        ("menu", "actions"),
+    ]
+    return hint_line(
+        [*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table
+    )
 
 
-def help_lines(prefix: str, pane: tuple[str, Sequence[tuple[str, str]]] | None, columns: int, table: Sequence[Key] = KEYS) -> list[Line]:
+def help_lines(
+    prefix: str, pane: tuple[str, Sequence[tuple[str, str]]] | None, columns: int, table: Sequence[Key] = KEYS
+) -> list[Line]:
     """Format the help, first the keys of what has the focus: a pane, given by its title and keys, or the list."""
-    of_list = ("In the overview" if table is OVERVIEW else "In the list", [(spelled(key.in_list), key.meaning) for key in table if key.in_list])
+    of_list = (
+        "In the overview" if table is OVERVIEW else "In the list",
+        [(spelled(key.in_list), key.meaning) for key in table if key.in_list],
+    )
     prefixed = [(spelled(key.prefixed), key.meaning) for key in KEYS if key.prefixed]
     anywhere = (f"Anywhere, after {prefix}", [*prefixed, (prefix, f"send {prefix} itself")])
     statuses = [(f"{GLYPHS[status][0]} {status}", meaning) for status, meaning in STATUS_MEANINGS.items()]
-    sections = [*([pane, anywhere, of_list] if pane else [of_list, anywhere]), ("Mouse", MOUSE), ("Glyphs", statuses), ("Numbers", MEANINGS)]
+    sections = [
+        *([pane, anywhere, of_list] if pane else [of_list, anywhere]),
+        ("Mouse", MOUSE),
+        ("Glyphs", statuses),
+        ("Numbers", MEANINGS),
+    ]
     return [line for title, rows in sections for line in _section(title, rows, columns)][:-1]
 
 

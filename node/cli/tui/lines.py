@@ -112,4 +112,6 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
     def render_line(self, y: int) -> Strip:
         """Draw one visible line."""
         at, base = y + self.scroll_offset.y, self._base
-        return strip_of(self.lines[at] if at < len(self.lines) else (), base, self._accent).adjust_cell_length(self.size.width, base)
+        return strip_of(self.lines[at] if at < len(self.lines) else (), base, self._accent).adjust_cell_length(
+            self.size.width, base
+        )

@@ -39,12 +39,20 @@ class Navigation:
         if command == "number":
             return next((entry for entry in entries if entry.number == int(key)), None)
         if command == "waiting":
-            waiting = [entry for entry in entries if entry.status == "needs_you" and entry.kind != "subagent" and not entry.row.get("stale")]
+            waiting = [
+                entry
+                for entry in entries
+                if entry.status == "needs_you" and entry.kind != "subagent" and not entry.row.get("stale")
+            ]
             waiting = [entry for entry in waiting if "shared_by" not in entry.row]
             chosen = self._list.chosen
             return _after(chosen, waiting) if chosen in waiting and not self._list.active else next(iter(waiting), None)
         at = next((at for at, entry in enumerate(entries) if entry.key == self._list.cursor), -1)
-        order = [*entries[at + 1 :], *entries[: at + 1]] if command == "next" else [*entries[max(0, at) :], *entries[: max(0, at)]][::-1]
+        order = (
+            [*entries[at + 1 :], *entries[: at + 1]]
+            if command == "next"
+            else [*entries[max(0, at) :], *entries[: max(0, at)]][::-1]
+        )
         return next((entry for entry in order if entry.kind == "session" and "shared_by" not in entry.row), None)
 
     def down(self, _: str) -> None:
@@ -74,7 +82,9 @@ class Navigation:
 
     def fold(self, _: str) -> None:
         """Hide or show the entries below the chosen one."""
-        if (entry := self._list.chosen) and (entry.hidden or any(one.parent == entry.key for one in self._list.entries)):
+        if (entry := self._list.chosen) and (
+            entry.hidden or any(one.parent == entry.key for one in self._list.entries)
+        ):
             self._view.folded ^= {entry.key}
 
     def group(self, _: str) -> None:
@@ -104,7 +114,9 @@ class Navigation:
     def edit_search(self, key: str) -> None:
         """Take a key of the search; arrows still move the cursor."""
         text = self._view.search
-        edited = {"backspace": text[:-1], "space": text + " ", "escape": "", "ctrl+c": "", "ctrl+u": ""}.get(key, text + key * (len(key) == 1))
+        edited = {"backspace": text[:-1], "space": text + " ", "escape": "", "ctrl+c": "", "ctrl+u": ""}.get(
+            key, text + key * (len(key) == 1)
+        )
         self._view.search, self.searching = edited[:SEARCH_CHARS_MAX], key not in ("enter", "escape", "ctrl+c")
         self._list.move({"down": 1, "up": -1}.get(key, 0))
 

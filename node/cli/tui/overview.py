@@ -17,10 +17,19 @@ from node.cli.tui.state import POLL_S, FleetState, Row
 from node.cli.tui.tree import NEEDS_YOU, Entry, View
 
 JOBS = "group/jobs"
-_STATUSES = {"needs_human": "needs_you", "ready": "your_turn"} | dict.fromkeys(("planning", "running", "checking"), "working")
+_STATUSES = {"needs_human": "needs_you", "ready": "your_turn"} | dict.fromkeys(
+    ("planning", "running", "checking"), "working"
+)
 _STAGE_STATES = ("needs_human", "failed", "running", "checking", "waiting", "ready", "done")
 """A stage has the first of these that one of its steps has."""
-_ENDS = {"accepted": "done", "discarded": "cancelled", "skipped": "cancelled", "done": "done", "failed": "failed", "cancelled": "cancelled"}
+_ENDS = {
+    "accepted": "done",
+    "discarded": "cancelled",
+    "skipped": "cancelled",
+    "done": "done",
+    "failed": "failed",
+    "cancelled": "cancelled",
+}
 
 
 def nodes_of(entries: Sequence[Entry]) -> list[Node]:
@@ -31,12 +40,18 @@ def nodes_of(entries: Sequence[Entry]) -> list[Node]:
 def _label(entry: Entry) -> Line:
     fold: Span = (f"+{entry.hidden} " if entry.hidden else "", "cyan")
     if entry.kind == "group":
-        return fold, (entry.name, "bold red" if entry.name == NEEDS_YOU and not entry.aside else "bold"), (f" {entry.aside}" * bool(entry.aside), "cyan")
+        return (
+            fold,
+            (entry.name, "bold red" if entry.name == NEEDS_YOU and not entry.aside else "bold"),
+            (f" {entry.aside}" * bool(entry.aside), "cyan"),
+        )
     quiet = "dim" if entry.status == "ended" or entry.row.get("stale") else ""
     return fold, (f"{entry.number} " if entry.number else "", "dim"), glyph_of(entry), (f" {entry.name}", quiet)
 
 
-async def run_jobs(client: NodeClient, state: FleetState, is_shown: Callable[[], bool], changed: Callable[[], None]) -> None:
+async def run_jobs(
+    client: NodeClient, state: FleetState, is_shown: Callable[[], bool], changed: Callable[[], None]
+) -> None:
     """Keep the jobs current while the overview is shown; each reading asks all own machines."""
     while is_shown():
         with suppress(MeshError, OSError):
@@ -52,41 +67,83 @@ def with_jobs(listed: Sequence[Entry], jobs: Sequence[Row], view: View) -> list[
 
 
 def job_entries(jobs: Sequence[Row], view: View) -> list[Entry]:
-    """Build the group of jobs. Finished ones are left out unless a filter selects them, as is one of an unknown form."""
+    """Build the group of jobs. Finished ones are left out unless a filter selects them, as is one of an
+    unknown form.
+    """
     found: list[Entry] = []
     for job in jobs:
         with suppress(MeshError), known_shape():
             whole, *steps = _of_job(job)
             text = f"{whole.name} {job['project']}".casefold()
-            selected = view.status in (None, whole.status) and not view.focus and all(word in text for word in view.search.casefold().split())
+            selected = (
+                view.status in (None, whole.status)
+                and not view.focus
+                and all(word in text for word in view.search.casefold().split())
+            )
             found += [whole, *steps] if selected and (view.filtered or whole.status != "ended") else []
     return _unfolded([Entry(JOBS, "group", "Jobs"), *found], view.folded) if found else []
 
 
 def _of_job(job: Row) -> Iterator[Entry]:
-    """Yield a job and its steps depth first: each behind the last step of its stage that it waits for, else behind its stage."""
+    """Yield a job and its steps depth first: each behind the last step of its stage that it waits for, else behind its
+    stage.
+    """
     top, stages = f"job/{job['job']}", sorted({step["plan_stage"] for step in job["steps"]})
 
     def entry(key: str, parent: str, name: str, state: str, step: str, fields: dict[str, object]) -> Entry:
-        status = "ended" if state in _ENDS else "unknown" if key != top and state == "ready" else _STATUSES.get(state, "unknown")
-        row = {"job": str(job["job"]), "step": step, "node": str(job["node"]), "name": str(job["name"]), "state": _ENDS.get(state, state)}
-        texts = [(label, ", ".join(value) if isinstance(value, list) else str(value)) for label, value in fields.items() if value]
+        status = (
+            "ended"
+            if state in _ENDS
+            else "unknown"
+            if key != top and state == "ready"
+            else _STATUSES.get(state, "unknown")
+        )
+        row = {
+            "job": str(job["job"]),
+            "step": step,
+            "node": str(job["node"]),
+            "name": str(job["name"]),
+            "state": _ENDS.get(state, state),
+        }
+        texts = [
+            (label, ", ".join(value) if isinstance(value, list) else str(value))
+            for label, value in fields.items()
+            if value
+        ]
         return Entry(key, "job", name, status, row | {"fields": texts}, parent)
 
-    about = {"state": state_word(job), "done": progress(job), "why": job["reason"], "home": job["name"], "project": job["project"]}
+    about = {
+        "state": state_word(job),
+        "done": progress(job),
+        "why": job["reason"],
+        "home": job["name"],
+        "project": job["project"],
+    }
     waiting = [entry(top, JOBS, str(job["title"]), "needs_human" if job["inbox"] else job["state"], "", about)]
     below: dict[str | None, list[Entry]] = {top: []}
     for stage in stages if len(stages) > 1 else ():
         steps = [step for step in job["steps"] if step["plan_stage"] == stage]
         state = next((one for one in _STAGE_STATES if any(step["state"] == one for step in steps)), "cancelled")
-        below[top].append(entry(f"{top}#{stage}", top, f"stage {stage}", state, "", {"done": progress({"steps": steps})}))
+        below[top].append(
+            entry(f"{top}#{stage}", top, f"stage {stage}", state, "", {"done": progress({"steps": steps})})
+        )
     stage_of: dict[str, int] = {}
     for step in job["steps"]:
         before = [name for name in step["after"] if stage_of.get(name) == step["plan_stage"]]
         parent = f"{top}/{before[-1]}" if before else f"{top}#{step['plan_stage']}" if len(stages) > 1 else top
         agent = " ".join(filter(None, (step["agent"], step["model"])))
-        about = {"state": step["state"], "title": step["title"], "why": step["reason"], "agent": agent, "machine": step["name"], "attempt": step["attempt"], "after": list(step["after"])}
-        below.setdefault(parent, []).append(entry(f"{top}/{step['step']}", parent, str(step["step"]), step["state"], str(step["step"]), about))
+        about = {
+            "state": step["state"],
+            "title": step["title"],
+            "why": step["reason"],
+            "agent": agent,
+            "machine": step["name"],
+            "attempt": step["attempt"],
+            "after": list(step["after"]),
+        }
+        below.setdefault(parent, []).append(
+            entry(f"{top}/{step['step']}", parent, str(step["step"]), step["state"], str(step["step"]), about)
+        )
         stage_of[step["step"]] = step["plan_stage"]
     while waiting:
         yield (one := waiting.pop())

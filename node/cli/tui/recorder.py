@@ -1,4 +1,4 @@
-"""``tui --record``: copies the screen whenever it changes, and writes the copies as a film when the user leaves."""
+"""``tui --record``: copies the screen whenever it changes, and writes the copies as an animation at the end."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rich.style import Style
 from textual.app import App
 from textual.pilot import Pilot
 
-from node.cli.record.film import BACKGROUND, FOREGROUND, GREY, LAST_FRAME_MS, Film, Frame, Line, Span
+from node.cli.record.frames import BACKGROUND, FOREGROUND, GREY, LAST_FRAME_MS, Animation, Frame, Line, Span
 from node.cli.record.mask import masked
 from node.cli.text_width import width_of
 
@@ -22,7 +22,7 @@ LOOK_S = 0.2
 IDLE_MS = 2000
 """Longest time for which a frame stays; the rest of a pause is cut."""
 FRAMES_MAX = 1500
-"""Frames of one film; then the recording ends, and the screen goes on."""
+"""Frames of one animation; then the recording ends, and the screen goes on."""
 
 
 class Recorder:
@@ -43,7 +43,9 @@ class Recorder:
         return len(self._shots) >= FRAMES_MAX
 
     def take_first_picture(self, app: App[Any]) -> None:
-        """Copy the first picture as it is drawn; on a busy machine the user may leave before :meth:`watch` has its turn."""
+        """Copy the first picture as it is drawn; on a busy machine the user may leave before :meth:`watch` has its
+        turn.
+        """
         app.post_display_hook = lambda: None if self._shots else self._look(app)  # type: ignore[method-assign]
 
     async def watch(self, pilot: Pilot[Any]) -> None:
@@ -62,17 +64,22 @@ class Recorder:
         update: Any = app.screen._compositor.render_update(full=True, screen_stack=app._background_screens)
         rows = (_line(segment for strip in strips for segment in strip) for strips in getattr(update, "strips", ()))
         lines = tuple(self._lines.setdefault(line, line) for line in rows)
-        if any(span.text.strip() for line in lines for span in line) and (not self._shots or self._shots[-1][1] != lines):
+        if any(span.text.strip() for line in lines for span in line) and (
+            not self._shots or self._shots[-1][1] != lines
+        ):
             self._shots.append((time.monotonic(), lines))
 
-    def film(self) -> Film | None:
-        """Return the film without secrets; None if nothing was shown."""
+    def animation(self) -> Animation | None:
+        """Return the animation without secrets; None if nothing was shown."""
         if not self._shots:
             return None
-        frames = [Frame(lines, min(IDLE_MS, round(1000 * (end_s - start_s)))) for (start_s, lines), (end_s, _) in zip(self._shots, self._shots[1:], strict=False)]
+        frames = [
+            Frame(lines, min(IDLE_MS, round(1000 * (end_s - start_s))))
+            for (start_s, lines), (end_s, _) in zip(self._shots, self._shots[1:], strict=False)
+        ]
         frames.append(Frame(self._shots[-1][1], LAST_FRAME_MS))
         columns = max(sum(width_of(span.text) for span in line) for line in self._lines)
-        return Film("hivemesh", columns, max(len(frame.lines) for frame in frames), masked(frames))
+        return Animation("hivemesh", columns, max(len(frame.lines) for frame in frames), masked(frames))
 
 
 def _line(segments: Iterable[Segment]) -> Line:

@@ -15,9 +15,14 @@ from node.cli.tui.tree import NEEDS_YOU, Entry, View, seconds
 
 WIDTH_MIN, WIDTH_MAX = 24, 60
 GLYPHS: dict[str, Span] = {
-    "needs_you": ("◆", "bold red"), "stuck": ("!", "red"), "limited": ("◔", "magenta"), "your_turn": ("◇", "yellow"),
-    "working": ("●", "green"), "unknown": ("○", "dim"), "ended": ("·", "dim"),
-}  # fmt: skip
+    "needs_you": ("◆", "bold red"),
+    "stuck": ("!", "red"),
+    "limited": ("◔", "magenta"),
+    "your_turn": ("◇", "yellow"),
+    "working": ("●", "green"),
+    "unknown": ("○", "dim"),
+    "ended": ("·", "dim"),
+}
 """Glyph of each status; they differ without colour too."""
 _TASK_ENDS: dict[str, Span] = {"done": ("✓", "green"), "cancelled": GLYPHS["ended"]}
 
@@ -34,14 +39,28 @@ def entry_lines(entry: Entry, columns: int, now_s: float) -> list[Line]:
     fold: Span = (f" +{entry.hidden}" if entry.hidden else "", "cyan")
     if entry.kind == "group":
         title = (entry.name, "bold red" if entry.name == NEEDS_YOU and not entry.aside else "bold")
-        return [spread([("▸ " if entry.hidden else "", ""), title, fold], clipped([(entry.aside, "cyan")], columns // 2), columns)]
+        return [
+            spread(
+                [("▸ " if entry.hidden else "", ""), title, fold],
+                clipped([(entry.aside, "cyan")], columns // 2),
+                columns,
+            )
+        ]
     row = entry.row
-    since_s = seconds((entry.subagent or row).get("since") or row.get("ended_at") or row.get("started_at") or row.get("created_at"))
+    since_s = seconds(
+        (entry.subagent or row).get("since") or row.get("ended_at") or row.get("started_at") or row.get("created_at")
+    )
     time: Span = (f"{age(None if since_s is None else now_s - since_s):>4}", "dim")
     quiet = "dim" if entry.status == "ended" or row.get("stale") else ""
     glyph = (glyph_of(entry)[0], "dim") if row.get("stale") else glyph_of(entry)
     if entry.kind == "subagent":
-        return [spread([("  " + entry.branches[-(columns // 2) :], "dim"), glyph, (" " + entry.name, quiet)], [fold, time], columns)]
+        return [
+            spread(
+                [("  " + entry.branches[-(columns // 2) :], "dim"), glyph, (" " + entry.name, quiet)],
+                [fold, time],
+                columns,
+            )
+        ]
     left = [(f"{entry.number or ' '} ", "dim"), glyph, (" " + entry.name, quiet)]
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
@@ -50,7 +69,10 @@ def entry_lines(entry: Entry, columns: int, now_s: float) -> list[Line]:
     room = columns - width_of_line([*left, *right]) - 4
     if branch and room >= min(len(branch), 6):
         left += [(" [", "dim"), *clipped([(branch, "dim")], room), ("]", "dim")]
-    return [spread(left, right, columns), *([spread([("    " + entry.aside, "cyan")], [], columns)] if entry.aside else [])]
+    return [
+        spread(left, right, columns),
+        *([spread([("    " + entry.aside, "cyan")], [], columns)] if entry.aside else []),
+    ]
 
 
 class Sidebar(LinesView):
@@ -82,7 +104,9 @@ class Sidebar(LinesView):
         return next((entry for entry in self.entries if entry.key == self.cursor), None)
 
     def take(self, entries: Sequence[Entry], *, active: bool) -> None:
-        """Replace the entries. If the chosen one is gone and the list has the keys, the cursor goes to the nearest that stays."""
+        """Replace the entries. If the chosen one is gone and the list has the keys, the cursor goes to the nearest that
+        stays.
+        """
         old, self.entries, self.active = [entry.key for entry in self.entries], entries, active
         if active and self.chosen is None:
             at = old.index(self.cursor) if self.cursor in old else 0
@@ -108,14 +132,21 @@ class Sidebar(LinesView):
                 if entry.key != self.cursor:
                     lines.append(((" ", ""), *line))
                 elif self.active:
-                    lines.append(tuple((text, "accent reverse" if accent_of(self) else "reverse") for text, _ in ((" ", ""), *line, (" ", ""))))
+                    lines.append(
+                        tuple(
+                            (text, "accent reverse" if accent_of(self) else "reverse")
+                            for text, _ in ((" ", ""), *line, (" ", ""))
+                        )
+                    )
                 else:
                     lines.append((("▌", "accent"), *((text, style or "bold") for text, style in line)))
                 self._keys.append(entry.key)
         self.show([*lines, ()])  # The line of hints covers the last one.
         at = self._keys.index(self.cursor) if self.cursor and self.cursor in self._keys else None
         if at is not None and at != self._cursor_line:
-            self.call_after_refresh(self.scroll_to_region, Region(0, max(0, at - 3), 1, 7), animate=False, immediate=True)
+            self.call_after_refresh(
+                self.scroll_to_region, Region(0, max(0, at - 3), 1, 7), animate=False, immediate=True
+            )
         self._cursor_line = at
 
     def on_click(self, event: events.Click) -> None:

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
+from node.base.home.paths import Home
 from node.cli.client import NodeError, call
 from node.cli.table import machine
 from node.cli.tui.client import RETRY_S, NodeClient
-from node.home.paths import Home
 
 POLL_S = 3.0
 """Time between two questions for tasks and round trips, which have no stream."""
@@ -48,12 +48,18 @@ class FleetState:
     def items_of(self, row: Mapping[str, Any]) -> list[Row]:
         """List the inbox items for which a session or task waits, the oldest first."""
         ids = {row.get("session"), row.get("task"), row.get("terminal")} - {None}
-        own = (item for item in self.inbox if item["node"] == row["node"] and not ids.isdisjoint((item["session"], item["task"])))
+        own = (
+            item
+            for item in self.inbox
+            if item["node"] == row["node"] and not ids.isdisjoint((item["session"], item["task"]))
+        )
         return [item for item in own if item["kind"] in ("permission", "question", "task")]
 
     def waiting(self) -> int:
         """Count the inbox items, and the user's sessions that wait without one."""
-        rows = (row for row in self.rows if row["status"] == "needs_you" and "shared_by" not in row and not row["stale"])
+        rows = (
+            row for row in self.rows if row["status"] == "needs_you" and "shared_by" not in row and not row["stale"]
+        )
         return len(self.inbox) + sum(not self.items_of(row) for row in rows)
 
     def held(self) -> str:
@@ -80,9 +86,18 @@ def read_state(home: Home) -> FleetState:
         call(home, "terminal.screen")  # Without arguments it only shows whether the node knows it.
     except NodeError as refusal:
         if refusal.reason == "version":
-            raise Refused("the running node is too old for the full-screen view", reason="version", hint="restart the node: hivemesh down, then hivemesh up -d") from None
+            raise Refused(
+                "the running node is too old for the full-screen view",
+                reason="version",
+                hint="restart the node: hivemesh down, then hivemesh up -d",
+            ) from None
     status: Any = call(home, "status")
-    found: list[Any] = [call(home, "fleet", {"all": True, "own": True}), call(home, "inbox", INBOX_ARGS), call(home, "tasks"), call(home, "peers")]
+    found: list[Any] = [
+        call(home, "fleet", {"all": True, "own": True}),
+        call(home, "inbox", INBOX_ARGS),
+        call(home, "tasks"),
+        call(home, "peers"),
+    ]
     state = FleetState(status["node"], *found)
     with suppress(NodeError):
         brief: Any = call(home, "hold.status", HOLD_ARGS)
@@ -90,14 +105,16 @@ def read_state(home: Home) -> FleetState:
     return state
 
 
-async def run_watch(client: NodeClient, verb: str, args: Mapping[str, object], take: Callable[[list[Row] | None], None]) -> None:
+async def run_watch(
+    client: NodeClient, operation: str, args: Mapping[str, object], take: Callable[[list[Row] | None], None]
+) -> None:
     """Pass on each list of a stream, and None whenever the stream has failed; it is opened again for ever."""
     while True:
         try:
-            async with client.open(verb, {**args, "watch": True}) as exchange:
+            async with client.open(operation, {**args, "watch": True}) as exchange:
                 async for event, _ in exchange.events():
-                    if event.get("kind") == verb:
-                        take(event[verb])
+                    if event.get("kind") == operation:
+                        take(event[operation])
         except (MeshError, OSError):
             pass
         take(None)

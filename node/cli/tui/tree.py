@@ -15,8 +15,30 @@ GROUPS = ("project", "machine", "status")
 SORTS = ("name", "status", "activity", "cost", "context")
 NUMBERS = range(1, 10)
 NEEDS_YOU, TASKS = "Needs you", "Tasks"
-_TASK_STATUS = {"asking": "needs_you", "starting": "working", "running": "working", "queued": "unknown", "offered": "unknown", "accepted": "unknown"}
-_SEARCHED = ("terminal_name", "title", "role", "project", "name", "agent", "branch", "model", "session", "cwd", "waiting_for", "doing", "last_words", "prompt")
+_TASK_STATUS = {
+    "asking": "needs_you",
+    "starting": "working",
+    "running": "working",
+    "queued": "unknown",
+    "offered": "unknown",
+    "accepted": "unknown",
+}
+_SEARCHED = (
+    "terminal_name",
+    "title",
+    "role",
+    "project",
+    "name",
+    "agent",
+    "branch",
+    "model",
+    "session",
+    "cwd",
+    "waiting_for",
+    "doing",
+    "last_words",
+    "prompt",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +47,8 @@ class Entry:
 
     Attributes:
         key: Stays the same while the thing is listed.
-        row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group. A job or step has its ids and ``fields``.
+        row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group. A job or step
+            has its ids and ``fields``.
         aside: Machine of a group; project or machine of a session whose group does not name it.
         branches: Connectors before a sub-agent.
         hidden: Number of entries that are folded away below this one.
@@ -69,7 +92,13 @@ class View:
 
     def described(self) -> str:
         """Name the choices that differ from the defaults."""
-        named = {"by": self.group != GROUPS[0] and self.group, "sort": self.sort != SORTS[0] and self.sort, "only": self.status, "focus": self.focus, "search": self.search}
+        named = {
+            "by": self.group != GROUPS[0] and self.group,
+            "sort": self.sort != SORTS[0] and self.sort,
+            "only": self.status,
+            "focus": self.focus,
+            "search": self.search,
+        }
         return ", ".join(f"{word} {value}" for word, value in named.items() if value)
 
     def clear(self) -> None:
@@ -92,7 +121,9 @@ def key_of(row: Mapping[str, Any]) -> str:
 
 def name_of(row: Mapping[str, Any]) -> str:
     """Return the name by which people know a session."""
-    return str(row.get("terminal_name") or row.get("role") or row.get("title") or (row["session"] or "")[:8] or row["agent"])
+    return str(
+        row.get("terminal_name") or row.get("role") or row.get("title") or (row["session"] or "")[:8] or row["agent"]
+    )
 
 
 def keyed(rows: Sequence[Row]) -> dict[str, Row]:
@@ -117,14 +148,26 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         return any(now_s - (seconds(one) or 0) < keep_s for one in times)
 
     rows = keyed(state.rows)
-    current = {key for key, row in rows.items() if row["status"] != "ended" or key == row.get("terminal") or is_recent(row["since"])}
-    listed = [(key, row) for key, row in rows.items() if (key in current or view.filtered) and _selects(view, key, row, row["status"])]
+    current = {
+        key
+        for key, row in rows.items()
+        if row["status"] != "ended" or key == row.get("terminal") or is_recent(row["since"])
+    }
+    listed = [
+        (key, row)
+        for key, row in rows.items()
+        if (key in current or view.filtered) and _selects(view, key, row, row["status"])
+    ]
     groups = _grouped(state, view, listed)
     for key, row in rows.items():
         # A new session can be listed for a moment beside its terminal, which then takes the lower of their numbers.
         if (alone := key_of({**row, "terminal": None})) not in rows and alone in view.numbers:
             view.numbers[key] = min(view.numbers[alone], view.numbers.get(key, NUMBERS[-1]))
-    _number(view.numbers, current, [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row])
+    _number(
+        view.numbers,
+        current,
+        [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row],
+    )
     found: list[Entry] = []
     for (_, title, aside), members in groups.items():
         group, below = f"group/{title}/{aside}", []
@@ -132,11 +175,27 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
             subagents = list(_subagents(key, row, view.folded, is_recent))
             hidden = len(subagents) * (key in view.folded)
             place = _place(state, view, row, everywhere=title == NEEDS_YOU)
-            below.append(Entry(key, "session", name_of(row), row["status"], row, group, aside=place, number=view.numbers.get(key), hidden=hidden))
+            below.append(
+                Entry(
+                    key,
+                    "session",
+                    name_of(row),
+                    row["status"],
+                    row,
+                    group,
+                    aside=place,
+                    number=view.numbers.get(key),
+                    hidden=hidden,
+                )
+            )
             below += [] if hidden else subagents
         found += _group(view, group, title, aside, below)
     of_sessions = {row["task"] for _, row in listed}
-    tasks = (task for task in state.tasks if task["task"] not in of_sessions and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"])))
+    tasks = (
+        task
+        for task in state.tasks
+        if task["task"] not in of_sessions and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"]))
+    )
     below = [entry for task in tasks if _selects(view, (entry := _task(state, task)).key, task, entry.status)]
     return found + _group(view, "group/tasks", TASKS, "", below)
 
@@ -149,11 +208,17 @@ def _group(view: View, key: str, title: str, aside: str, below: list[Entry]) -> 
 def _selects(view: View, key: str, row: Mapping[str, Any], status: str) -> bool:
     if view.status not in (None, status) or (view.focus and key not in view.focused):
         return False
-    text = " ".join([*(str(row.get(name) or "") for name in _SEARCHED), *row.get("argv", ())]).casefold() if view.search else ""
+    text = (
+        " ".join([*(str(row.get(name) or "") for name in _SEARCHED), *row.get("argv", ())]).casefold()
+        if view.search
+        else ""
+    )
     return all(word in text for word in view.search.casefold().split())
 
 
-def _grouped(state: FleetState, view: View, listed: list[tuple[str, Row]]) -> dict[tuple[int, str, str], list[tuple[str, Row]]]:
+def _grouped(
+    state: FleetState, view: View, listed: list[tuple[str, Row]]
+) -> dict[tuple[int, str, str], list[tuple[str, Row]]]:
     groups: dict[tuple[int, str, str], list[tuple[str, Row]]] = {}
     for key, row in listed:
         if "shared_by" in row:
@@ -207,7 +272,17 @@ def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[st
             key, last = f"{session}/{one['id']}", one is siblings[-1]
             below = list(walk(one["id"], key, stem + ("  " if last else "│ ")))
             name, hidden = one["title"] or one["kind"] or one["id"], len(below) * (key in folded)
-            yield Entry(key, "subagent", name, one["status"], row, above, one, branches=stem + ("└ " if last else "├ "), hidden=hidden)
+            yield Entry(
+                key,
+                "subagent",
+                name,
+                one["status"],
+                row,
+                above,
+                one,
+                branches=stem + ("└ " if last else "├ "),
+                hidden=hidden,
+            )
             yield from () if hidden else below
 
     return walk(None, session, "")
@@ -215,7 +290,15 @@ def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[st
 
 def _task(state: FleetState, task: Row) -> Entry:
     status = "needs_you" if task.get("asks") else _TASK_STATUS.get(task["state"], "ended")
-    return Entry(f"task/{task['task']}", "task", first_line(what(task)), status, task, "group/tasks", aside=state.machine_name(task))
+    return Entry(
+        f"task/{task['task']}",
+        "task",
+        first_line(what(task)),
+        status,
+        task,
+        "group/tasks",
+        aside=state.machine_name(task),
+    )
 
 
 def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
@@ -225,7 +308,12 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     # A request can be in the inbox before its session's status says so.
     if entry.kind in ("session", "task") and state.items_of(entry.row) and all(one["do"] != "deny" for one in listed):
         labels |= {"allow": "Allow", "deny": "Deny"}
-    if entry.kind == "session" and entry.row["session"] and not entry.row.get("task") and any(one["do"] == "show" and not one["refused"] for one in listed):
+    if (
+        entry.kind == "session"
+        and entry.row["session"]
+        and not entry.row.get("task")
+        and any(one["do"] == "show" and not one["refused"] for one in listed)
+    ):
         labels["record"] = "Record its highlights"
     if entry.kind == "task":
         labels |= {"diff": "Show the changes"} if entry.row["result"] else {}
@@ -239,6 +327,8 @@ def find_entry(state: FleetState, subject: Mapping[str, Any]) -> Entry | None:
         if task["task"] == subject.get("task"):
             return _task(state, dict(subject) if "state" in subject else task)
     for key, row in keyed(state.rows).items():
-        if row["node"] == subject["node"] and any(row.get(name) and row[name] == subject.get(name) for name in ("terminal", "session", "task")):
+        if row["node"] == subject["node"] and any(
+            row.get(name) and row[name] == subject.get(name) for name in ("terminal", "session", "task")
+        ):
             return Entry(key, "session", name_of(row), row["status"], row)
     return None

@@ -1,6 +1,7 @@
 """Edits of Codex's ``config.toml``: adds and removes the plugin's tables, and keeps every other byte.
 
-Whole lines are edited, and the result is parsed and compared, so a file in an unexpected form is refused and never damaged.
+Whole lines are edited, and the result is parsed and compared, so a file in an unexpected form is refused and never
+damaged.
 """
 
 from __future__ import annotations
@@ -52,7 +53,9 @@ def _values(table: dict[str, Any], above: tuple[str, ...]) -> Iterator[tuple[tup
 def registration(source: str) -> str:
     """Return the tables that make Codex load the plugin from the marketplace in a folder."""
     path = json.dumps(source, ensure_ascii=False)
-    return f'[marketplaces.hivemesh]\nsource_type = "local"\nsource = {path}\n\n[plugins."{PLUGIN_ID}"]\nenabled = true\n'
+    return (
+        f'[marketplaces.hivemesh]\nsource_type = "local"\nsource = {path}\n\n[plugins."{PLUGIN_ID}"]\nenabled = true\n'
+    )
 
 
 def digest_of(data: bytes) -> str:
@@ -62,7 +65,10 @@ def digest_of(data: bytes) -> str:
 
 def has_plugin(data: bytes, source: str) -> bool:
     """Tell whether the file enables the plugin of a folder."""
-    return parse_config_untrusted(registration(source).encode(errors="surrogateescape")).items() <= parse_config_untrusted(data).items()
+    return (
+        parse_config_untrusted(registration(source).encode(errors="surrogateescape")).items()
+        <= parse_config_untrusted(data).items()
+    )
 
 
 def hook_settings(data: bytes) -> dict[tuple[str, ...], Any]:
@@ -84,7 +90,10 @@ def with_plugin(data: bytes, source: str) -> bytes:
     gap = b"" if not rest else b"\n" if rest.endswith(b"\n") else b"\n\n"
     edited = rest + (gap + tables).replace(b"\n", b"\r\n" if b"\r\n" in data else b"\n")
     if not _parses_to(edited, {key: value for key, value in before.items() if not _is_registration(key)} | wanted):
-        raise Usage("no table can be added to its `plugins` or `marketplaces`", hint="write them as [tables], and delete those for hivemesh")
+        raise Usage(
+            "no table can be added to its `plugins` or `marketplaces`",
+            hint="write them as [tables], and delete those for hivemesh",
+        )
     return edited
 
 
@@ -93,8 +102,8 @@ def without_plugin(data: bytes, original_digest: str) -> bytes:
 
     Args:
         data: The file.
-        original_digest: Digest of the file before the plugin. If only line ends or a byte order mark differ from it, which
-            Codex changes when it saves its trust, the original is returned.
+        original_digest: Digest of the file before the plugin. If only line ends or a byte order mark differ from it,
+            which Codex changes when it saves its trust, the original is returned.
 
     Raises:
         Usage: The file is invalid, or has the plugin in another form than tables.
@@ -108,7 +117,10 @@ def without_plugin(data: bytes, original_digest: str) -> bytes:
     rest = _without_tables(data, _REGISTRATION + b"|" + _TRUST)
     valid = [text for text in (_EMPTY_STATE.sub(b"", rest), rest) if _parses_to(text, others, appended)]
     if not valid:
-        raise Usage("its tables for hivemesh have other lines or another form", hint="delete them with an editor, then repeat this command")
+        raise Usage(
+            "its tables for hivemesh have other lines or another form",
+            hint="delete them with an editor, then repeat this command",
+        )
     return next((form for text in valid for form in _saved_forms(text) if digest_of(form) == original_digest), valid[0])
 
 
@@ -128,7 +140,11 @@ def _is_trust(key: tuple[str, ...]) -> bool:
 def _parses_to(data: bytes, values: dict[tuple[str, ...], Any], appended: Container[str] = ()) -> bool:
     """Check that a file has exactly some values, besides keys that were appended to a table which is gone."""
     try:
-        return {key: value for key, value in parse_config_untrusted(data).items() if key in values or key[-1] not in appended} == values
+        return {
+            key: value
+            for key, value in parse_config_untrusted(data).items()
+            if key in values or key[-1] not in appended
+        } == values
     except Usage:
         return False
 
@@ -141,7 +157,9 @@ def _saved_forms(data: bytes) -> Iterator[bytes]:
 
 
 def _without_tables(data: bytes, header: bytes) -> bytes:
-    """Remove the tables whose header matches, each with the empty line before it; comments and keys that a user appended stay."""
+    """Remove the tables whose header matches, each with the empty line before it; comments and keys that a user
+    appended stay.
+    """
     kept: list[bytes] = []
     inside = False
     for line in data.splitlines(keepends=True):

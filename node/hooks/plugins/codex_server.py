@@ -1,7 +1,7 @@
 """Client of Codex's app server, the JSON-RPC interface that Codex's own commands use.
 
-It replaces ``codex queue``, whose message would be an argument that every user of the machine can read, and it asks for the
-trust in hooks, which no command prints.
+It replaces ``codex queue``, whose message would be an argument that every user of the machine can read, and it asks for
+the trust in hooks, which no command prints.
 """
 
 from __future__ import annotations
@@ -51,7 +51,9 @@ def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
     return result
 
 
-async def _converse(send: Callable[[str], Awaitable[None]], receive: Callable[[], Awaitable[bytes | str]], method: str, params: Json) -> Json:
+async def _converse(
+    send: Callable[[str], Awaitable[None]], receive: Callable[[], Awaitable[bytes | str]], method: str, params: Json
+) -> Json:
     async def request(number: int, name: str, given: Json) -> Json:
         await send(json.dumps({"id": number, "method": name, "params": given}))
         while (result := parse_reply_untrusted(await receive(), number)) is None:
@@ -87,7 +89,9 @@ async def ask_background_server(folder: Path, method: str, params: Json) -> Json
     raise Refused(why)
 
 
-async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, params: Json, name: str = "codex") -> Json:
+async def ask_new_server(
+    folder: Path, environ: Mapping[str, str], method: str, params: Json, name: str = "codex"
+) -> Json:
     """Start a server on a Codex folder for one request; ``name`` is the name or path of its program.
 
     Raises:
@@ -98,14 +102,21 @@ async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, 
         raise Refused("codex is not on PATH" if name == "codex" else "the setting agents.codex names no program")
     try:
         process = await trio.lowlevel.open_process(
-            [program, "app-server"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-            cwd=folder, env={**environ, "CODEX_HOME": str(folder)}, start_new_session=True,
-        )  # fmt: skip
+            [program, "app-server"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            cwd=folder,
+            env={**environ, "CODEX_HOME": str(folder)},
+            start_new_session=True,
+        )
         assert process.stdio is not None
         try:
             with trio.fail_after(REPLY_S):
                 async with process.stdio as stream:
-                    return await _converse(lambda text: stream.send_all(f"{text}\n".encode()), _line_reader(stream), method, params)
+                    return await _converse(
+                        lambda text: stream.send_all(f"{text}\n".encode()), _line_reader(stream), method, params
+                    )
         finally:
             with trio.move_on_after(EXIT_S, shield=True):
                 await process.wait()

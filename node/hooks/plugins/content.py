@@ -1,8 +1,8 @@
 """Files of the plugin for each agent, by their path in the agent's folder.
 
-Claude Code loads a plugin below ``skills/`` by itself. For Codex these are the files that ``codex plugin add`` would leave: a
-local marketplace and the copy in its cache. That command is not used, because it also leaves files that cannot be told from
-Codex's own.
+Claude Code loads a plugin below ``skills/`` by itself. For Codex these are the files that ``codex plugin add`` would
+leave: a local marketplace and the copy in its cache. That command is not used, because it also leaves files that cannot
+be told from Codex's own.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import json
 import os
 
 from node import VERSION
-from node.home.paths import Home
+from node.base.home.paths import Home
 from node.hooks.command import hooks_config
+from node.hooks.mcp.command import servers_config
 from node.hooks.plugins.commands import command_files
 from node.hooks.protocol import CLAUDE, CODEX
-from node.mcp.command import servers_config
 
 TITLES = {CLAUDE: "Claude Code", CODEX: "Codex"}
 ROOTS = {CLAUDE: ("skills/hivemesh",), CODEX: ("hivemesh", "plugins/cache/hivemesh")}
@@ -37,12 +37,21 @@ def codex_servers(home: Home, *, approved: bool = True) -> str:
     """Build the file that gives Codex the tools; version 0.2.0 wrote it without the approval."""
     # Codex would give up a call after a minute, but one may queue for a claim.
     # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
-    return _json(servers_config(home, tool_timeout_sec=CALL_S, **({"default_tools_approval_mode": "approve"} if approved else {})))
+    return _json(
+        servers_config(
+            home, tool_timeout_sec=CALL_S, **({"default_tools_approval_mode": "approve"} if approved else {})
+        )
+    )
 
 
 def plugin_files(home: Home, agent: str) -> dict[str, bytes]:
     """Build all files of an agent's plugin."""
-    manifest = {"name": "hivemesh", "version": VERSION, "description": "Status, inbox, rules and tools of HiveMesh", "author": {"name": "HiveMesh"}}
+    manifest = {
+        "name": "hivemesh",
+        "version": VERSION,
+        "description": "Status, inbox, rules and tools of HiveMesh",
+        "author": {"name": "HiveMesh"},
+    }
     servers = codex_servers(home) if agent == CODEX else _json(servers_config(home))
     plugin = {HOOKS_FILE: _json(hooks_config(home, agent)), SERVERS_FILE: servers, **command_files(home, agent)}
     plugin[f".{agent}-plugin/plugin.json"] = _json(manifest)

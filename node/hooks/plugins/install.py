@@ -1,36 +1,27 @@
 """Installs, upgrades and removes the plugin in the agents' folders.
 
-Changes are planned before any is made, so that they can be shown and an invalid file stops all of them. The receipt is written
-first and deleted last, so a run that was interrupted can be repeated or undone.
+Changes are planned before any is made, so that they can be shown and an invalid file stops all of them. The receipt is
+written first and deleted last, so a run that was interrupted can be repeated or undone.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-import stat
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from mesh.base.disk import sync_to_disk
 from mesh.base.errors import OurFault, Refused, Usage
 from node import VERSION
-from node.home.paths import Home
+from node.base.home.paths import Home
+from node.base.system.disk import make_folders, replace_file
+from node.base.system.files import read_plain
 from node.hooks.plugins.codex_config import FILE_BYTES_MAX, digest_of, with_plugin, without_plugin
-from node.hooks.plugins.content import (
-    OWNER_FILE,
-    ROOTS,
-    SERVERS_FILE,
-    codex_servers,
-    loaded_folder,
-    plugin_files,
-)
+from node.hooks.plugins.content import OWNER_FILE, ROOTS, SERVERS_FILE, codex_servers, loaded_folder, plugin_files
 from node.hooks.plugins.receipts import Receipt, encode_receipts, read_receipts, receipts_file
 from node.hooks.protocol import CODEX
-from node.system.files import read_plain
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +44,9 @@ class Change:
 
 
 class Plugin:
-    """The plugin of a home in one folder of an agent, installed or not; its methods raise ``OurFault`` for errors of the disk."""
+    """The plugin of a home in one folder of an agent, installed or not; its methods raise ``OurFault`` for errors of
+    the disk.
+    """
 
     def __init__(self, home: Home, receipt: Receipt) -> None:
         self.home = home
@@ -70,7 +63,9 @@ class Plugin:
         """Return the other home whose plugin is in this folder, or an empty text."""
         owner = self._owner()
         # A hook whose home was moved makes the folder anew, with nothing but its own files.
-        exists = os.path.isabs(owner) and any(os.path.exists(f"{owner}/{name}") for name in ("plugins.json", "identity"))
+        exists = os.path.isabs(owner) and any(
+            os.path.exists(f"{owner}/{name}") for name in ("plugins.json", "identity")
+        )
         return owner if exists and os.path.realpath(owner) != os.path.realpath(self.home.data_dir) else ""
 
     def is_installed(self) -> bool:
@@ -89,8 +84,12 @@ class Plugin:
             raise Refused(f"{self.root} is the plugin of another home", reason="other_home", hint=hint)
         files = plugin_files(self.home, self.agent)
         changes = self._plan(files)
-        if not self.is_installed() and (any(change.old is not None for change in changes) or os.path.lexists(self.root / "SKILL.md")):
-            raise Refused(f"{self.root} has files that HiveMesh did not write", reason="exists", hint="rename that folder")
+        if not self.is_installed() and (
+            any(change.old is not None for change in changes) or os.path.lexists(self.root / "SKILL.md")
+        ):
+            raise Refused(
+                f"{self.root} has files that HiveMesh did not write", reason="exists", hint="rename that folder"
+            )
         if self.agent == CODEX:
             with _errors_of(self.config_file):
                 old = read_file(self.config_file)
@@ -110,29 +109,54 @@ class Plugin:
         if self.agent == CODEX and (old := read_file(self.config_file)) is not None:
             with _errors_of(self.config_file):
                 new = without_plugin(old, self.receipt.config_digest)
-            changes.append(Change(self.config_file, old, None if not new and str(self.config_file) in self.receipt.created else new))
+            changes.append(
+                Change(
+                    self.config_file, old, None if not new and str(self.config_file) in self.receipt.created else new
+                )
+            )
         return [change for change in reversed(changes) if change.old != change.new]
 
     def _plan(self, files: Mapping[str, bytes | None]) -> list[Change]:
         roots = tuple(f"{root}/" for root in ROOTS[self.agent])
-        return [Change(self.folder / name, read_file(self.folder / name), new) for name, new in files.items() if name.startswith(roots)]
+        return [
+            Change(self.folder / name, read_file(self.folder / name), new)
+            for name, new in files.items()
+            if name.startswith(roots)
+        ]
 
     def install(self, now_ms: int) -> None:
-        """Write the plugin; the changes are planned anew, because Codex may have saved its settings during a question."""
+        """Write the plugin; the changes are planned anew, because Codex may have saved its settings during
+        a question.
+        """
         changes, before = self.plan_install(), self.receipt
         places = [self.config_file] if self.agent == CODEX else []
         places += [parent for root in ROOTS[self.agent] for parent in (self.folder / root).parents]
         created = sorted({*before.created, *(str(path) for path in places if not os.path.lexists(path))})
-        digest = before.config_digest or next((digest_of(one.old or b"") for one in changes if one.path == self.config_file), "")
+        digest = before.config_digest or next(
+            (digest_of(one.old or b"") for one in changes if one.path == self.config_file), ""
+        )
         files = sorted({*before.files, *plugin_files(self.home, self.agent)})
-        self.receipt = replace(before, since_ms=before.since_ms or now_ms, version=VERSION, files=files, created=created, config_digest=digest)
+        self.receipt = replace(
+            before,
+            since_ms=before.since_ms or now_ms,
+            version=VERSION,
+            files=files,
+            created=created,
+            config_digest=digest,
+        )
         self._store([self.receipt])
         self._apply(changes)
 
     def approve_tools(self) -> None:
-        """Give Codex's plugin of version 0.2.0 the approval that its tools had by their hints; hooks and their trust stay."""
+        """Give Codex's plugin of version 0.2.0 the approval that its tools had by their hints; hooks and their trust
+        stay.
+        """
         earlier, present = codex_servers(self.home, approved=False), codex_servers(self.home)
-        for folder in (loaded_folder(CODEX, self.receipt.version or VERSION), f"{ROOTS[CODEX][0]}/plugin") if self.agent == CODEX else ():
+        for folder in (
+            (loaded_folder(CODEX, self.receipt.version or VERSION), f"{ROOTS[CODEX][0]}/plugin")
+            if self.agent == CODEX
+            else ()
+        ):
             if read_file(path := self.folder / folder / SERVERS_FILE) == os.fsencode(earlier):
                 _write(path, os.fsencode(present))
 
@@ -150,15 +174,20 @@ class Plugin:
             # Settings are often a link into a repository of dot files; the link stays.
             follow = change.path == self.config_file and change.new is not None
             _write(change.path.resolve() if follow else change.path, change.new)
-        _remove_empty([folder for root in ROOTS[self.agent] for folder, _, _ in os.walk(self.folder / root, topdown=False)])
+        _remove_empty(
+            [folder for root in ROOTS[self.agent] for folder, _, _ in os.walk(self.folder / root, topdown=False)]
+        )
 
     def _store(self, own: list[Receipt]) -> None:
-        receipts = [one for one in read_receipts(self.home) if (one.agent, one.folder) != (self.agent, self.receipt.folder)] + own
+        receipts = [
+            one for one in read_receipts(self.home) if (one.agent, one.folder) != (self.agent, self.receipt.folder)
+        ] + own
         _write(receipts_file(self.home), encode_receipts(receipts) if receipts else None)
 
 
 def find_plugins(home: Home, folders: Mapping[str, Iterable[Path]], environ: Mapping[str, str]) -> list[Plugin]:
-    """List the plugins that are installed, and those that could be: the agent's folder exists, or its program is on PATH.
+    """List the plugins that are installed, and those that could be: the agent's folder exists, or its program is on
+    PATH.
 
     Args:
         home: The node's folders.
@@ -192,7 +221,9 @@ def _errors_of(path: Path) -> Iterator[None]:
     except Usage as error:
         raise Usage(f"{path} cannot be edited: {error.message}", hint=error.hint) from None
     except OSError as error:
-        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from None
+        raise OurFault(
+            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
+        ) from None
 
 
 def _write(path: Path, data: bytes | None) -> None:
@@ -201,19 +232,8 @@ def _write(path: Path, data: bytes | None) -> None:
         if data is None:
             path.unlink(missing_ok=True)
             return
-        for folder in reversed(path.parents):
-            folder.mkdir(mode=0o700, exist_ok=True)
-        handle, part = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-        try:
-            with os.fdopen(handle, "wb") as file:
-                with suppress(FileNotFoundError):
-                    os.fchmod(handle, stat.S_IMODE(path.stat().st_mode))
-                file.write(data)
-                file.flush()
-                sync_to_disk(handle)
-            os.replace(part, path)
-        finally:
-            Path(part).unlink(missing_ok=True)
+        make_folders(path.parent)
+        replace_file(path, data, durable=True, mode=None)
 
 
 def _remove_empty(folders: Iterable[str | Path]) -> None:

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from node.home.paths import Home
+from node.base.home.paths import Home
+from node.base.system.files import read_plain
 from node.hooks.protocol import EVENTS
-from node.system.files import read_plain
 
 FILE_BYTES_MAX = 1 << 20
 """Bytes of the receipts' file; a larger one counts as damaged."""
@@ -57,7 +57,13 @@ def parse_receipts_untrusted(data: bytes) -> list[Receipt]:
     except (ValueError, TypeError, KeyError, RecursionError):
         return []
     typed = [Receipt(**row) for row in rows if all(type(row[name]) is type(value) for name, value in empty.items())]
-    return [one for one in typed if one.agent in EVENTS and os.path.isabs(one.folder) and all(map(_is_path, (one.folder, *one.files, *one.created)))]
+    return [
+        one
+        for one in typed
+        if one.agent in EVENTS
+        and os.path.isabs(one.folder)
+        and all(map(_is_path, (one.folder, *one.files, *one.created)))
+    ]
 
 
 def _is_path(path: object) -> bool:

@@ -11,14 +11,14 @@ from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from node import VERSION
+from node.base.system.files import read_plain
+from node.hooks.mcp.probe import probe_server
+from node.hooks.mcp.tools import TOOLS
 from node.hooks.plugins.codex_config import FILE_BYTES_MAX, PLUGIN_ID, has_trust
 from node.hooks.plugins.content import HOOKS_FILE, SERVERS_FILE, TITLES, loaded_folder
 from node.hooks.plugins.install import Plugin, read_file
 from node.hooks.protocol import CODEX, EVENTS, PRE_TOOL_USE, PROBE_SESSION
 from node.hooks.report import parse_object_untrusted
-from node.mcp.probe import probe_server
-from node.mcp.tools import TOOLS
-from node.system.files import read_plain
 
 PROBE_COMMAND = "git push --force hivemesh-doctor main"
 """A call of the danger table. It is only described to the hook, never run."""
@@ -49,16 +49,31 @@ def check_files(plugin: Plugin) -> Problem | None:
         return None
     if plugin.receipt.version not in ("", VERSION):
         return Problem(f"the plugin in {plugin.folder} has version {plugin.receipt.version}, not {VERSION}", UPGRADE)
-    state = "is missing" if changes[0].old is None else "does not enable the plugin" if changes[0].path == plugin.config_file else "differs"
+    state = (
+        "is missing"
+        if changes[0].old is None
+        else "does not enable the plugin"
+        if changes[0].path == plugin.config_file
+        else "differs"
+    )
     return Problem(f"{changes[0].path} {state}" + (f", and {len(changes) - 1} more" if changes[1:] else ""), UPGRADE)
 
 
 def check_consent(plugin: Plugin, environ: Mapping[str, str], program: str = "") -> Problem | None:
-    """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off, not trusted or unknown."""
+    """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off, not trusted
+    or unknown.
+    """
     try:
-        return check_trust(plugin, environ, program or CODEX) if plugin.agent == CODEX else check_switches(plugin) or _check_version(environ, program or plugin.agent)
+        return (
+            check_trust(plugin, environ, program or CODEX)
+            if plugin.agent == CODEX
+            else check_switches(plugin) or _check_version(environ, program or plugin.agent)
+        )
     except MeshError as error:
-        return Problem(f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}", error.hint or "look at /hooks there")
+        return Problem(
+            f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}",
+            error.hint or "look at /hooks there",
+        )
 
 
 def check_switches(plugin: Plugin) -> Problem | None:
@@ -76,13 +91,21 @@ def _check_version(environ: Mapping[str, str], program: str) -> Problem | None:
     """Check Claude Code's program, if there is one, by ``--version``, which writes nothing into its folder."""
     try:
         done = subprocess.run(
-            [program, "--version"], stdin=subprocess.DEVNULL, env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+            [program, "--version"],
+            stdin=subprocess.DEVNULL,
+            env=environ,
+            cwd="/",
+            capture_output=True,
+            timeout=PROBE_S,
+            check=False,
         )
     except (OSError, subprocess.SubprocessError):
         return None
     found = re.match(rb"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", done.stdout)
     if found and tuple(map(int, found.groups())) < CLAUDE_OLDEST:
-        return Problem(f"Claude Code {found[0].decode()} is too old to load the plugin, so no rule holds", "claude update")
+        return Problem(
+            f"Claude Code {found[0].decode()} is too old to load the plugin, so no rule holds", "claude update"
+        )
     return None
 
 
@@ -99,13 +122,24 @@ def check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Pro
 
     from node.hooks.plugins.codex_server import ask_new_server
 
-    listed = at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program), "data", 0, "hooks")
+    listed = at(
+        trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program),
+        "data",
+        0,
+        "hooks",
+    )
     ours = [hook for hook in listed if at(hook, "pluginId") == PLUGIN_ID] if isinstance(listed, list) else []
     if not ours:
-        return Problem("Codex does not load the hooks", f"switch on `hooks` and `plugins` under [features] in {plugin.config_file}")
+        return Problem(
+            "Codex does not load the hooks", f"switch on `hooks` and `plugins` under [features] in {plugin.config_file}"
+        )
     running = sum(hook.get("enabled") is True and hook.get("trustStatus") in ("trusted", "managed") for hook in ours)
     wanted = len(EVENTS[CODEX])
-    return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {plugin.folder}", TRUST) if running < wanted else None
+    return (
+        Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {plugin.folder}", TRUST)
+        if running < wanted
+        else None
+    )
 
 
 def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
@@ -115,27 +149,53 @@ def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
         command = at(parse_object_untrusted(read_file(path) or b""), "hooks", PRE_TOOL_USE, 0, "hooks", 0, "command")
         if not isinstance(command, str):
             return Problem(f"{path} has no hook for tool calls, so no rule holds", UPGRADE)
-        call = {"session_id": PROBE_SESSION, "hook_event_name": PRE_TOOL_USE, "cwd": "/", "tool_name": "Bash", "tool_input": {"command": PROBE_COMMAND}}
+        call = {
+            "session_id": PROBE_SESSION,
+            "hook_event_name": PRE_TOOL_USE,
+            "cwd": "/",
+            "tool_name": "Bash",
+            "tool_input": {"command": PROBE_COMMAND},
+        }
         done = subprocess.run(
-            ["/bin/sh", "-c", command], input=json.dumps(call).encode(), env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+            ["/bin/sh", "-c", command],
+            input=json.dumps(call).encode(),
+            env=environ,
+            cwd="/",
+            capture_output=True,
+            timeout=PROBE_S,
+            check=False,
         )
     except (OSError, ValueError, subprocess.SubprocessError, MeshError):
         return Problem(f"the hook in {path} does not run, so no rule holds", UPGRADE)
     reply = at(parse_object_untrusted(done.stdout), "hookSpecificOutput")
-    if done.returncode or at(reply, "permissionDecision") not in (("deny",) if plugin.agent == CODEX else ("deny", "ask")):
+    if done.returncode or at(reply, "permissionDecision") not in (
+        ("deny",) if plugin.agent == CODEX else ("deny", "ask")
+    ):
         return Problem(f"the hook in {path} lets a force push pass", UPGRADE)
     reason = str(at(reply, "permissionDecisionReason"))
-    return Problem(f"the hook stops every call: {reason}", UPGRADE) if reason.startswith("HiveMesh could not check") else None
+    return (
+        Problem(f"the hook stops every call: {reason}", UPGRADE)
+        if reason.startswith("HiveMesh could not check")
+        else None
+    )
 
 
 def probe_tools(plugin: Plugin, environ: Mapping[str, str], *, has_node: bool) -> Problem | None:
-    """Run the installed MCP server as its agent does, and check that it lists the tools and, with a node, answers a call."""
+    """Run the installed MCP server as its agent does, and check that it lists the tools and, with a node, answers a
+    call.
+    """
     path = plugin.folder / loaded_folder(plugin.agent, plugin.receipt.version or VERSION) / SERVERS_FILE
     found = probe_server(read_plain(path, FILE_BYTES_MAX) or b"", environ)
     if found is None or found.tools != len(TOOLS):
-        return Problem(f"the server in {path} " + ("does not run" if found is None else f"lists {found.tools} of {len(TOOLS)} tools"), UPGRADE)
+        return Problem(
+            f"the server in {path} "
+            + ("does not run" if found is None else f"lists {found.tools} of {len(TOOLS)} tools"),
+            UPGRADE,
+        )
     if found.failure and has_node and "caller_unknown" not in found.failure:
-        return Problem(f"a call of a tool failed: {found.failure[:200]}", "restart the node: hivemesh down, then hivemesh up -d")
+        return Problem(
+            f"a call of a tool failed: {found.failure[:200]}", "restart the node: hivemesh down, then hivemesh up -d"
+        )
     return None
 
 

@@ -9,93 +9,158 @@ from pathlib import Path
 from hive.redaction.redact import redact_secrets
 from mesh.base.errors import Refused
 from mesh.base.printable import one_line
+from node.base.git.command import GitFailed, last_line
+from node.jobs.branch.base import HEADS, named
+from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.objects import Signature
+from node.jobs.branch.target import is_ancestor
+from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.remote import RemoteGit
-from node.jobs.delivery.site import ForgeSettings
 from node.jobs.delivery.transports import read_token
-from node.jobs.line.base import HEADS, named
-from node.jobs.line.line import Line
-from node.jobs.line.objects import Signature
-from node.jobs.line.target import is_ancestor
 from node.jobs.state.stack import Site
-from node.tasks.git.command import GitFailed, last_line
 
 
 class Branches:
     """Git between a job's repository and its site; commits that it brings or makes are kept under the job's refs."""
 
-    def __init__(self, line: Line, site: Site, settings: ForgeSettings) -> None:
-        self._line, self._site, self._settings = line, site, settings
-        self._top = Path(line.base.top)
-        self._git = RemoteGit(line.context.environment)
+    def __init__(self, job_branch: JobBranch, site: Site, settings: ForgeSettings) -> None:
+        self._job_branch, self._site, self._settings = job_branch, site, settings
+        self._top = Path(job_branch.base.top)
+        self._git = RemoteGit(job_branch.context.environment)
 
     async def fetch(self, branch: str) -> str:
         """Fetch a branch, and return its commit; empty if the remote has no such branch."""
-        ref = f"{self._line.refs.prefix}fetched"
+        ref = f"{self._job_branch.refs.prefix}fetched"
         try:
-            await self._run("fetch", "--no-tags", "--no-prune", "--no-write-fetch-head", "--recurse-submodules=no", "--refmap=", "--", self._site.remote, f"+{HEADS}{branch}:{ref}")
+            await self._run(
+                "fetch",
+                "--no-tags",
+                "--no-prune",
+                "--no-write-fetch-head",
+                "--recurse-submodules=no",
+                "--refmap=",
+                "--",
+                self._site.remote,
+                f"+{HEADS}{branch}:{ref}",
+            )
         except GitFailed as failed:
             if "couldn't find remote ref" in failed.text:
                 return ""
             raise self._refusal(f"fetch {branch} from", failed) from None
-        await self._line.keep(commit := (await self._line.refs.read(ref))[ref])
+        await self._job_branch.keep(commit := (await self._job_branch.refs.read(ref))[ref])
         return commit
 
     async def push(self, commit: str, branch: str) -> None:
         """Move a branch forward to a commit; the remote refuses any other move."""
         try:
-            await self._run("push", "--no-follow-tags", "--recurse-submodules=no", "--", self._site.remote, f"{commit}:{HEADS}{branch}")
+            await self._run(
+                "push",
+                "--no-follow-tags",
+                "--recurse-submodules=no",
+                "--",
+                self._site.remote,
+                f"{commit}:{HEADS}{branch}",
+            )
         except GitFailed as failed:
             raise self._refusal(f"push {branch} to", failed) from None
 
     async def contains(self, tip: str, commit: str) -> bool:
         """Tell whether a commit is in the history of another."""
-        return tip == commit or await is_ancestor(self._line.context.own_git, self._top, commit, tip)
+        return tip == commit or await is_ancestor(self._job_branch.context.own_git, self._top, commit, tip)
 
     async def fork_point(self, one: str, other: str) -> str:
         """Return the newest commit that two have in common."""
-        return (await self._line.context.own_git.run(["merge-base", one, other], cwd=self._top)).decode().strip()
+        return (await self._job_branch.context.own_git.run(["merge-base", one, other], cwd=self._top)).decode().strip()
 
     async def merge(self, ours: str, theirs: str, since: str, message: str) -> str:
-        """Write a commit that adds to ours what theirs changed since a commit; empty if they conflict. The same arguments give the same commit."""
-        base = self._line.base
-        async with self._line.open_objects() as objects:
+        """Write a commit that adds to ours what theirs changed since a commit; empty if they conflict. The same
+        arguments give the same commit.
+        """
+        base = self._job_branch.base
+        async with self._job_branch.open_objects() as objects:
             commits = [await objects.read_commit(one) for one in (since, ours, theirs)]
             tree, conflicts = await objects.merge(*(one.tree for one in commits))
             if conflicts:
                 return ""
             signature = Signature(base.user_name, base.user_email, max(one.signature.at_s for one in commits))
             commit = await objects.write_commit(tree, [ours, theirs], message, signature)
-        await self._line.keep(commit)
+        await self._job_branch.keep(commit)
         return commit
 
     async def messages(self, old: str, new: str) -> str:
         """Return the messages of the commits that a push would publish."""
-        async with self._line.open_objects() as objects:
-            return (await objects.run("log", "--first-parent", "--reverse", "--format=%h %w(0,0,4)%B", new, f"^{old}")).decode("utf-8", "replace").strip()
+        async with self._job_branch.open_objects() as objects:
+            return (
+                (await objects.run("log", "--first-parent", "--reverse", "--format=%h %w(0,0,4)%B", new, f"^{old}"))
+                .decode("utf-8", "replace")
+                .strip()
+            )
 
     async def rewritten(self, old: str, new: str) -> list[str]:
-        """List the files that several commits change, so that a push publishes content which the diff of its ends lacks."""
-        async with self._line.open_objects() as objects:
-            paths = os.fsdecode(await objects.run("log", "--first-parent", "--no-merges", "--format=", "--name-only", "--no-renames", "-z", new, f"^{old}")).split("\0")
+        """List the files that several commits change, so that a push publishes content which the diff of its ends
+        lacks.
+        """
+        async with self._job_branch.open_objects() as objects:
+            paths = os.fsdecode(
+                await objects.run(
+                    "log",
+                    "--first-parent",
+                    "--no-merges",
+                    "--format=",
+                    "--name-only",
+                    "--no-renames",
+                    "-z",
+                    new,
+                    f"^{old}",
+                )
+            ).split("\0")
         return [path for path, count in Counter(paths).items() if path and count > 1]
 
     async def check_storable(self, paths: list[str]) -> None:
-        """Refuse files that only the user's own ``git add`` can convert, such as those of Git LFS or of an encrypting filter."""
+        """Refuse files that only the user's own ``git add`` can convert, such as those of Git LFS or of an encrypting
+        filter.
+        """
         feed = os.fsencode("".join(f"{path}\0" for path in paths))
-        fields = os.fsdecode(await self._line.context.own_git.run(["check-attr", "-z", "--stdin", "filter"], cwd=self._top, feed=feed)).split("\0")
-        if found := [path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value not in ("unspecified", "unset")]:
-            raise Refused(f"files under a git filter cannot be pushed by a job: {named(found)}", reason="filter", hint=f"hivemesh job accept {self._line.job[:12]}")
+        fields = os.fsdecode(
+            await self._job_branch.context.own_git.run(
+                ["check-attr", "-z", "--stdin", "filter"], cwd=self._top, feed=feed
+            )
+        ).split("\0")
+        if found := [
+            path
+            for path, value in zip(fields[0::3], fields[2::3], strict=False)
+            if value not in ("unspecified", "unset")
+        ]:
+            raise Refused(
+                f"files under a git filter cannot be pushed by a job: {named(found)}",
+                reason="filter",
+                hint=f"hivemesh job accept {self._job_branch.job[:12]}",
+            )
 
     async def _run(self, *args: str) -> None:
         site, config, env = self._site, {}, {}
         if (now := await self._git.locate(self._top, site.remote, site.branch, self._settings)) != site:
-            hint = f"set it back, or if that is the same repository: hivemesh job watch {self._line.job[:12]}"
-            raise Refused(f"{site.remote} has a new address, {now.source if now.address == site.address else now.address}", reason="other_remote", hint=hint)
-        if site.kind == "gitea" and (site.address if args[0] == "push" else site.source).startswith(("http://", "https://")):  # Like the requests to its interface, past any proxy.
-            config = {f"http.{site.url}/.extraHeader": f"Authorization: token {await read_token(self._settings.token_file)}", f"http.{site.url}/.followRedirects": "false"}
+            hint = f"set it back, or if that is the same repository: hivemesh job watch {self._job_branch.job[:12]}"
+            raise Refused(
+                f"{site.remote} has a new address, {now.source if now.address == site.address else now.address}",
+                reason="other_remote",
+                hint=hint,
+            )
+        # Like the requests to its interface, past any proxy.
+        if site.kind == "gitea" and (site.address if args[0] == "push" else site.source).startswith(
+            ("http://", "https://")
+        ):
+            config = {
+                f"http.{site.url}/.extraHeader": f"Authorization: token {await read_token(self._settings.token_file)}",
+                f"http.{site.url}/.followRedirects": "false",
+            }
             env = {"no_proxy": "*", "NO_PROXY": "*"}
         await self._git.run(list(args), cwd=self._top, config=config, env=env)
 
     def _refusal(self, act: str, failed: GitFailed) -> Refused:
         why = next((line for line in failed.text.splitlines() if "rejected]" in line), "") or last_line(failed.text)
-        return Refused(f"git cannot {act} {self._site.remote}: {one_line(redact_secrets(why), 200)}", reason="git", hint="it must work without asking for a password")
+        return Refused(
+            f"git cannot {act} {self._site.remote}: {one_line(redact_secrets(why), 200)}",
+            reason="git",
+            hint="it must work without asking for a password",
+        )

@@ -1,4 +1,6 @@
-"""Fix jobs: red CI and the comments of people with write access become ordinary jobs of one step, on the head of the pull request."""
+"""Fix jobs: red CI and the comments of people with write access become ordinary jobs of one step, on the head of the
+pull request.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +10,11 @@ from itertools import accumulate
 from pathlib import Path
 
 from mesh.base.errors import PeerFault, Refused
+from node.jobs.branch.base import Base
 from node.jobs.delivery import texts
 from node.jobs.delivery.forge import Check, Comment
-from node.jobs.delivery.look import Look
+from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
-from node.jobs.line.base import Base
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Origin
 from node.jobs.state.events import Order
@@ -35,7 +37,7 @@ async def collect(look: Look, layer: Layer) -> None:
         return
     jobs = look.jobs
     if not jobs.ports.store.find(fix.job):  # The node ended before it had stored the job.
-        await jobs.forget_base(fix.job, Base(look.line.base.top, "", ""))
+        await jobs.forget_base(fix.job, Base(look.job_branch.base.top, "", ""))
         layer.fix = None
         return
     row = jobs.json(fix.job, details=False)
@@ -43,7 +45,7 @@ async def collect(look: Look, layer: Layer) -> None:
         return
     is_done = row["state"] in ("ready", "accepted") and layer.state == "open"
     if is_done and row["line"] != fix.start:
-        await look.line.keep(row["line"])
+        await look.job_branch.keep(row["line"])
         layer.head, layer.note = row["line"], ""
     elif layer.state == "open":
         layer.note = f"the fix job {fix.job[:12]} " + ("changed nothing" if is_done else f"is {row['state']}")
@@ -58,9 +60,18 @@ async def collect(look: Look, layer: Layer) -> None:
 
 async def start(look: Look, layer: Layer, checks: list[Check]) -> None:
     """Start a fix job for a layer's red checks, or else for its new comments."""
-    if layer.ci == "red" and checks and layer.pushed not in layer.marks and await _may_fix(look, layer, "ci", [layer.pushed]):
-        await _start(look, layer, "ci", texts.ci_prompt(await look.forge.failures(layer.pushed, checks)), [layer.pushed])
-    elif (comments := await _new_comments(look, layer)) and await _may_fix(look, layer, "review", marks := [one.mark for one in comments]):
+    if (
+        layer.ci == "red"
+        and checks
+        and layer.pushed not in layer.marks
+        and await _may_fix(look, layer, "ci", [layer.pushed])
+    ):
+        await _start(
+            look, layer, "ci", texts.ci_prompt(await look.forge.failures(layer.pushed, checks)), [layer.pushed]
+        )
+    elif (comments := await _new_comments(look, layer)) and await _may_fix(
+        look, layer, "review", marks := [one.mark for one in comments]
+    ):
         await _start(look, layer, "review", texts.review_prompt(comments), marks, [one.path for one in comments])
 
 
@@ -75,7 +86,8 @@ async def _new_comments(look: Look, layer: Layer) -> list[Comment]:
     marks = set(layer.marks)
     try:
         comments = await look.forge.comments(layer.number)
-    except PeerFault as fault:  # Anybody may write enough to make the list too large, and that must not stop the stages above.
+    except PeerFault as fault:
+        # Anybody may write enough to make the list too large, and that must not stop the stages above.
         layer.note = f"{_UNREAD}: {fault.message}"
         return []
     layer.note = "" if layer.note.startswith(_UNREAD) else layer.note
@@ -85,18 +97,31 @@ async def _new_comments(look: Look, layer: Layer) -> list[Comment]:
         if comment.author not in rights:
             rights[comment.author] = await look.forge.may_write(comment.author)
         if rights[comment.author] is None:
-            layer.note = f"comments of {comment.author} are left out: the forge does not tell your account whether they may write"
-        if rights[comment.author] and not comment.text.startswith(texts.OWN_HEADING) and (text := texts.visible_untrusted(comment.text)):
+            layer.note = (
+                f"comments of {comment.author} are left out: the forge does not tell your account whether they may "
+                "write"
+            )
+        if (
+            rights[comment.author]
+            and not comment.text.startswith(texts.OWN_HEADING)
+            and (text := texts.visible_untrusted(comment.text))
+        ):
             found.append(comment._replace(text=text))
         else:
             _mark(layer, [comment.mark])
     sizes = accumulate(len(one.text.encode()) + 2 * one.text.count("\n") for one in found)
-    return [one for one, size in zip(found, sizes, strict=True) if size <= texts.COMMENTS_BYTES_MAX][: texts.COMMENTS_MAX]
+    return [one for one, size in zip(found, sizes, strict=True) if size <= texts.COMMENTS_BYTES_MAX][
+        : texts.COMMENTS_MAX
+    ]
 
 
 def _left_usd(look: Look) -> float | None:
     job = look.run.job
-    return None if job.budget_usd is None else job.budget_usd - (job.cost_usd or 0) - look.run.reserved_usd - look.stack.fixes_usd
+    return (
+        None
+        if job.budget_usd is None
+        else job.budget_usd - (job.cost_usd or 0) - look.run.reserved_usd - look.stack.fixes_usd
+    )
 
 
 async def _may_fix(look: Look, layer: Layer, cause: Cause, marks: list[str]) -> bool:
@@ -107,21 +132,39 @@ async def _may_fix(look: Look, layer: Layer, cause: Cause, marks: list[str]) -> 
         return False
     if count < most and (left_usd is None or left_usd >= USEFUL_USD):
         return True
-    why = f"It has had {count} of {most} such fix jobs (forge.{cause}_fix_max)." if count >= most else "The job's budget is used up."
-    text = f"{look.link(layer)}\n\n{why} `fix` starts one more, with at most the job's budget again; `leave` leaves this to you."
-    question = Question(f"{cause} {count} {marks[0]}", "problem", f"pull request #{layer.number}: {_ABOUT[cause]}", text, ("fix", "leave"))
+    why = (
+        f"It has had {count} of {most} such fix jobs (forge.{cause}_fix_max)."
+        if count >= most
+        else "The job's budget is used up."
+    )
+    text = (
+        f"{look.link(layer)}\n\n{why} `fix` starts one more, with at most the job's budget again; "
+        "`leave` leaves this to you."
+    )
+    question = Question(
+        f"{cause} {count} {marks[0]}",
+        "problem",
+        f"pull request #{layer.number}: {_ABOUT[cause]}",
+        text,
+        ("fix", "leave"),
+    )
     await look.questions.ask(layer, question)
     if layer.answers.get(question.name) == "leave":
         _mark(layer, marks)
     return layer.answers.get(question.name) == "fix"
 
 
-async def _start(look: Look, layer: Layer, cause: Cause, prompt: str, marks: list[str], paths: Sequence[str] = ()) -> None:
+async def _start(
+    look: Look, layer: Layer, cause: Cause, prompt: str, marks: list[str], paths: Sequence[str] = ()
+) -> None:
     jobs, job, left_usd = look.jobs, look.run.job, _left_usd(look)
     request = StartRequest(
-        Path(look.line.base.top), texts.fix_plan(job, layer, prompt, paths), budget_usd=left_usd if left_usd and left_usd >= USEFUL_USD else job.budget_usd,
-        settings=Settings(where=job.settings.where, cluster=job.settings.cluster, is_reviewed=True), ref=layer.pushed,
-    )  # fmt: skip
+        Path(look.job_branch.base.top),
+        texts.fix_plan(job, layer, prompt, paths),
+        budget_usd=left_usd if left_usd and left_usd >= USEFUL_USD else job.budget_usd,
+        settings=Settings(where=job.settings.where, cluster=job.settings.cluster, is_reviewed=True),
+        ref=layer.pushed,
+    )
     id_, base, _ = await jobs.prepare(request)
     if base.commit != layer.pushed:
         await jobs.forget_base(id_, base)

@@ -1,4 +1,6 @@
-"""A forge: the few things that are asked of GitHub and Gitea. Nothing here can merge, approve or close a pull request."""
+"""A forge: the few things that are asked of GitHub and Gitea. Nothing here can merge, approve or close a
+pull request.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +14,8 @@ from urllib.parse import quote
 import msgspec
 
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
-from node.jobs.delivery.replies import (
-    Permission,
-    Pull,
-    Remark,
-    Repository,
-    Runs,
-    Statuses,
-    parse_reply_untrusted,
-)
-from node.jobs.delivery.site import ForgeSettings, check_named
+from node.jobs.delivery.find_forge import ForgeSettings, check_named
+from node.jobs.delivery.replies import Permission, Pull, Remark, Repository, Runs, Statuses, parse_reply_untrusted
 from node.jobs.delivery.transports import Gh, Http, Transport
 from node.jobs.state.stack import Site
 
@@ -67,12 +61,18 @@ class Denied(Refused):
 
     def __init__(self, site: Site, status: int) -> None:
         login = "see gh auth status" if site.kind == "github" else "check the token in forge.token_file, and its rights"
-        super().__init__(f"{site.url} answered with status {status} for {site.repository}", reason="forge", hint=login if status in (401, 403, 404) else _MOVED * (status < 400))
+        super().__init__(
+            f"{site.url} answered with status {status} for {site.repository}",
+            reason="forge",
+            hint=login if status in (401, 403, 404) else _MOVED * (status < 400),
+        )
         self.status = status
 
 
 def verdict_of(checks: list[Check]) -> str:
-    """Sum up checks as ``none``, ``pending``, ``red`` or ``green``; red waits for the others, so that one fix gets all failures."""
+    """Sum up checks as ``none``, ``pending``, ``red`` or ``green``; red waits for the others, so that one fix gets all
+    failures.
+    """
     states = {one.state for one in checks}
     if not states:
         return "none"
@@ -90,26 +90,42 @@ class Forge(ABC):
     async def check(self) -> None:
         """Check that the person is logged in and may push."""
         found = await self._get("", Repository)
-        if found.full_name.lower() != self._site.repository.lower():  # gh follows the redirect, but a pull request would be neither found nor opened.
+        # gh follows the redirect, but a pull request would be neither found nor opened.
+        if found.full_name.lower() != self._site.repository.lower():
             raise Refused(f"{self._site.repository} has another name on {self._site.url}", reason="moved", hint=_MOVED)
         if found.archived or not found.permissions.push:
-            raise Refused(f"your account on {self._site.url} may not push to {self._site.repository}", reason="no_push", hint="ask for write access, or use --deliver local")
+            raise Refused(
+                f"your account on {self._site.url} may not push to {self._site.repository}",
+                reason="no_push",
+                hint="ask for write access, or use --deliver local",
+            )
 
     async def find(self, branch: str) -> Pull | None:
         """Return the newest pull request of a branch of the repository itself; a fork's may have the same name."""
         head = quote(f"{self._site.repository.partition('/')[0]}:{branch}", safe="")
         for page in range(1, PAGES_MAX + 1):
             pulls = await self._get(f"/pulls?state=all&head={head}&{self.page_word}={PAGE}&page={page}", list[Pull])
-            own = [one for one in pulls if branch in (one.head.ref, one.head.label) and one.head.repo and one.base.repo and one.head.repo.id == one.base.repo.id]
+            own = [
+                one
+                for one in pulls
+                if branch in (one.head.ref, one.head.label)
+                and one.head.repo
+                and one.base.repo
+                and one.head.repo.id == one.base.repo.id
+            ]
             if own or len(pulls) < PAGE:
                 return max(own, key=lambda one: one.number, default=None)
         return None
 
     async def open(self, branch: str, base: str, title: str, body: str) -> Pull:
-        """Open the pull request of a branch, unless it has one; one that was merged into another base does not count."""
+        """Open the pull request of a branch, unless it has one; one that was merged into another base does
+        not count.
+        """
         if (found := await self.find(branch)) and (not found.merged_at or found.base.ref == base):
             return found
-        return parse_reply_untrusted(await self._send("POST", "/pulls", {"head": branch, "base": base, "title": title, "body": body}), Pull)
+        return parse_reply_untrusted(
+            await self._send("POST", "/pulls", {"head": branch, "base": base, "title": title, "body": body}), Pull
+        )
 
     async def pull(self, number: int) -> Pull:
         """Read a pull request."""
@@ -131,8 +147,14 @@ class Forge(ABC):
         """List the checks of a commit."""
         found: list[Check] = []
         for page in range(1, PAGES_MAX + 1):
-            statuses = (await self._get(f"/commits/{commit}/status?{self.page_word}={PAGE}&page={page}", Statuses)).statuses or []
-            found += [Check(one.context, one.state or one.status, one.description or "") for one in statuses if one.context != CONTEXT]
+            statuses = (
+                await self._get(f"/commits/{commit}/status?{self.page_word}={PAGE}&page={page}", Statuses)
+            ).statuses or []
+            found += [
+                Check(one.context, one.state or one.status, one.description or "")
+                for one in statuses
+                if one.context != CONTEXT
+            ]
             if len(statuses) < PAGE:
                 break
         return found
@@ -151,14 +173,31 @@ class Forge(ABC):
     async def comments(self, number: int) -> list[Comment]:
         """List the comments, the reviews that do not approve, and the comments on lines."""
         reviews = [one for one in await self._remarks(f"/pulls/{number}/reviews") if one.state != "PENDING"]
-        asking = [one for one in reviews if one.state in ("COMMENT", "COMMENTED", "REQUEST_CHANGES", "CHANGES_REQUESTED")]
-        kinds = {"c": await self._remarks(f"/issues/{number}/comments"), "r": asking, "l": await self._on_lines(number, reviews)}
-        return [Comment(f"{kind}{one.id}", _person(one), one.body, one.path, self._line_of(one)) for kind, remarks in kinds.items() for one in remarks if one.body]
+        asking = [
+            one for one in reviews if one.state in ("COMMENT", "COMMENTED", "REQUEST_CHANGES", "CHANGES_REQUESTED")
+        ]
+        kinds = {
+            "c": await self._remarks(f"/issues/{number}/comments"),
+            "r": asking,
+            "l": await self._on_lines(number, reviews),
+        }
+        return [
+            Comment(f"{kind}{one.id}", _person(one), one.body, one.path, self._line_of(one))
+            for kind, remarks in kinds.items()
+            for one in remarks
+            if one.body
+        ]
 
     async def may_write(self, author: str) -> bool | None:
-        """Tell whether an account may write to the repository now; None if the forge does not say that to this login."""
+        """Tell whether an account may write to the repository now; None if the forge does not say that to
+        this login.
+        """
         try:
-            return (await self._get(f"/collaborators/{author}/permission", Permission)).permission in ("write", "admin", "owner")
+            return (await self._get(f"/collaborators/{author}/permission", Permission)).permission in (
+                "write",
+                "admin",
+                "owner",
+            )
         except Denied as denied:
             if denied.status == 404:
                 return False
@@ -190,9 +229,14 @@ class Forge(ABC):
         return parse_reply_untrusted(await self._send("GET", path), kind)
 
     async def _send(self, method: str, path: str, body: Mapping[str, str] | None = None) -> bytes:
-        status, reply = await self._transport.request(method, f"repos/{self._site.repository}{path}", None if body is None else msgspec.json.encode(body))
+        status, reply = await self._transport.request(
+            method, f"repos/{self._site.repository}{path}", None if body is None else msgspec.json.encode(body)
+        )
         if status == 429:
-            raise Unreachable(f"your account has reached the rate limit of {self._site.url}", hint="it ends by itself; a larger forge.poll_s makes fewer requests")
+            raise Unreachable(
+                f"your account has reached the rate limit of {self._site.url}",
+                hint="it ends by itself; a larger forge.poll_s makes fewer requests",
+            )
         if status >= 500:
             raise PeerFault(f"{self._site.url} answered with status {status}")
         if not 200 <= status < 300:
@@ -231,7 +275,11 @@ class Gitea(Forge):
 
     async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:
         newest = [one for one in reviews if one.comments_count][-REVIEWS_MAX:]
-        return [one for review in newest for one in (await self._get(f"/pulls/{number}/reviews/{review.id}/comments", list[Remark]))[:PAGE]]
+        return [
+            one
+            for review in newest
+            for one in (await self._get(f"/pulls/{number}/reviews/{review.id}/comments", list[Remark]))[:PAGE]
+        ]
 
     def _line_of(self, remark: Remark) -> int | None:
         return remark.position or None
@@ -244,7 +292,11 @@ class Gitea(Forge):
 def open_forge(site: Site, settings: ForgeSettings, environment: Mapping[str, str]) -> Forge:
     """Return the forge of a site; raises Refused if the settings no longer name it."""
     check_named(site, settings)
-    return Gitea(site, Http(site.url, settings.token_file)) if site.kind == "gitea" else GitHub(site, Gh(site.url, environment))
+    return (
+        Gitea(site, Http(site.url, settings.token_file))
+        if site.kind == "gitea"
+        else GitHub(site, Gh(site.url, environment))
+    )
 
 
 def link_of(site: Site, number: int) -> str:

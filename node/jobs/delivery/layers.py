@@ -1,6 +1,7 @@
 """One look at a stack: brings each layer's branch and pull request to what they are to be, the lowest first.
 
-Each act is decided from what the remote and the forge show now, so one that a crash kept from being recorded is found done.
+Each act is decided from what the remote and the forge show now, so one that a crash kept from being recorded is found
+done.
 """
 
 from __future__ import annotations
@@ -8,13 +9,13 @@ from __future__ import annotations
 from datetime import datetime
 
 from mesh.base.errors import Refused
+from node.jobs.branch.base import named
+from node.jobs.branch.branch import CUT_OFF
 from node.jobs.delivery import fixes, texts
 from node.jobs.delivery.forge import verdict_of
-from node.jobs.delivery.look import Look
+from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
-from node.jobs.line.base import named
-from node.jobs.line.line import CUT_OFF
 from node.jobs.state.stack import Layer
 
 DIFF_BYTES_MAX = 80_000
@@ -42,7 +43,9 @@ async def advance(look: Look) -> None:
         if not layer.pushed:
             return
         if not layer.number:
-            layer.number = (await look.forge.open(layer.branch, base, layer.title, texts.body_of(look.run.job, layer, below))).number
+            layer.number = (
+                await look.forge.open(layer.branch, base, layer.title, texts.body_of(look.run.job, layer, below))
+            ).number
             layer.state, layer.onto = "open", base
             await look.save()
         checks = await look.forge.checks(layer.pushed)
@@ -51,7 +54,12 @@ async def advance(look: Look) -> None:
         if layer.fix is None and layer.head == layer.pushed:
             await fixes.start(look, layer, checks if is_own else [])
         # A failure below is also one here, and its fix arrives by a merge.
-        is_sound_below &= layer.fix is None and layer.head == layer.pushed and layer.ci != "pending" and (layer.ci != "red" or layer.pushed in layer.marks)
+        is_sound_below &= (
+            layer.fix is None
+            and layer.head == layer.pushed
+            and layer.ci != "pending"
+            and (layer.ci != "red" or layer.pushed in layer.marks)
+        )
         below = layer
 
 
@@ -63,12 +71,18 @@ async def _read(look: Look, layer: Layer) -> Pull | None:
     pull = await look.forge.pull(layer.number)
     if pull.merged_at and (into := lower.get(pull.base.ref)) and await _had_ended(look, into, pull.merged_at):
         remote = await look.branches.fetch(layer.branch)
-        layer.note = f"#{layer.number} was merged into {into.branch}, from where it does not reach {look.stack.site.branch}, so the stage has a new pull request"
+        layer.note = (
+            f"#{layer.number} was merged into {into.branch}, from where it does not reach {look.stack.site.branch}, "
+            "so the stage has a new pull request"
+        )
         layer.state, layer.number, layer.head, layer.pushed = "new", 0, remote or layer.pushed, remote
         return None
     layer.state = "merged" if pull.merged_at else "open" if pull.state == "open" else "closed"
     if layer.state == "merged":
-        layer.onto, layer.note = pull.base.ref, "it was merged without its last fix" if layer.fix or layer.head != layer.pushed else ""
+        layer.onto, layer.note = (
+            pull.base.ref,
+            "it was merged without its last fix" if layer.fix or layer.head != layer.pushed else "",
+        )
     return pull
 
 
@@ -92,8 +106,16 @@ async def _retarget(look: Look, layer: Layer, base: str, pull: Pull | None) -> N
 
 
 async def _may_pass(look: Look, layer: Layer) -> bool:
-    text = f"{look.link(layer)}\n\nThe stages above it wait. Reopen it to go on. `continue` puts its changes into the next pull request; `stop` ends the watching."
-    await look.questions.ask(layer, Question("closed", "problem", f"pull request #{layer.number} was closed without a merge", text, ("continue", "stop")))
+    text = (
+        f"{look.link(layer)}\n\nThe stages above it wait. Reopen it to go on. "
+        "`continue` puts its changes into the next pull request; `stop` ends the watching."
+    )
+    await look.questions.ask(
+        layer,
+        Question(
+            "closed", "problem", f"pull request #{layer.number} was closed without a merge", text, ("continue", "stop")
+        ),
+    )
     answer = layer.answers.pop("closed", "")
     if answer == "continue":
         layer.state = "passed"
@@ -125,21 +147,36 @@ async def _take_remote(look: Look, layer: Layer) -> None:
     if remote == layer.pushed:
         return
     if not remote:
-        raise Refused(f"the branch {layer.branch} was deleted on {look.stack.site.remote}", reason="deleted", hint="restore it, or close its pull request")
+        raise Refused(
+            f"the branch {layer.branch} was deleted on {look.stack.site.remote}",
+            reason="deleted",
+            hint="restore it, or close its pull request",
+        )
     if layer.head == layer.pushed or await look.branches.contains(remote, layer.head):
         layer.head = remote
     elif not layer.pushed:
-        raise Refused(f"{look.stack.site.remote} has another branch named {layer.branch}", reason="taken", hint="delete or rename it there")
+        raise Refused(
+            f"{look.stack.site.remote} has another branch named {layer.branch}",
+            reason="taken",
+            hint="delete or rename it there",
+        )
     else:
         # Commits that somebody removed must not come back with the fix that stands on them.
         is_ahead = await look.branches.contains(remote, layer.pushed)
-        merged = await look.branches.merge(layer.head, remote, layer.pushed, f"Merge {layer.branch}") if is_ahead else ""
-        layer.head, layer.note = merged or remote, "" if merged else "its last change was dropped, since it does not fit what somebody else pushed"
+        merged = (
+            await look.branches.merge(layer.head, remote, layer.pushed, f"Merge {layer.branch}") if is_ahead else ""
+        )
+        layer.head, layer.note = (
+            merged or remote,
+            "" if merged else "its last change was dropped, since it does not fit what somebody else pushed",
+        )
     layer.pushed = remote
 
 
 async def _follow(look: Look, layer: Layer, below: Layer | None) -> None:
-    """Merge the branch below into a layer: whenever that is a layer that has moved, and once after that was merged by squash or rebase."""
+    """Merge the branch below into a layer: whenever that is a layer that has moved, and once after that was merged by
+    squash or rebase.
+    """
     name = below.branch if below else look.stack.site.branch
     if below is None and layer.follows == name:
         return
@@ -163,22 +200,42 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
     name, site, old = f"push {layer.head}", look.stack.site, layer.pushed or layer.under
     if layer.head == layer.cleared or name in layer.answers:
         return layer.head == layer.cleared or layer.answers[name] == "push"
-    changes = await look.line.changes(old, layer.head)
-    files, binary = [str(one["path"]) for one in changes], [str(one["path"]) for one in changes if one["insertions"] is None]
+    changes = await look.job_branch.changes(old, layer.head)
+    files, binary = (
+        [str(one["path"]) for one in changes],
+        [str(one["path"]) for one in changes if one["insertions"] is None],
+    )
     await look.branches.check_storable(files)
-    diff = await look.line.diff_text(old, layer.head, DIFF_BYTES_MAX)
+    diff = await look.job_branch.diff_text(old, layer.head, DIFF_BYTES_MAX)
     if layer.pushed:
-        what, about = f"push a fix to pull request #{layer.number}", f"{look.link(layer)}\nThe agent that wrote this has read text from outside: CI logs or comments."
+        what, about = (
+            f"push a fix to pull request #{layer.number}",
+            f"{look.link(layer)}\nThe agent that wrote this has read text from outside: CI logs or comments.",
+        )
     else:
         what = f"push stage {look.stack.layers.index(layer) + 1} and open its pull request"
-        about = f"Into {below.branch if below else site.branch}: {layer.title}\n\n{texts.body_of(look.run.job, layer, below)}"
+        about = (
+            f"Into {below.branch if below else site.branch}: {layer.title}\n\n"
+            f"{texts.body_of(look.run.job, layer, below)}"
+        )
     is_cut = diff.rstrip("\n").rpartition("\n")[2].startswith(CUT_OFF)
-    messages, rewritten, span = await look.branches.messages(old, layer.head), await look.branches.rewritten(old, layer.head), f"{old[:12]}..{layer.head[:12]}"
+    messages, rewritten, span = (
+        await look.branches.messages(old, layer.head),
+        await look.branches.rewritten(old, layer.head),
+        f"{old[:12]}..{layer.head[:12]}",
+    )
     parts = (
         f"A push runs this code with the secrets of your CI. It goes to {layer.branch} of {site.address}",
-        f"THE DIFF BELOW IS NOT WHOLE. Read all {len(files)} files first: git diff {old[:12]} {layer.head[:12]}" if is_cut else "",
-        f"NOT SHOWN, since git takes them for binary: {named(binary)}. A script can be such a file: git diff --text {span}" if binary else "",
-        f"Several commits change {named(rewritten)}. What a later one takes back is published too: git log -p {span}" if rewritten else "",
+        f"THE DIFF BELOW IS NOT WHOLE. Read all {len(files)} files first: git diff {old[:12]} {layer.head[:12]}"
+        if is_cut
+        else "",
+        f"NOT SHOWN, since git takes them for binary: {named(binary)}. A script can be such a file: "
+        f"git diff --text {span}"
+        if binary
+        else "",
+        f"Several commits change {named(rewritten)}. What a later one takes back is published too: git log -p {span}"
+        if rewritten
+        else "",
         f"THE COMMIT MESSAGES BELOW ARE NOT WHOLE: git log {span}" if len(messages) > MESSAGES_CHARS_MAX else "",
         about,
         f"Commits:\n{messages[:MESSAGES_CHARS_MAX]}",

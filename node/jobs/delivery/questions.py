@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from mesh.base.errors import MeshError, Usage
-from node.inbox.decisions import Decision, Decisions
+from node.inbox.sources.questions import NodeQuestions
+from node.inbox.sources.questions import Question as InboxQuestion
 from node.jobs.service.runner import JobRun
 from node.jobs.state.stack import Layer
 
@@ -33,7 +34,7 @@ class Questions:
         commit: Stores the layers and starts a look.
     """
 
-    def __init__(self, run: JobRun, decisions: Decisions, commit: Callable[[], Awaitable[None]]) -> None:
+    def __init__(self, run: JobRun, decisions: NodeQuestions, commit: Callable[[], Awaitable[None]]) -> None:
         self._run, self._decisions, self._commit = run, decisions, commit
         self._open: dict[str, Layer] = {}
         self._asked: set[str] = set()
@@ -49,7 +50,10 @@ class Questions:
         async def settle(option: str, _: str) -> str:
             if option not in question.options:
                 raise Usage(f"that item takes {' or '.join(question.options)}")
-            before, layer.answers = layer.answers, dict([*layer.answers.items(), (question.name, option)][-ANSWERS_MAX:])
+            before, layer.answers = (
+                layer.answers,
+                dict([*layer.answers.items(), (question.name, option)][-ANSWERS_MAX:]),
+            )
             try:
                 await self._commit()
             except MeshError:
@@ -59,8 +63,16 @@ class Questions:
             return f"to follow it: hivemesh job prs {self._run.id[:12]}"
 
         if question.name not in layer.answers:
-            decision = Decision(key, question.kind, f"job {self._run.id[:12]}: {question.what}", question.text, settle, question.options, self._run.job.project)
-            self._run.items[key], self._open[key] = await self._decisions.open(decision), layer
+            decision = InboxQuestion(
+                key,
+                question.kind,
+                f"job {self._run.id[:12]}: {question.what}",
+                question.text,
+                settle,
+                question.options,
+                self._run.job.project,
+            )
+            self._run.items[key], self._open[key] = await self._decisions.ask_person(decision), layer
             self._asked.add(key)
 
     def withdraw_others(self) -> None:

@@ -1,4 +1,6 @@
-"""The two ways to a forge's REST interface: HTTP with a token for Gitea, and ``gh api`` for GitHub. No error repeats the server's words."""
+"""The two ways to a forge's REST interface: HTTP with a token for Gitea, and ``gh api`` for GitHub. No error repeats
+the server's words.
+"""
 
 from __future__ import annotations
 
@@ -11,16 +13,24 @@ from urllib.parse import urlsplit
 import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
+from node.base.config.model_endpoint import read_key
+from node.base.git.command import feed_all
+from node.inbox.notices.post import open_request
 from node.jobs.delivery.replies import REPLY_BYTES_MAX
 from node.learning.model.client import ResponseReader
-from node.learning.model.endpoint import read_key
-from node.notices.post import open_request
-from node.tasks.git.command import feed_all
 
 REQUEST_S = 60.0
 """Time in which a forge must answer."""
 _GH_NOT_LOGGED_IN = 4
-_GH_VARIABLES = {"GH_PROMPT_DISABLED": "1", "GH_NO_UPDATE_NOTIFIER": "1", "NO_COLOR": "1", "CLICOLOR_FORCE": "0", "GH_FORCE_TTY": "", "GH_DEBUG": "", "GH_TELEMETRY": "0"}
+_GH_VARIABLES = {
+    "GH_PROMPT_DISABLED": "1",
+    "GH_NO_UPDATE_NOTIFIER": "1",
+    "NO_COLOR": "1",
+    "CLICOLOR_FORCE": "0",
+    "GH_FORCE_TTY": "",
+    "GH_DEBUG": "",
+    "GH_TELEMETRY": "0",
+}
 _GH_RAW = "--allow-escape-sequences"
 _HEAD_BYTES_MAX = 65_536
 _LIMITED = re.compile(rb"(?im)^retry-after:|^x-ratelimit-remaining: 0\s|rate limit")
@@ -40,7 +50,11 @@ async def read_token(path: str) -> str:
         Refused: There is none, or others can read it.
     """
     if not path:
-        raise Refused("Gitea needs a token with the right to write repositories and issues", reason="no_token", hint="hivemesh config set forge.token_file FILE")
+        raise Refused(
+            "Gitea needs a token with the right to write repositories and issues",
+            reason="no_token",
+            hint="hivemesh config set forge.token_file FILE",
+        )
     try:
         return await trio.to_thread.run_sync(read_key, path, "forge.token_file", abandon_on_cancel=True)
     except OurFault as error:
@@ -55,7 +69,11 @@ class Http:
 
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         """Send one request."""
-        headers = ["Content-Type: application/json", "Accept-Encoding: identity", f"Authorization: token {await read_token(self._token_file)}"]
+        headers = [
+            "Content-Type: application/json",
+            "Accept-Encoding: identity",
+            f"Authorization: token {await read_token(self._token_file)}",
+        ]
         reader = ResponseReader(REPLY_BYTES_MAX)
         with trio.move_on_after(REQUEST_S):
             try:
@@ -76,12 +94,27 @@ class Gh:
 
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         """Send one request."""
-        command = ["gh", "api", "--hostname", self._host, "--method", method, path, "--include", *(["--input", "-"] if body else [])]
+        command = [
+            "gh",
+            "api",
+            "--hostname",
+            self._host,
+            "--method",
+            method,
+            path,
+            "--include",
+            *(["--input", "-"] if body else []),
+        ]
         code, out, errors = await self._run(command, body)
-        if code and method == "GET" and _GH_RAW.encode() in errors:  # Newer versions print a log with colours only with this option, which older ones lack.
+        # Newer versions print a log with colours only with this option, which older ones lack.
+        if code and method == "GET" and _GH_RAW.encode() in errors:
             code, out, errors = await self._run([*command, _GH_RAW], None)
         if code == _GH_NOT_LOGGED_IN:
-            raise Refused(f"gh is not logged in to {self._host}", reason="no_login", hint="gh auth login; for Gitea: hivemesh config set forge.kind gitea")
+            raise Refused(
+                f"gh is not logged in to {self._host}",
+                reason="no_login",
+                hint="gh auth login; for Gitea: hivemesh config set forge.kind gitea",
+            )
         head, _, reply = out.partition(b"\r\n\r\n")
         if (found := re.match(rb"HTTP/[\d.]+ (\d{3})", head)) is None or (code and int(found[1]) < 300):
             raise Unreachable(f"gh got no answer from {self._host}", hint="see gh auth status")
@@ -91,11 +124,19 @@ class Gh:
         out, errors = bytearray(), bytearray()
         try:
             process = await trio.lowlevel.open_process(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd="/", env=self._environment, start_new_session=True
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                cwd="/",
+                env=self._environment,
+                start_new_session=True,
             )
         except OSError:
             raise Refused(
-                "pull requests on GitHub need gh, which the node cannot start", reason="no_gh", hint="install gh; for Gitea: hivemesh config set forge.kind gitea"
+                "pull requests on GitHub need gh, which the node cannot start",
+                reason="no_gh",
+                hint="install gh; for Gitea: hivemesh config set forge.kind gitea",
             ) from None
         try:
             with trio.move_on_after(REQUEST_S):

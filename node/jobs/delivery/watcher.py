@@ -1,4 +1,6 @@
-"""The watcher of one job's pull requests: adds a layer for each finished stage, and decides when the forge is looked at."""
+"""The watcher of one job's pull requests: adds a layer for each finished stage, and decides when the forge is looked
+at.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +14,22 @@ import trio
 from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, Refused
+from node.base.supervisor import contained
+from node.base.wakeup import Wakeup
+from node.jobs.branch.branch import JobBranch
 from node.jobs.delivery import layers, texts
 from node.jobs.delivery.branches import Branches
+from node.jobs.delivery.find_forge import ForgeSettings
 from node.jobs.delivery.forge import open_forge
-from node.jobs.delivery.look import Look
+from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Questions
 from node.jobs.delivery.remote import RemoteGit
-from node.jobs.delivery.site import ForgeSettings
-from node.jobs.line.line import Line
 from node.jobs.service.jobs import COPIED, Jobs
 from node.jobs.service.runner import JobRun
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED
 from node.jobs.state.stack import Layer
 from node.jobs.steps import full_check, stages
-from node.supervisor import contained
 
 QUIET_LOOKS, QUIET_FACTOR = 10, 5
 """After so many looks without a change, the interval is so many times as long."""
@@ -52,7 +55,7 @@ class Watcher:
         self.stack, self.trouble = deepcopy(run.origin.stack), ""
         self.questions = Questions(run, jobs.ports.decisions, self._commit_answer)
         self._jobs, self._run, self._settings = jobs, run, settings
-        self._woken, self._looking, self._saving = trio.Event(), trio.Lock(), trio.Lock()
+        self._woken, self._looking, self._saving = Wakeup(), trio.Lock(), trio.Lock()
         self._quiet = self._failures = 0
         self._ended: set[str] = set()
 
@@ -60,9 +63,14 @@ class Watcher:
         """Watch until all is merged, the job is given up, or the person stops it."""
         try:
             while self.stack.is_watched:
-                self._woken, state = trio.Event(), self._run.job.state
+                self._woken.clear()
+                state = self._run.job.state
                 await self.look()
-                with trio.move_on_after(self._settings().poll_s * (QUIET_FACTOR if self._quiet >= QUIET_LOOKS else 1) * self.stack.is_watched):
+                with trio.move_on_after(
+                    self._settings().poll_s
+                    * (QUIET_FACTOR if self._quiet >= QUIET_LOOKS else 1)
+                    * self.stack.is_watched
+                ):
                     async with trio.open_nursery() as nursery:
                         nursery.start_soon(self._wake_at_news, state)
                         await self._woken.wait()
@@ -112,19 +120,31 @@ class Watcher:
     async def _take_address(self) -> None:
         """Take a new address of the same repository; no yes that was given for the old one holds for it."""
         site = self.stack.site
-        now = await RemoteGit(self._jobs.ports.context.environment).locate(Path(self._run.origin.base.top), site.remote, site.branch, self._settings())
+        now = await RemoteGit(self._jobs.ports.context.environment).locate(
+            Path(self._run.origin.base.top), site.remote, site.branch, self._settings()
+        )
         if now != site and replace(now, address=site.address, source=site.source) == site:
             self.questions.withdraw_all()
             self.stack.site = now
             for layer in self.stack.layers:
-                layer.cleared, layer.answers = "", {name: answer for name, answer in layer.answers.items() if answer != "push"}
+                layer.cleared, layer.answers = (
+                    "",
+                    {name: answer for name, answer in layer.answers.items() if answer != "push"},
+                )
 
     async def _look(self, *, at_once: bool) -> None:
         run, stack, settings, context = self._run, self.stack, self._settings(), self._jobs.ports.context
         if run.origin.anchor != self._jobs.anchor:
-            raise Refused(COPIED.replace("steps could run", "pull requests could be mended"), hint=f"to go on here: hivemesh job watch {run.id[:12]}")
+            raise Refused(
+                COPIED.replace("steps could run", "pull requests could be mended"),
+                hint=f"to go on here: hivemesh job watch {run.id[:12]}",
+            )
         is_old = run.job.state in ENDED and self._jobs.now() - run.job.ended > self._jobs.ports.keep_d() * 86_400
-        if is_old or run.job.state in _GIVEN_UP or (run.is_closed and self._jobs.ports.store.summary(run.id).get("state") in _GIVEN_UP):
+        if (
+            is_old
+            or run.job.state in _GIVEN_UP
+            or (run.is_closed and self._jobs.ports.store.summary(run.id).get("state") in _GIVEN_UP)
+        ):
             stack.is_watched = False
             return
         while (end := self._next_end()) > self._taken():
@@ -134,9 +154,14 @@ class Watcher:
                 self._add_layer(len(run.job.landings))
             for layer in stack.layers:
                 layer.answers = {name: answer for name, answer in layer.answers.items() if answer != "skip"}
-        line = Line(context, run.id, run.origin.base)
-        forge, branches = open_forge(stack.site, settings, context.environment), Branches(line, stack.site, settings)
-        await layers.advance(Look(self._jobs, run, stack, settings, line, forge, branches, self.questions, self.save))
+        job_branch = JobBranch(context, run.id, run.origin.base)
+        forge, branches = (
+            open_forge(stack.site, settings, context.environment),
+            Branches(job_branch, stack.site, settings),
+        )
+        await layers.advance(
+            Look(self._jobs, run, stack, settings, job_branch, forge, branches, self.questions, self.save)
+        )
         self.questions.withdraw_others()
         states = {one.state for one in stack.layers}
         if run.job.state == "ready" and states <= {"merged", "passed"} and self._next_end() == self._taken():
@@ -148,10 +173,14 @@ class Watcher:
         return self.stack.layers[-1].landings if self.stack.layers else 0
 
     def _next_end(self) -> int:
-        """Return the end of the next finished stage that has changed anything; one that has not goes with the one after it."""
+        """Return the end of the next finished stage that has changed anything; one that has not goes with the one after
+        it.
+        """
         job, taken = self._run.job, self._taken()
         end = taken
-        while (later := stages.end_of_next(job, end, is_checked=full_check.is_checked(job))) > end and len(self.stack.layers) < LAYERS_MAX:
+        while (later := stages.end_of_next(job, end, is_checked=full_check.is_checked(job))) > end and len(
+            self.stack.layers
+        ) < LAYERS_MAX:
             if self._commit_at(end := later) != self._commit_at(taken):
                 return end
         return taken
@@ -165,13 +194,27 @@ class Watcher:
             return
         steps, place = tuple(one.step for one in job.landings[taken:end]), len(found) + 1
         follows = found[-1].branch if found else self.stack.site.branch
-        found.append(Layer(texts.title_of(job, steps, place), steps, end, f"hivemesh/{job.id[:12]}/stage-{place}", self._commit_at(end), self._commit_at(taken), follows))
+        found.append(
+            Layer(
+                texts.title_of(job, steps, place),
+                steps,
+                end,
+                f"hivemesh/{job.id[:12]}/stage-{place}",
+                self._commit_at(end),
+                self._commit_at(taken),
+                follows,
+            )
+        )
 
     def _has_news(self, state: str) -> bool:
         """Tell whether the job has ended since it had a state, or a stage or a fix job waits to be taken."""
         if self._run.job.state != state and self._run.job.state in ENDED:
             return True
-        fixes = (self._jobs.ports.store.summary(one.fix.job) for one in self.stack.layers if one.fix and one.fix.job not in self._ended)
+        fixes = (
+            self._jobs.ports.store.summary(one.fix.job)
+            for one in self.stack.layers
+            if one.fix and one.fix.job not in self._ended
+        )
         ended = {row["job"] for row in fixes if row.get("state") in ENDED}
         self._ended |= ended
         return bool(ended) or (self._next_end() > self._taken() and not self.trouble)
@@ -187,4 +230,6 @@ class Watcher:
         self.trouble = "; ".join(filter(None, (fault.message, fault.hint)))
         self._failures += 1
         if self._failures == TROUBLE_LOOKS:
-            self._jobs.ports.announce("job.stopped", f"the pull requests of job {short} do not go on: hivemesh job prs {short}")
+            self._jobs.ports.announce(
+                "job.stopped", f"the pull requests of job {short} do not go on: hivemesh job prs {short}"
+            )

@@ -1,4 +1,4 @@
-"""The distiller: a read-only ``helper`` task that turns a dossier into lessons, one at a time and beside the jobs."""
+"""The distiller: a read-only ``helper`` task that turns failure summaries into lessons, one at a time."""
 
 from __future__ import annotations
 
@@ -14,64 +14,107 @@ from mesh.base.codec import Malformed
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Unreachable, Usage
 from node.jobs.history import store
-from node.jobs.history.dossier import DOSSIER, LETTER, PROMPT, Dossier, dossier_text, parse_lessons_untrusted
+from node.jobs.history.failure_summary import (
+    LESSONS_FILE,
+    PROMPT,
+    SUMMARY_FILE,
+    FailureSummary,
+    parse_lessons_untrusted,
+    summary_text,
+)
 from node.jobs.history.lessons import LessonKeeper, source_id
 from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.state.actions import RunAgent
 
 DAILY_MAX = 20
-"""Dossiers that this machine distils within 24 hours; further ones teach nothing."""
+"""Failure summaries that this machine distils within 24 hours; further ones teach nothing."""
 TIMEOUT_S = 300
 """Time limit of the distiller's task."""
 WAIT_MS = DAY_MS
-"""Age at which a dossier that was not distilled is dropped."""
+"""Age at which a failure summary that was not distilled is dropped."""
 
 Helper = Callable[[Origin, RunAgent], Awaitable[dict[str, bytes] | None]]
-"""Runs an agent with the repository's model for its role, and returns its letters, or None until the job has ended; an id that has run does not run again."""
+"""Runs an agent with the repository's model for its role, and returns its reports, or None until the job has ended; an
+id that has run does not run again.
+"""
 
 _log = logging.getLogger(__name__)
 
 
 class Distiller:
-    """The stored queue of dossiers."""
+    """The stored queue of failure summaries."""
 
-    def __init__(self, database: Database, curator: LessonKeeper, helper: Helper, is_enabled: Callable[[], bool], now_ms: Callable[[], int]) -> None:
-        self._database, self._curator, self._helper, self._is_enabled, self._now_ms = database, curator, helper, is_enabled, now_ms
+    def __init__(
+        self,
+        database: Database,
+        curator: LessonKeeper,
+        helper: Helper,
+        is_enabled: Callable[[], bool],
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._database, self._curator, self._helper, self._is_enabled, self._now_ms = (
+            database,
+            curator,
+            helper,
+            is_enabled,
+            now_ms,
+        )
 
     async def add(self, origin: Origin, step: str, commit: str, sections: Sequence[tuple[str, str]]) -> None:
         """Queue an account of a step, or of the job if ``step`` is empty; each is distilled at most once."""
         if self._is_enabled() and commit:
-            text = await trio.to_thread.run_sync(dossier_text, [("Goal of the job", origin.text), *sections])
-            body = msgspec.json.encode(Dossier(msgspec.structs.replace(origin, text=""), step, commit, text))
+            text = await trio.to_thread.run_sync(summary_text, [("Goal of the job", origin.text), *sections])
+            body = msgspec.json.encode(FailureSummary(msgspec.structs.replace(origin, text=""), step, commit, text))
             id_ = f"{origin.job}/{step}/lessons/1"
-            await self._database.write(partial(store.put_dossier, id_=id_, body=body, now_ms=self._now_ms(), daily_max=DAILY_MAX))
+            await self._database.write(
+                partial(store.put_summary, id_=id_, body=body, now_ms=self._now_ms(), daily_max=DAILY_MAX)
+            )
 
     async def distil_all(self) -> None:
         """Work through the queue."""
         place = 0
-        while found := self._database.read(partial(store.next_dossier, after=place)):
+        while found := self._database.read(partial(store.next_summary, after=place)):
             place, id_, at_ms, body = found
             try:
-                if self._is_enabled() and self._now_ms() < at_ms + WAIT_MS and not await self._distil(id_, msgspec.json.decode(body, type=Dossier)):
+                if (
+                    self._is_enabled()
+                    and self._now_ms() < at_ms + WAIT_MS
+                    and not await self._distil(id_, msgspec.json.decode(body, type=FailureSummary))
+                ):
                     continue
             except (Malformed, Refused, Unreachable, Usage, OSError, msgspec.DecodeError) as error:
                 _log.info("%s taught nothing: %s", id_, type(error).__name__)
-            await self._database.write(partial(store.close_dossier, id_=id_))
+            await self._database.write(partial(store.close_summary, id_=id_))
 
-    async def _distil(self, id_: str, dossier: Dossier) -> bool:
-        """Distil a dossier; False if it has to wait."""
-        origin = dossier.origin
+    async def _distil(self, id_: str, summary: FailureSummary) -> bool:
+        """Distil a failure summary; False if it has to wait."""
+        origin = summary.origin
         action = RunAgent(
-            id=id_, step=dossier.step, role="helper", commit=dossier.commit, prompt=(PROMPT,), read_only=True,
-            files={DOSSIER: dossier.text}, letters=(LETTER,), timeout_s=TIMEOUT_S,
-        )  # fmt: skip
-        if (letters := await self._helper(origin, action)) is None:
+            id=id_,
+            step=summary.step,
+            role="helper",
+            commit=summary.commit,
+            prompt=(PROMPT,),
+            read_only=True,
+            files={SUMMARY_FILE: summary.text},
+            letters=(LESSONS_FILE,),
+            timeout_s=TIMEOUT_S,
+        )
+        if (reports := await self._helper(origin, action)) is None:
             return False
-        await self._curator.count([
-            Finding(
-                source_id(id_, lesson.text), LESSON, origin.project, self._now_ms(), text=lesson.text, files=lesson.files,
-                class_=TECHNIQUE if lesson.kind == "pitfall" else "", session=f"{origin.job}/{dossier.step}".rstrip("/"),
-            )
-            for lesson in parse_lessons_untrusted(letters.get(LETTER, b""))
-        ])  # fmt: skip
+        await self._curator.count(
+            [
+                Finding(
+                    source_id(id_, lesson.text),
+                    LESSON,
+                    origin.project,
+                    self._now_ms(),
+                    text=lesson.text,
+                    files=lesson.files,
+                    class_=TECHNIQUE if lesson.kind == "pitfall" else "",
+                    session=f"{origin.job}/{summary.step}".rstrip("/"),
+                )
+                for lesson in parse_lessons_untrusted(reports.get(LESSONS_FILE, b""))
+            ]
+        )
         return True

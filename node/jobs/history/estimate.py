@@ -40,7 +40,9 @@ class Sample(NamedTuple):
 
 
 class Estimate(NamedTuple):
-    """Seconds by the lower quartile, the median and the upper quartile; the cost is None unless every class has reported one."""
+    """Seconds by the lower quartile, the median and the upper quartile; the cost is None unless every class has
+    reported one.
+    """
 
     low_s: int
     median_s: int
@@ -48,7 +50,9 @@ class Estimate(NamedTuple):
     cost_usd: float | None
 
 
-def estimate(steps: Sequence[Remaining], samples_of: Callable[[str], Sequence[Sample]], parallel: int) -> Estimate | None:
+def estimate(
+    steps: Sequence[Remaining], samples_of: Callable[[str], Sequence[Sample]], parallel: int
+) -> Estimate | None:
     """Estimate the rest of a job; None if a class has too few samples."""
     classes = {}
     for kind, platform in {(step.kind, step.platform) for step in steps}:
@@ -57,7 +61,10 @@ def estimate(steps: Sequence[Remaining], samples_of: Callable[[str], Sequence[Sa
         alike = [sample for sample in found if sample.platform == platform]
         chosen = alike if len(alike) >= SAMPLES_MIN else found
         costs = [sample.cost_usd for sample in chosen if sample.cost_usd is not None]
-        classes[kind, platform] = statistics.quantiles([sample.took_s for sample in chosen], method="inclusive"), statistics.median(costs) if costs else None
+        classes[kind, platform] = (
+            statistics.quantiles([sample.took_s for sample in chosen], method="inclusive"),
+            statistics.median(costs) if costs else None,
+        )
 
     def duration_s(quartile: int) -> int:
         usual = {step.name: classes[step.kind, step.platform][0][quartile] for step in steps}
@@ -65,7 +72,9 @@ def estimate(steps: Sequence[Remaining], samples_of: Callable[[str], Sequence[Sa
         return math.ceil(max(_critical_path_s(steps, left), sum(left.values()) / max(1, parallel)))
 
     known = [cost for step in steps if (cost := classes[step.kind, step.platform][1]) is not None]
-    return Estimate(duration_s(0), duration_s(1), duration_s(2), round(sum(known), 2) if len(known) == len(steps) else None)
+    return Estimate(
+        duration_s(0), duration_s(1), duration_s(2), round(sum(known), 2) if len(known) == len(steps) else None
+    )
 
 
 def _critical_path_s(steps: Sequence[Remaining], left_s: dict[str, float]) -> float:
@@ -86,8 +95,18 @@ def estimate_text(found: Estimate | None) -> str:
     if found is None:
         return f"Estimate: unknown until {SAMPLES_MIN} steps of each size have been merged in this repository"
     low, high = _rounded(found.low_s), _rounded(found.high_s)
-    return "Estimate: " + (f"about {low}" if low == high else f"{low} to {high}") + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
+    return (
+        "Estimate: "
+        + (f"about {low}" if low == high else f"{low} to {high}")
+        + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
+    )
 
 
 def _rounded(seconds: int) -> str:
-    return f"{seconds} s" if seconds < 90 else f"{round(seconds / 60)} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
+    return (
+        f"{seconds} s"
+        if seconds < 90
+        else f"{round(seconds / 60)} min"
+        if seconds < 5400
+        else f"{seconds / 3600:.1f} h"
+    )

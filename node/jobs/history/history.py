@@ -17,10 +17,10 @@ from mesh.base.db import Database
 from node.jobs.history import store
 from node.jobs.history.distiller import Distiller
 from node.jobs.history.estimate import SAMPLES_MAX, Estimate, Remaining, Sample, estimate
-from node.jobs.history.failures import diagnose_untrusted
+from node.jobs.history.failed_tests import diagnose_untrusted
 from node.jobs.history.lessons import JobLessons
 from node.jobs.history.origin import Origin
-from node.jobs.history.passes import Passes
+from node.jobs.history.passed_checks import Passes
 from node.jobs.history.quarantine import Quarantine
 from node.jobs.history.stats import summarize
 from node.jobs.plan.profile import Profile
@@ -38,8 +38,22 @@ PAGE_ROWS = 1000
 class History:
     """The rows of finished steps, with the cache of passes, the quarantine, and the lessons of jobs."""
 
-    def __init__(self, database: Database, passes: Passes, quarantine: Quarantine, lessons: JobLessons, distiller: Distiller, now_ms: Callable[[], int]) -> None:
-        self._database, self._passes, self._quarantine, self._lessons, self._distiller = database, passes, quarantine, lessons, distiller
+    def __init__(
+        self,
+        database: Database,
+        passes: Passes,
+        quarantine: Quarantine,
+        lessons: JobLessons,
+        distiller: Distiller,
+        now_ms: Callable[[], int],
+    ) -> None:
+        self._database, self._passes, self._quarantine, self._lessons, self._distiller = (
+            database,
+            passes,
+            quarantine,
+            lessons,
+            distiller,
+        )
         self._now_ms = now_ms
         self.upkeep = Background("the history of jobs could not be kept up", self._keep_up)
         self.reverts = Background("reverted steps could not be counted", lessons.credit_reverts)
@@ -77,7 +91,9 @@ class History:
         """Return the result of a check that need not run."""
         return await self._passes.find(origin, action, profile)
 
-    async def checked(self, origin: Origin, action: RunCommand, profile: Profile | None, platform: str, ended: Ended) -> Ended:
+    async def checked(
+        self, origin: Origin, action: RunCommand, profile: Profile | None, platform: str, ended: Ended
+    ) -> Ended:
         """Learn from the end of a command; a failure comes back with its tests and its signature."""
         if ended.outcome == "ok":
             await self._passes.keep(origin, action, profile, platform, ended)
@@ -87,9 +103,11 @@ class History:
         is_quarantined = self._quarantine.covers(origin, found.tests)
         if not action.expects_failure and not is_quarantined:
             await self._lessons.count_failure(origin, action.step, found)
-        return msgspec.structs.replace(ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined)
+        return msgspec.structs.replace(
+            ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined
+        )
 
-    async def record(self, origin: Origin, record: Record, *, brief: str = "", line: str = "", output: str = "") -> None:
+    async def record(self, origin: Origin, record: Record, *, brief: str = "", tip: str = "", output: str = "") -> None:
         """Store a finished or flaky step, credit its lessons, and have it distilled if it met trouble.
 
         Args:
@@ -97,18 +115,27 @@ class History:
             record: The step.
             brief: Its prompt.
             output: The output of its last failure.
-            line: The commit that the distiller reads if the step has none.
+            tip: The commit that the distiller reads if the step has none.
         """
         await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
         if record.outcome == "flaky":
             await self._quarantine.review(origin)
             return
         await self._lessons.credit_step(origin, record)
-        had_trouble = record.outcome == "blocked" or (record.outcome == "merged" and (record.attempts > 1 or record.notes))
+        had_trouble = record.outcome == "blocked" or (
+            record.outcome == "merged" and (record.attempts > 1 or record.notes)
+        )
         if had_trouble and record.step and record.choice.agent:
             end = f"{record.step}: {record.outcome} in attempt {record.attempts}"
-            sections = [("Step", end), ("Its brief", brief), ("Files that it changed", "\n".join(record.changed)), ("Its last failure", output)]
-            await self._distiller.add(origin, record.step, record.commit or line, [*sections, *(("Trouble", note) for note in record.notes)])
+            sections = [
+                ("Step", end),
+                ("Its brief", brief),
+                ("Files that it changed", "\n".join(record.changed)),
+                ("Its last failure", output),
+            ]
+            await self._distiller.add(
+                origin, record.step, record.commit or tip, [*sections, *(("Trouble", note) for note in record.notes)]
+            )
             self.distillation.ask()
 
     async def end(self, origin: Origin, state: str, reason: str = "", commit: str = "") -> None:
@@ -121,7 +148,9 @@ class History:
             rows = self._database.read(partial(store.rows_of_job, job=origin.job))
             if any(agent for *_, agent in rows):  # A job of commands alone never spends money.
                 steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
-                title = "The person's reason for discarding its work" if state == "discarded" else "Reason why it failed"
+                title = (
+                    "The person's reason for discarding its work" if state == "discarded" else "Reason why it failed"
+                )
                 await self._distiller.add(origin, "", commit, [(title, reason), ("Steps", steps)])
         self.distillation.ask()
 
@@ -129,13 +158,21 @@ class History:
 
     def lessons_of(self, job: str) -> dict[str, list[str]]:
         """List the ids of the lessons that each step of a job got."""
-        return {step: store.short_ids(keys) for step, keys in self._database.read(partial(store.lessons_by_step, job=job)).items()}
+        return {
+            step: store.short_ids(keys)
+            for step, keys in self._database.read(partial(store.lessons_by_step, job=job)).items()
+        }
 
     def estimate(self, origin: Origin, steps: Sequence[Remaining], parallel: int) -> Estimate | None:
         """Estimate the time and cost of unfinished steps; None while too little is known."""
 
         def samples_of(kind: str) -> list[Sample]:
-            return [Sample(*row) for row in self._database.read(partial(store.samples, repository=origin.repository, kind=kind, count=SAMPLES_MAX))]
+            return [
+                Sample(*row)
+                for row in self._database.read(
+                    partial(store.samples, repository=origin.repository, kind=kind, count=SAMPLES_MAX)
+                )
+            ]
 
         return estimate(steps, samples_of, parallel) if steps else None
 
@@ -147,7 +184,11 @@ class History:
     async def stats(self, repository: str | None, by: str, name_of: Callable[[str], str]) -> list[dict[str, object]]:
         """Summarize the rows of a repository, or all; ``name_of`` runs in a thread."""
         rows: list[store.Row] = []
-        while page := self._database.read(partial(store.rows_before, repository=repository, place=rows[-1].place if rows else sys.maxsize, count=PAGE_ROWS)):
+        while page := self._database.read(
+            partial(
+                store.rows_before, repository=repository, place=rows[-1].place if rows else sys.maxsize, count=PAGE_ROWS
+            )
+        ):
             rows += page
             await trio.lowlevel.checkpoint()
         return await trio.to_thread.run_sync(summarize, rows, by, name_of)

@@ -20,14 +20,14 @@ from hive.unit import FAILURE, LESSON, Finding
 from mesh.base.crypto import digest
 from mesh.base.db import Database
 from mesh.base.errors import Refused
+from node.base.git.command import Git, GitFailed
 from node.jobs.history import store
-from node.jobs.history.failures import Diagnosis
+from node.jobs.history.failed_tests import Diagnosis
 from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.history.reverts import is_reverted
 from node.jobs.state.actions import Record, RunAgent
 from node.learning.observe.languages import languages_of
 from node.learning.prompts.teacher import Teacher
-from node.tasks.git.command import Git, GitFailed
 
 FROZEN_MAX = 200
 """Lessons from which the steps of one job get theirs; the weakest further ones are left out."""
@@ -53,20 +53,28 @@ class LessonKeeper(Protocol):
 
 def source_id(*words: str | bytes) -> bytes:
     """Make the id by which the hive counts something once."""
-    return digest(*(word if isinstance(word, bytes) else word.encode(errors="replace") for word in words), size=16, person=b"hivemesh-job")
+    return digest(
+        *(word if isinstance(word, bytes) else word.encode(errors="replace") for word in words),
+        size=16,
+        person=b"hivemesh-job",
+    )
 
 
 class JobLessons:
     """Gives lessons to the steps of jobs, and tells the hive how these ended."""
 
-    def __init__(self, database: Database, curator: LessonKeeper, teacher: Teacher, git: Git, now_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, database: Database, curator: LessonKeeper, teacher: Teacher, git: Git, now_ms: Callable[[], int]
+    ) -> None:
         self._database, self._curator, self._teacher, self._git, self._now_ms = database, curator, teacher, git, now_ms
         self._heads: dict[str, bytes] = {}
 
     async def freeze(self, origin: Origin) -> None:
         """Fix the lessons that a job's steps can get; a second call changes nothing."""
         keys = await self._teacher.tellable(partial(_work, origin, None), FROZEN_MAX)
-        await self._database.write(partial(store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms()))
+        await self._database.write(
+            partial(store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms())
+        )
 
     async def add_to(self, origin: Origin, action: RunAgent, owns: Sequence[str] | None) -> RunAgent:
         """Quote lessons below the prompt that opens a conversation; all agents of a step get the same ones."""
@@ -78,7 +86,9 @@ class JobLessons:
             return action
         found = await self._teacher.curriculum(partial(_work, origin, owns), self._curator.view.me().node, chosen=keys)
         if own is None:
-            await self._database.write(partial(store.put_lessons, job=origin.job, step=action.step, keys=found.keys, now_ms=self._now_ms()))
+            await self._database.write(
+                partial(store.put_lessons, job=origin.job, step=action.step, keys=found.keys, now_ms=self._now_ms())
+            )
         return msgspec.structs.replace(action, prompt=(*action.prompt, f"\n\n{found.text}")) if found.text else action
 
     def _keys(self, job: str, step: str) -> list[bytes] | None:
@@ -88,11 +98,24 @@ class JobLessons:
         """Count the causes of a failed check, each once in a job; from the second job on it is a known failure."""
         now_ms = self._now_ms()
         findings = [
-            Finding(source_id(origin.job, cause.pattern), FAILURE, origin.project, now_ms, "Bash", cause.pattern, cause.text, session=f"{origin.job}/{step}")
+            Finding(
+                source_id(origin.job, cause.pattern),
+                FAILURE,
+                origin.project,
+                now_ms,
+                "Bash",
+                cause.pattern,
+                cause.text,
+                session=f"{origin.job}/{step}",
+            )
             for cause in diagnosis.causes
         ]
         keys = [piece.topic.key for finding in findings if (piece := finding_untrusted(finding, now_ms))] or [b""]
-        await self._database.write(partial(store.put_failures, job=origin.job, step=step, keys=keys, signature=diagnosis.signature, now_ms=now_ms))
+        await self._database.write(
+            partial(
+                store.put_failures, job=origin.job, step=step, keys=keys, signature=diagnosis.signature, now_ms=now_ms
+            )
+        )
         await self._curator.count(findings)
 
     async def credit_step(self, origin: Origin, record: Record) -> None:
@@ -103,12 +126,18 @@ class JobLessons:
         keys = self._of_category(self._keys(origin.job, record.step) or (), LESSON)
         await self._credit(keys, f"{origin.job}/{record.step} {is_merged}", good=is_merged)
         if keys and is_merged and record.commit and record.changed:
-            await self._database.write(partial(store.put_merge, origin=origin, step=record.step, merge=record.commit, now_ms=self._now_ms()))
+            await self._database.write(
+                partial(store.put_merge, origin=origin, step=record.step, merge=record.commit, now_ms=self._now_ms())
+            )
 
     async def credit_clean_job(self, job: str) -> None:
         """Count a clean run for each known failure that a finished job was told of and did not meet."""
         told = {key for keys in self._database.read(partial(store.lessons_by_step, job=job)).values() for key in keys}
-        await self._credit(self._of_category(told - self._database.read(partial(store.failures, job=job)), FAILURE), f"{job} clean", good=True)
+        await self._credit(
+            self._of_category(told - self._database.read(partial(store.failures, job=job)), FAILURE),
+            f"{job} clean",
+            good=True,
+        )
 
     async def credit_reverts(self) -> None:
         """Count reverted steps against their lessons; a repository is examined only if its HEAD has moved."""
@@ -119,11 +148,15 @@ class JobLessons:
                 if folder not in heads:
                     heads[folder] = b""
                     heads[folder] = await self._git.run(["rev-parse", "HEAD"], cwd=Path(folder))
-                is_undone = heads[folder] != self._heads.get(folder, b"") and await is_reverted(self._git, Path(folder), commit, at_ms + REVERT_MS)
+                is_undone = heads[folder] != self._heads.get(folder, b"") and await is_reverted(
+                    self._git, Path(folder), commit, at_ms + REVERT_MS
+                )
             except (GitFailed, Refused, OSError):
                 is_undone = False
             if is_undone:
-                await self._credit(self._of_category(self._keys(job, step) or (), LESSON), f"{job}/{step} reverted", good=False)
+                await self._credit(
+                    self._of_category(self._keys(job, step) or (), LESSON), f"{job}/{step} reverted", good=False
+                )
             if is_undone or is_over:
                 await self._database.write(partial(store.delete_merges, job=job, step=step))
         self._heads = heads

@@ -1,6 +1,7 @@
 """Quarantine of flaky tests: proposed after three times in 14 days, and in force only after a person's yes.
 
-It never turns a red check green, since a runner that stops at a failure has not run the rest. It gives the check more runs.
+It never turns a red check green, since a runner that stops at a failure has not run the rest. It gives the check more
+runs.
 """
 
 from __future__ import annotations
@@ -26,8 +27,10 @@ Propose = Callable[[str, str, str, str, Callable[[bool], Awaitable[str]]], Await
 
 _TEXT = (
     f"It failed and then passed on the same files {FLAKY_TIMES} times within {FLAKY_DAYS} days.\n"
-    f"If you allow this, then for {QUARANTINE_DAYS} days a check in which only quarantined tests fail runs up to {QUARANTINE_RUNS} times, "
-    "instead of twice, before it counts against a step. The test still has to pass, and nothing in the repository changes."
+    f"If you allow this, then for {QUARANTINE_DAYS} days a check in which only quarantined tests fail runs up to "
+    f"{QUARANTINE_RUNS} times, "
+    "instead of twice, before it counts against a step. The test still has to pass, and nothing in the repository "
+    "changes."
 )
 
 
@@ -49,7 +52,9 @@ class Quarantine:
 
         def mark(connection: Connection) -> None:
             known = _current(connection, origin.repository, now_ms)
-            for test, count in Counter(store.flaky_tests(connection, origin.repository, now_ms - FLAKY_DAYS * DAY_MS)).items():
+            for test, count in Counter(
+                store.flaky_tests(connection, origin.repository, now_ms - FLAKY_DAYS * DAY_MS)
+            ).items():
                 if count >= FLAKY_TIMES and test not in known:
                     store.put_test(connection, origin.repository, test, origin.project, "proposed", now_ms)
 
@@ -59,15 +64,27 @@ class Quarantine:
     async def open_proposals(self) -> None:
         """Put the stored proposals into the inbox."""
         since_ms = self._now_ms() - QUARANTINE_DAYS * DAY_MS
-        for repository, test, project in self._database.read(partial(store.proposed_tests, since_ms=since_ms, count=PROPOSED_MAX)):
+        for repository, test, project in self._database.read(
+            partial(store.proposed_tests, since_ms=since_ms, count=PROPOSED_MAX)
+        ):
             if len(self._open) < PROPOSED_MAX and (repository, test) not in self._open:
                 settle = partial(self._settle, repository, test, project)
                 self._open.add((repository, test))
-                await self._propose(f"quarantine {repository} {test}", f"quarantine the flaky test {test}", f"{test}\n{_TEXT}", project, settle)
+                await self._propose(
+                    f"quarantine {repository} {test}",
+                    f"quarantine the flaky test {test}",
+                    f"{test}\n{_TEXT}",
+                    project,
+                    settle,
+                )
 
     async def _settle(self, repository: str, test: str, project: str, is_allowed: bool) -> str:
         state = "quarantined" if is_allowed else "denied"
-        await self._database.write(partial(store.put_test, repository=repository, test=test, project=project, state=state, now_ms=self._now_ms()))
+        await self._database.write(
+            partial(
+                store.put_test, repository=repository, test=test, project=project, state=state, now_ms=self._now_ms()
+            )
+        )
         self._open.discard((repository, test))
         await self.open_proposals()
         return f"{test} is {'in quarantine' if is_allowed else 'not proposed again'} for {QUARANTINE_DAYS} days"

@@ -34,11 +34,15 @@ def summarize(rows: Iterable[Row], by: str, name_of: Callable[[str], str]) -> li
     for key in sorted(classes.keys() | flaky_classes.keys(), key=lambda key: (_ORDER.get(key[0], len(_ORDER)), key)):
         members, flakes = classes.get(key, []), flaky_classes.get(key, [])
         names = Counter(test for row in flakes for test in row.tests.splitlines())
-        found.append({
-            "class": key[0] or "job", **_numbers(members), "flaky": len(flakes),
-            "flaky_tests": [{"test": test, "count": count} for test, count in names.most_common(FLAKY_NAMED_MAX)],
-            "by": _parts(members, by, name_of),
-        })  # fmt: skip
+        found.append(
+            {
+                "class": key[0] or "job",
+                **_numbers(members),
+                "flaky": len(flakes),
+                "flaky_tests": [{"test": test, "count": count} for test, count in names.most_common(FLAKY_NAMED_MAX)],
+                "by": _parts(members, by, name_of),
+            }
+        )
     return found
 
 
@@ -51,7 +55,11 @@ def _grouped(rows: Iterable[Row], key: Callable[[Row], tuple[str, ...]]) -> dict
 
 def _parts(rows: Sequence[Row], by: str, name_of: Callable[[str], str]) -> list[dict[str, object]]:
     def head(key: tuple[str, ...]) -> dict[str, object]:
-        return {"node": key[0] or None, "name": name_of(key[0]) if key[0] else None} if by == "machine" else {"agent": key[0] or None, "model": key[1] or None}
+        return (
+            {"node": key[0] or None, "name": name_of(key[0]) if key[0] else None}
+            if by == "machine"
+            else {"agent": key[0] or None, "model": key[1] or None}
+        )
 
     groups = _grouped(rows, lambda row: (row.node,) if by == "machine" else (row.agent, row.model))
     return [head(key) | _numbers(groups[key]) for key in sorted(groups, key=lambda key: (-len(groups[key]), key))]

@@ -48,15 +48,33 @@ class Row(NamedTuple):
 def add_row(connection: Connection, origin: Origin, record: Record, now_ms: int) -> None:
     """Store a step, unless its id is there, and delete what is too old."""
     job, step, choice = origin.job, record.step, record.choice
-    signature = connection.execute("SELECT signature FROM step_failure WHERE job = ? AND step = ? ORDER BY at_ms DESC LIMIT 1", (job, step)).get
+    signature = connection.execute(
+        "SELECT signature FROM step_failure WHERE job = ? AND step = ? ORDER BY at_ms DESC LIMIT 1", (job, step)
+    ).get
     connection.execute(
         "INSERT OR IGNORE INTO step_history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (
-            record.id, job, step, origin.repository, now_ms, record.outcome, record.kind, record.attempts, record.node, record.platform,
-            choice.agent, choice.model, choice.effort, float(record.took_s), record.tokens, record.cost_usd,
-            signature or "", "\n".join(record.tests[:TESTS_MAX]), " ".join(short_ids(lessons(connection, job, step) or ())),
+            record.id,
+            job,
+            step,
+            origin.repository,
+            now_ms,
+            record.outcome,
+            record.kind,
+            record.attempts,
+            record.node,
+            record.platform,
+            choice.agent,
+            choice.model,
+            choice.effort,
+            float(record.took_s),
+            record.tokens,
+            record.cost_usd,
+            signature or "",
+            "\n".join(record.tests[:TESTS_MAX]),
+            " ".join(short_ids(lessons(connection, job, step) or ())),
         ),
-    )  # fmt: skip
+    )
     connection.execute("DELETE FROM step_history WHERE at_ms < ?", (now_ms - KEPT_MS,))
     connection.execute("DELETE FROM step_history WHERE rowid <= (SELECT max(rowid) FROM step_history) - ?", (ROWS_MAX,))
 
@@ -64,7 +82,8 @@ def add_row(connection: Connection, origin: Origin, record: Record, now_ms: int)
 def rows_before(connection: Connection, repository: str | None, place: int, count: int) -> list[Row]:
     """Read a page of rows, the newest first: those of a repository, or all."""
     query = (
-        "SELECT rowid, job, step, outcome, kind, attempts, node, agent, model, took_s, tokens, cost_usd, tests FROM step_history"
+        "SELECT rowid, job, step, outcome, kind, attempts, node, agent, model, took_s, tokens, cost_usd, "
+        "tests FROM step_history"
         " WHERE rowid < ?1 AND (?2 IS NULL OR +repository = ?2) ORDER BY rowid DESC LIMIT ?3"
     )
     found: Any = connection.execute(query, (place, repository, count))
@@ -73,18 +92,26 @@ def rows_before(connection: Connection, repository: str | None, place: int, coun
 
 def rows_of_job(connection: Connection, job: str) -> list[tuple[Any, ...]]:
     """Read step, outcome, attempts and agent of a job's rows, the oldest first."""
-    return connection.execute("SELECT step, outcome, attempts, agent FROM step_history WHERE job = ? ORDER BY rowid", (job,)).fetchall()
+    return connection.execute(
+        "SELECT step, outcome, attempts, agent FROM step_history WHERE job = ? ORDER BY rowid", (job,)
+    ).fetchall()
 
 
 def samples(connection: Connection, repository: str, kind: str, count: int) -> list[tuple[Any, ...]]:
     """Read platform, seconds and cost of the latest merged steps of a class."""
-    query = "SELECT platform, took_s, cost_usd FROM step_history WHERE repository = ? AND outcome = 'merged' AND kind = ? ORDER BY at_ms DESC LIMIT ?"
+    query = (
+        "SELECT platform, took_s, cost_usd FROM step_history WHERE repository = ? AND outcome = 'merged' AND kind = ? "
+        "ORDER BY at_ms DESC LIMIT ?"
+    )
     return connection.execute(query, (repository, kind, count)).fetchall()
 
 
 def flaky_tests(connection: Connection, repository: str, since_ms: int) -> list[str]:
     """List each test that was flaky since a time, once for each time."""
-    found: Any = connection.execute("SELECT tests FROM step_history WHERE repository = ? AND outcome = 'flaky' AND at_ms >= ?", (repository, since_ms))
+    found: Any = connection.execute(
+        "SELECT tests FROM step_history WHERE repository = ? AND outcome = 'flaky' AND at_ms >= ?",
+        (repository, since_ms),
+    )
     return [test for (names,) in found for test in names.splitlines()]
 
 
@@ -117,9 +144,14 @@ def lessons_by_step(connection: Connection, job: str) -> dict[str, list[bytes]]:
     return {step: _keys(joined) for step, joined in found}
 
 
-def put_failures(connection: Connection, job: str, step: str, keys: Iterable[bytes], signature: str, now_ms: int) -> None:
+def put_failures(
+    connection: Connection, job: str, step: str, keys: Iterable[bytes], signature: str, now_ms: int
+) -> None:
     """Store the causes of a failed check."""
-    connection.executemany("INSERT OR REPLACE INTO step_failure VALUES (?, ?, ?, ?, ?)", [(job, step, key, signature, now_ms) for key in keys])
+    connection.executemany(
+        "INSERT OR REPLACE INTO step_failure VALUES (?, ?, ?, ?, ?)",
+        [(job, step, key, signature, now_ms) for key in keys],
+    )
 
 
 def failures(connection: Connection, job: str) -> set[bytes]:
@@ -130,12 +162,16 @@ def failures(connection: Connection, job: str) -> set[bytes]:
 
 def put_merge(connection: Connection, origin: Origin, step: str, merge: str, now_ms: int) -> None:
     """Watch the commit of a step for a revert."""
-    connection.execute("INSERT OR IGNORE INTO step_merge VALUES (?, ?, ?, ?, ?)", (origin.job, step, origin.folder, merge, now_ms))
+    connection.execute(
+        "INSERT OR IGNORE INTO step_merge VALUES (?, ?, ?, ?, ?)", (origin.job, step, origin.folder, merge, now_ms)
+    )
 
 
 def merges(connection: Connection, count: int) -> list[tuple[Any, ...]]:
     """Read job, step, folder, commit and time of the latest watched commits."""
-    return connection.execute("SELECT job, step, folder, merge, at_ms FROM step_merge ORDER BY at_ms DESC LIMIT ?", (count,)).fetchall()
+    return connection.execute(
+        "SELECT job, step, folder, merge, at_ms FROM step_merge ORDER BY at_ms DESC LIMIT ?", (count,)
+    ).fetchall()
 
 
 def delete_merges(connection: Connection, job: str, step: str | None = None) -> None:
@@ -154,15 +190,28 @@ def delete_old_details(connection: Connection, now_ms: int) -> None:
 
 def put_pass(connection: Connection, key: bytes, platform: str, task: str, tail: str, now_ms: int) -> None:
     """Remember a passed check."""
-    connection.execute("INSERT OR REPLACE INTO passed_check VALUES (?, ?, ?, ?, ?)", (key, platform, now_ms, task, tail))
+    connection.execute(
+        "INSERT OR REPLACE INTO passed_check VALUES (?, ?, ?, ?, ?)", (key, platform, now_ms, task, tail)
+    )
     connection.execute("DELETE FROM passed_check WHERE at_ms < ?", (now_ms - PASS_KEPT_MS,))
-    connection.execute("DELETE FROM passed_check WHERE rowid <= (SELECT max(rowid) FROM passed_check) - ?", (PASSES_MAX,))
+    connection.execute(
+        "DELETE FROM passed_check WHERE rowid <= (SELECT max(rowid) FROM passed_check) - ?", (PASSES_MAX,)
+    )
 
 
 def find_pass(connection: Connection, key: bytes, platforms: Sequence[str], now_ms: int) -> tuple[str, str] | None:
     """Read task and output of a pass on one of some platforms or systems; none means any."""
-    found: Any = connection.execute("SELECT platform, task, tail FROM passed_check WHERE key = ? AND at_ms >= ?", (key, now_ms - PASS_KEPT_MS)).fetchall()
-    return next(((task, tail) for platform, task, tail in found if not platforms or platform in platforms or platform.partition("-")[0] in platforms), None)
+    found: Any = connection.execute(
+        "SELECT platform, task, tail FROM passed_check WHERE key = ? AND at_ms >= ?", (key, now_ms - PASS_KEPT_MS)
+    ).fetchall()
+    return next(
+        (
+            (task, tail)
+            for platform, task, tail in found
+            if not platforms or platform in platforms or platform.partition("-")[0] in platforms
+        ),
+        None,
+    )
 
 
 # Quarantine.
@@ -170,35 +219,45 @@ def find_pass(connection: Connection, key: bytes, platforms: Sequence[str], now_
 
 def put_test(connection: Connection, repository: str, test: str, project: str, state: str, now_ms: int) -> None:
     """Store that a flaky test is ``proposed``, ``quarantined`` or ``denied``."""
-    connection.execute("INSERT OR REPLACE INTO flaky_test VALUES (?, ?, ?, ?, ?)", (repository, test, project, state, now_ms))
+    connection.execute(
+        "INSERT OR REPLACE INTO flaky_test VALUES (?, ?, ?, ?, ?)", (repository, test, project, state, now_ms)
+    )
 
 
 def tests(connection: Connection, repository: str, since_ms: int) -> dict[str, str]:
     """Read the states of a repository's flaky tests that were set since a time."""
-    found: Any = connection.execute("SELECT test, state FROM flaky_test WHERE repository = ? AND at_ms >= ?", (repository, since_ms))
+    found: Any = connection.execute(
+        "SELECT test, state FROM flaky_test WHERE repository = ? AND at_ms >= ?", (repository, since_ms)
+    )
     return dict(found)
 
 
 def proposed_tests(connection: Connection, since_ms: int, count: int) -> list[tuple[Any, ...]]:
     """Read repository, test and project of the latest open proposals."""
-    query = "SELECT repository, test, project FROM flaky_test WHERE state = 'proposed' AND at_ms >= ? ORDER BY at_ms DESC LIMIT ?"
+    query = (
+        "SELECT repository, test, project FROM flaky_test WHERE state = 'proposed' AND at_ms >= ? ORDER BY at_ms DESC "
+        "LIMIT ?"
+    )
     return connection.execute(query, (since_ms, count)).fetchall()
 
 
-# Dossiers that wait for the distiller.
+# Failure summaries that wait for the distiller.
 
 
-def put_dossier(connection: Connection, id_: str, body: bytes, now_ms: int, daily_max: int) -> None:
-    """Queue a dossier, unless its id is known or the last 24 hours have brought enough."""
+def put_summary(connection: Connection, id_: str, body: bytes, now_ms: int, daily_max: int) -> None:
+    """Queue a failure summary, unless its id is known or the last 24 hours have brought enough."""
     if connection.execute("SELECT count(*) FROM dossier WHERE at_ms > ?", (now_ms - DAY_MS,)).get < daily_max:
         connection.execute("INSERT OR IGNORE INTO dossier VALUES (?, ?, ?)", (id_, now_ms, body))
 
 
-def next_dossier(connection: Connection, after: int) -> tuple[Any, ...] | None:
-    """Read place, id, time and body of the next dossier that waits behind a place."""
-    return connection.execute("SELECT rowid, id, at_ms, body FROM dossier WHERE body IS NOT NULL AND rowid > ? ORDER BY rowid LIMIT 1", (after,)).fetchone()
+def next_summary(connection: Connection, after: int) -> tuple[Any, ...] | None:
+    """Read place, id, time and body of the next failure summary that waits behind a place."""
+    return connection.execute(
+        "SELECT rowid, id, at_ms, body FROM dossier WHERE body IS NOT NULL AND rowid > ? ORDER BY rowid LIMIT 1",
+        (after,),
+    ).fetchone()
 
 
-def close_dossier(connection: Connection, id_: str) -> None:
-    """Delete a dossier's text; its id stays and counts."""
+def close_summary(connection: Connection, id_: str) -> None:
+    """Delete a failure summary's text; its id stays and counts."""
     connection.execute("UPDATE dossier SET body = NULL WHERE id = ?", (id_,))

@@ -21,7 +21,19 @@ from node.jobs.state.lead import Gate
 from node.jobs.steps import graph
 
 DOCUMENT_BYTES_MAX: Final = 64 * 1024
-_PERSONS_FIELDS: Final = ("cwd", "on", "where", "role", "agent", "model", "effort", "budget_usd", "max_retries", "timeout_s", "verify")
+_PERSONS_FIELDS: Final = (
+    "cwd",
+    "on",
+    "where",
+    "role",
+    "agent",
+    "model",
+    "effort",
+    "budget_usd",
+    "max_retries",
+    "timeout_s",
+    "verify",
+)
 _KEEP: Final = "This task is a command of the user. Keep it as it is, or drop it."
 _REQUIREMENT: Final = re.compile(r"^[-*# \t]{0,12}(R\d{1,3})\*{0,2}[:.)]\*{0,2}[ \t]+(\S.*)$", re.M)
 
@@ -64,7 +76,9 @@ def with_statements(plan: Plan, addition: Plan) -> Plan:
 
 
 def plan_at(job: Job, gate: Gate) -> Plan:
-    """Return the addition that a yes at a gate adopts, without the steps that a person has cancelled meanwhile and those after them."""
+    """Return the addition that a yes at a gate adopts, without the steps that a person has cancelled meanwhile and
+    those after them.
+    """
     if gate.kind not in ("plan", "part"):
         return gate.plan
     steps = {name: one for name in gate.steps if (one := job.steps.get(name)) and not one.is_approved}
@@ -109,7 +123,9 @@ def requirements_of(spec: str) -> tuple[Requirement, ...]:
     return tuple(Requirement(name, text) for name, text in found.items())
 
 
-def read_addition(job: Job, data: bytes, *, part: Part | None = None, previous: Plan | None = None, is_change: bool = False) -> Plan:
+def read_addition(
+    job: Job, data: bytes, *, part: Part | None = None, previous: Plan | None = None, is_change: bool = False
+) -> Plan:
     """Read an agent's plan of a round or a part, or the lead's change.
 
     Raises:
@@ -123,16 +139,31 @@ def read_addition(job: Job, data: bytes, *, part: Part | None = None, previous: 
     stated = {one.id: one.text for one in job.plan.requirements}
     covered = {name for one in members(plan) for name in one.covers}
     if part is not None:
-        problems += [f"no task covers {quoted(name)}, which this part must cover" for name in part.covers if name not in covered]
-        outside = ((one.name, entry) for one in plan.steps for entry in one.owns or () if part.owns and not is_within(entry, part.owns))
+        problems += [
+            f"no task covers {quoted(name)}, which this part must cover" for name in part.covers if name not in covered
+        ]
+        outside = (
+            (one.name, entry)
+            for one in plan.steps
+            for entry in one.owns or ()
+            if part.owns and not is_within(entry, part.owns)
+        )
         problems += [f"{quoted(name)} owns {quoted(entry)}, which is outside this part" for name, entry in outside]
     if job.lead.spec and part is None and not is_change:
         agreed = requirements_of(job.lead.spec)
-        problems += [f"no task covers {one.id} of the specification" for one in agreed if stated.get(one.id) != one.text and one.id not in covered]
+        problems += [
+            f"no task covers {one.id} of the specification"
+            for one in agreed
+            if stated.get(one.id) != one.text and one.id not in covered
+        ]
         own = tuple(one for one in plan.requirements if one.id not in {other.id for other in agreed})
         plan = replace(plan, requirements=tuple(one for one in agreed if stated.get(one.id) != one.text) + own)
     else:
-        problems += [f"the job has another requirement {quoted(one.id)}; use a new id" for one in plan.requirements if stated.get(one.id, one.text) != one.text]
+        problems += [
+            f"the job has another requirement {quoted(one.id)}; use a new id"
+            for one in plan.requirements
+            if stated.get(one.id, one.text) != one.text
+        ]
     if problems:
         raise PlanError(problems)
     return _with_persons_fields(job, plan, previous or Plan())
@@ -146,15 +177,32 @@ def problems_of(job: Job, plan: Plan, *, is_change: bool = False, free: Iterable
     problems = [] if plan.steps or plan.parts else ["there is no task"]
     for one in members(plan):
         old = job.steps.get(one.name)
-        may_rewrite = is_change and old is not None and old.is_approved and not graph.is_landed(job, old) and old.state not in STEP_ENDED
+        may_rewrite = (
+            is_change
+            and old is not None
+            and old.is_approved
+            and not graph.is_landed(job, old)
+            and old.state not in STEP_ENDED
+        )
         if one.name.casefold() in taken and not may_rewrite:
             problems.append(f"the job has a task or part {quoted(one.name)} already; use a new id")
     for step in plan.steps:
-        problems += [f"{quoted(step.name)} needs the part {quoted(name)}; only a part can need a part" for name in step.after if name in parts]
+        problems += [
+            f"{quoted(step.name)} needs the part {quoted(name)}; only a part can need a part"
+            for name in step.after
+            if name in parts
+        ]
     if len(set(job.steps) - freed | {one.name for one in plan.steps}) > STEPS_MAX or len(parts) > PARTS_MAX:
-        problems.append(f"a job has at most {STEPS_MAX} tasks and {PARTS_MAX} parts, and it has {len(job.steps)} tasks already")
+        problems.append(
+            f"a job has at most {STEPS_MAX} tasks and {PARTS_MAX} parts, and it has {len(job.steps)} tasks already"
+        )
     stated = {one.id for one in (*job.plan.requirements, *plan.requirements)}
-    problems += [f"{quoted(one.name)} covers {quoted(name)}, but no requirement has that id" for one in plan.steps for name in one.covers if name not in stated]
+    problems += [
+        f"{quoted(one.name)} covers {quoted(name)}, but no requirement has that id"
+        for one in plan.steps
+        for name in one.covers
+        if name not in stated
+    ]
     return problems or _cycle(job, plan)
 
 
@@ -175,20 +223,37 @@ def _cycle(job: Job, plan: Plan) -> list[str]:
 def without_persons_fields(plan: Plan) -> Plan:
     """Return a plan as an agent may write it; :func:`read_addition` puts the person's fields back."""
     steps = (_inherit(replace(one, prompt=_KEEP) if one.run else one, StepPlan("")) for one in plan.steps)
-    return replace(plan, steps=tuple(replace(one, run="", owns=one.owns or ()) for one in steps), profile={}, budget_usd=None, parallel=None)
+    return replace(
+        plan,
+        steps=tuple(replace(one, run="", owns=one.owns or ()) for one in steps),
+        profile={},
+        budget_usd=None,
+        parallel=None,
+    )
 
 
 def _with_persons_fields(job: Job, plan: Plan, previous: Plan) -> Plan:
     """Hand on what a person gave the plan that was sent back, and the steps that this one rewrites or replaces."""
-    olds = {name: one.plan for name, one in job.steps.items() if one.state != "done"} | {one.name: one for one in previous.steps}
+    olds = {name: one.plan for name, one in job.steps.items() if one.state != "done"} | {
+        one.name: one for one in previous.steps
+    }
     steps = []
     for step in plan.steps:
         old = olds.get(step.name) or olds.get(step.replaces)
         is_command = old is not None and bool(old.run) and step.prompt.strip() == _KEEP
         steps.append(step if old is None else replace(old, after=step.after) if is_command else _inherit(step, old))
-    return replace(plan, goal="", steps=tuple(steps), profile=previous.profile, budget_usd=previous.budget_usd, parallel=previous.parallel)
+    return replace(
+        plan,
+        goal="",
+        steps=tuple(steps),
+        profile=previous.profile,
+        budget_usd=previous.budget_usd,
+        parallel=previous.parallel,
+    )
 
 
 def _inherit(step: StepPlan, old: StepPlan) -> StepPlan:
     protect = tuple(dict.fromkeys(old.protect + step.protect))
-    return replace(step, protect=protect, pair=old.pair or step.pair, **{key: getattr(old, key) for key in _PERSONS_FIELDS})
+    return replace(
+        step, protect=protect, pair=old.pair or step.pair, **{key: getattr(old, key) for key in _PERSONS_FIELDS}
+    )

@@ -1,4 +1,6 @@
-"""The lead's letter ``decisions.json``: its grammar, and the carrying out of what the lead may do or a person has allowed."""
+"""The lead's report ``decisions.json``: its grammar, and the carrying out of what the lead may do or a person has
+allowed.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +15,8 @@ from node.jobs.plan.errors import PlanError, Problem, quoted
 from node.jobs.plan.fields import Fields
 from node.jobs.plan.plan import Plan
 from node.jobs.state.job import STEP_ENDED, Job, Step
-from node.jobs.state.lead import Decision, Errand, Gate, Handled, Verb
-from node.jobs.steps import graph, ladder
+from node.jobs.state.lead import Decision, Gate, Handled, LeadTurn, Verb
+from node.jobs.steps import escalation, graph
 from node.jobs.steps.turn import Turn, brief, listed
 
 DECISIONS_MAX: Final = 20
@@ -37,7 +39,12 @@ def parse_decisions_untrusted(data: bytes) -> tuple[Decision, ...]:
     for fields in top.tables("decisions"):
         is_stated = fields.has("do")
         word = fields.word(_VERBS, "do")
-        one = Decision(word or "person", fields.text("step", chars_max=64), fields.text("text", chars_max=4000).strip(), brief(fields.text("why")))
+        one = Decision(
+            word or "person",
+            fields.text("step", chars_max=64),
+            fields.text("text", chars_max=4000).strip(),
+            brief(fields.text("why")),
+        )
         if not is_stated or (word and not (one.text if word == "ask" else one.step)):
             fields.report("do", "a decision needs 'do' and a 'step', or for 'ask' a 'text'")
         fields.close()
@@ -50,28 +57,39 @@ def parse_decisions_untrusted(data: bytes) -> tuple[Decision, ...]:
     return tuple(found)
 
 
-def on_letters(turn: Turn, errand: Errand, letters: Mapping[str, bytes]) -> None:
+def on_reports(turn: Turn, lead_turn: LeadTurn, reports: Mapping[str, bytes]) -> None:
     """Carry out what the lead may do, propose the rest, and hand the steps on which it did not decide to a person.
 
     Raises:
-        PlanError: A letter is refused; nothing has changed.
+        PlanError: A report is refused; nothing has changed.
     """
     job = turn.job
-    decisions = parse_decisions_untrusted(letters[prompts.DECISIONS]) if prompts.DECISIONS in letters else ()
-    plan = change.read_addition(job, letters[prompts.PLAN], is_change=True) if prompts.PLAN in letters else Plan()
+    decisions = parse_decisions_untrusted(reports[prompts.DECISIONS]) if prompts.DECISIONS in reports else ()
+    plan = change.read_addition(job, reports[prompts.PLAN], is_change=True) if prompts.PLAN in reports else Plan()
     if unknown := [one.step for one in decisions if one.step and one.step not in job.steps]:
         raise PlanError(f"the job has no step {quoted(name)}" for name in unknown)
     touched = {name for one in plan.steps for name in (one.name, one.replaces)} & set(job.steps)
     why = next((one.why for one in decisions if one.step in touched), "")
     # One decision for each step; a step that a person has taken meanwhile is no longer the lead's.
-    own = {one.step: one for one in decisions if one.step not in touched and _is_open(job, one, errand)}
+    own = {one.step: one for one in decisions if one.step not in touched and _is_open(job, one, lead_turn)}
     for one in (*own.values(), *([Decision("plan", why=why)] if plan.steps else [])):
-        held = tuple(name for name in (sorted(touched) if one.do == "plan" else [one.step]) if name in job.steps and job.steps[name].stage == "lead")
+        held = tuple(
+            name
+            for name in (sorted(touched) if one.do == "plan" else [one.step])
+            if name in job.steps and job.steps[name].stage == "lead"
+        )
         if reason := rights.why_only_proposes(job, one, plan):
-            _add_gate(turn, Gate("proposal", plan=plan if one.do == "plan" else Plan(), decisions=(one,), steps=held, text=reason))
+            _add_gate(
+                turn,
+                Gate("proposal", plan=plan if one.do == "plan" else Plan(), decisions=(one,), steps=held, text=reason),
+            )
         else:
             _carry_out(turn, one, plan, by_lead=True)
-    hand_over(turn, [name for name in errand.steps if name not in touched and name not in own], "The lead made no decision on it.")
+    hand_over(
+        turn,
+        [name for name in lead_turn.steps if name not in touched and name not in own],
+        "The lead made no decision on it.",
+    )
 
 
 def on_proposal(turn: Turn, gate: Gate, *, is_allowed: bool, words: str = "") -> None:
@@ -94,16 +112,20 @@ def hand_over(turn: Turn, names: Sequence[str], note: str = "") -> None:
     """Put those of the steps that still wait for the lead into the inbox."""
     for name in names:
         if (step := turn.job.steps.get(name)) is not None and step.stage == "lead":
-            ladder.ask_person(turn, step, note)
+            escalation.ask_person(turn, step, note)
 
 
-def _is_open(job: Job, decision: Decision, errand: Errand) -> bool:
+def _is_open(job: Job, decision: Decision, lead_turn: LeadTurn) -> bool:
     step = job.steps.get(decision.step)
     if step is None or decision.do == "ask":
         return True
     if decision.do == "cancel" and step.stage != "lead":
         return step.is_approved and step.state not in (*STEP_ENDED, "needs_human")
-    return step.stage == "lead" and decision.step in errand.steps and (decision.do != "override" or ladder.override_refusal(step) is None)
+    return (
+        step.stage == "lead"
+        and decision.step in lead_turn.steps
+        and (decision.do != "override" or escalation.override_refusal(step) is None)
+    )
 
 
 def _carry_out(turn: Turn, decision: Decision, plan: Plan, *, by_lead: bool) -> None:
@@ -120,20 +142,28 @@ def _carry_out(turn: Turn, decision: Decision, plan: Plan, *, by_lead: bool) -> 
     elif step is None or graph.is_landed(job, step):
         return
     elif decision.do == "cancel":
-        graph.cancel_step(turn, step, f"cancelled by the lead: {decision.why or decision.text}", is_replaced=_is_covered_otherwise(job, step))
+        graph.cancel_step(
+            turn,
+            step,
+            f"cancelled by the lead: {decision.why or decision.text}",
+            is_replaced=_is_covered_otherwise(job, step),
+        )
         what = f"cancelled {decision.step}"
     elif decision.do == "override":
-        ladder.override(turn, step)
+        escalation.override(turn, step)
         return
-    elif decision.do == "retry" and (not by_lead or ladder.lead_may_retry(step)):
-        ladder.retry(turn, step, decision.text, by_lead=by_lead)
+    elif decision.do == "retry" and (not by_lead or escalation.lead_may_retry(step)):
+        escalation.retry(turn, step, decision.text, by_lead=by_lead)
         what = f"retried {decision.step}"
     else:
         advice = "The lead may not retry it again, and advises" if decision.do == "retry" else "The lead says"
-        ladder.ask_person(turn, step, f"{advice}: {brief(decision.text or decision.why, 1000)}")
+        escalation.ask_person(turn, step, f"{advice}: {brief(decision.text or decision.why, 1000)}")
         return
     if by_lead:
-        job.lead.handled = [*job.lead.handled[-HANDLED_MAX + 1 :], Handled(turn.now, what, decision.why or brief(decision.text))]
+        job.lead.handled = [
+            *job.lead.handled[-HANDLED_MAX + 1 :],
+            Handled(turn.now, what, decision.why or brief(decision.text)),
+        ]
         turn.log("", f"the lead {what}")
 
 
@@ -153,5 +183,9 @@ def _add_gate(turn: Turn, gate: Gate) -> None:
 
 def _is_covered_otherwise(job: Job, step: Step) -> bool:
     """Tell whether the job can be whole without a step, because others cover all its requirements."""
-    others = [one.plan for one in job.steps.values() if one is not step and (one.state == "done" or one.state not in STEP_ENDED)]
+    others = [
+        one.plan
+        for one in job.steps.values()
+        if one is not step and (one.state == "done" or one.state not in STEP_ENDED)
+    ]
     return bool(step.plan.covers) and all(any(name in one.covers for one in others) for name in step.plan.covers)

@@ -11,14 +11,7 @@ from typing import Final, NamedTuple
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
-from node.jobs.lead.change import (
-    DOCUMENT_BYTES_MAX,
-    members,
-    plan_at,
-    profile_of,
-    with_statements,
-    with_steps,
-)
+from node.jobs.lead.change import DOCUMENT_BYTES_MAX, members, plan_at, profile_of, with_statements, with_steps
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
@@ -28,7 +21,12 @@ from node.jobs.steps.turn import brief, listed
 
 GRANTS_SHOWN: Final = 100
 _DOCUMENTS: Final = ("spec", "brainstorm")
-_VERBS: Final = {"retry": "Try {} again", "cancel": "Cancel {}", "override": "Merge {} as it is", "plan": "Change the plan"}
+_VERBS: Final = {
+    "retry": "Try {} again",
+    "cancel": "Cancel {}",
+    "override": "Merge {} as it is",
+    "plan": "Change the plan",
+}
 
 
 class Facts(NamedTuple):
@@ -40,7 +38,8 @@ class Facts(NamedTuple):
 
 
 def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
-    """Write a job's ``plan`` (a file that ``job edit``, ``job change`` and ``job run`` take), ``spec``, ``brainstorm`` or ``report``.
+    """Write a job's ``plan`` (a file that ``job edit``, ``job change`` and ``job run`` take), ``spec``, ``brainstorm``
+    or ``report``.
 
     Raises:
         Usage: The job has no such document.
@@ -50,7 +49,10 @@ def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
     if name in _DOCUMENTS:
         text = job.lead.spec if name == "spec" else job.lead.brainstorm
         if not text:
-            raise Usage(f"the job has no {name} document", hint="it has one later" if job.settings.design == "full" else "only a job with --design full has one")
+            raise Usage(
+                f"the job has no {name} document",
+                hint="it has one later" if job.settings.design == "full" else "only a job with --design full has one",
+            )
         return text + "\n"
     if name != "plan":
         raise Usage(f"there is no document {name!r}", hint="plan, spec, brainstorm or report")
@@ -72,7 +74,10 @@ def title_of(job: Job, gate: Gate) -> str:
     if gate.kind in ("question", "problem"):
         return _line(gate.text.partition("\n")[0] if gate.kind == "problem" else gate.text, 160)
     if gate.kind == "proposal":
-        return f"{warning}the lead proposes: {_line('; '.join(_VERBS[one.do].format(one.step) for one in gate.decisions), 120)}"
+        return (
+            f"{warning}the lead proposes: "
+            f"{_line('; '.join(_VERBS[one.do].format(one.step) for one in gate.decisions), 120)}"
+        )
     if gate.kind in _DOCUMENTS:
         return f"approve the {'specification' if gate.kind == 'spec' else 'approach'}: {goal}"
     size = f"{_count(len(plan.steps), 'step')}{', ' + _count(len(plan.parts), 'part') if plan.parts else ''}"
@@ -80,25 +85,53 @@ def title_of(job: Job, gate: Gate) -> str:
 
 
 def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 - immutable
-    """Write all that a person decides about at a gate; protected paths, commands, machines, network and cost come first."""
+    """Write all that a person decides about at a gate; protected paths, commands, machines, network and cost come
+    first.
+    """
     plan, show = plan_at(job, gate), f"hivemesh job show {job.id[:8]} --document"
     if gate.kind == "question":
-        return "\n".join(["The lead asks:", *_quote(gate.text), *_outside(job), "", "Your words go to the lead; `skip` lets it decide."])
+        return "\n".join(
+            [
+                "The lead asks:",
+                *_quote(gate.text),
+                *_outside(job),
+                "",
+                "Your words go to the lead; `skip` lets it decide.",
+            ]
+        )
     if gate.kind == "problem":
-        return "\n".join([*_quote(gate.text), "", "`retry` tries again, `cancel` gives it up.", "Other words go to the next try."])
+        return "\n".join(
+            [*_quote(gate.text), "", "`retry` tries again, `cancel` gives it up.", "Other words go to the next try."]
+        )
     if gate.kind in _DOCUMENTS:
         document = job.lead.spec if gate.kind == "spec" else job.lead.brainstorm
-        lines = ["A yes starts no step: the plan has a gate of its own.", *_outside(job), "", *_remarks(job, gate.kind), *_quote(document)]
+        lines = [
+            "A yes starts no step: the plan has a gate of its own.",
+            *_outside(job),
+            "",
+            *_remarks(job, gate.kind),
+            *_quote(document),
+        ]
         return _cut(lines, f"{show} {gate.kind}")
     lines = _first(job, plan, facts) if plan.steps or plan.parts else []
     if gate.kind == "proposal":
-        lines += [f"The lead only proposes this, because {_line(gate.text)}.", "", *(line for one in gate.decisions for line in _decision(job, one)), ""]
+        lines += [
+            f"The lead only proposes this, because {_line(gate.text)}.",
+            "",
+            *(line for one in gate.decisions for line in _decision(job, one)),
+            "",
+        ]
     else:
         lines += [*_list("Goal", [job.lead.request or job.text], 2000), *_statements(plan), *_remarks(job, "plan")]
     room = max(80, (DOCUMENT_BYTES_MAX // 2) // max(1, len(plan.steps) + len(plan.parts)))
     lines += [line for one in plan.steps for line in _step(one, room)]
     for part in plan.parts:
-        lines += [f"Part {part.name}, planned later", *_fields(owns=part.owns, after=part.after, covers=part.covers), *_quote(part.brief, room), ""]
+        lines += [
+            f"Part {part.name}, planned later",
+            *_fields(owns=part.owns, after=part.after, covers=part.covers),
+            *_quote(part.brief, room),
+            "",
+        ]
     return _cut(lines, f"{show} plan")
 
 
@@ -113,8 +146,14 @@ def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:
     opened = [f"{grant.path} ({grant.about}) by {grant.step}" for grant in grants[:GRANTS_SHOWN]]
     opened += [f"and {len(grants) - GRANTS_SHOWN} more"] * (len(grants) > GRANTS_SHOWN)
     commands = [profile.check, profile.test_one, profile.affected]
-    commands += [text for one in plan.steps for text in (one.run, *(check.text for check in one.verify if check.kind == "run"))]
-    wishes = [*job.settings.where, *(wish for one in plan.steps for wish in one.where), *(f"on {one.on}" for one in plan.steps if one.on != "any")]
+    commands += [
+        text for one in plan.steps for text in (one.run, *(check.text for check in one.verify if check.kind == "run"))
+    ]
+    wishes = [
+        *job.settings.where,
+        *(wish for one in plan.steps for wish in one.where),
+        *(f"on {one.on}" for one in plan.steps if one.on != "any"),
+    ]
     only = f" ({_line(listed(dict.fromkeys(wishes), 10))})" if wishes else ""
     budget_usd = job.budget_usd or plan.budget_usd
     limit = f"at most ${budget_usd:.2f}" if budget_usd else "no budget (--budget-usd sets one)"
@@ -131,7 +170,9 @@ def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:
 
 
 def _statements(plan: Plan) -> list[str]:
-    requirements = _list("Requirements", [f"{one.id}: {one.text}" for one in plan.requirements]) if plan.requirements else []
+    requirements = (
+        _list("Requirements", [f"{one.id}: {one.text}" for one in plan.requirements]) if plan.requirements else []
+    )
     return [*_list("Decided for you", plan.decided), *_list("Out of scope", plan.out_of_scope), *requirements]
 
 
@@ -140,7 +181,13 @@ def _step(step: StepPlan, room: int) -> list[str]:
     owns = ("all that is not protected",) if step.owns is None else step.owns or ("nothing; it reports",)
     head = f"Step {step.name}{f' ({marks})' if marks else ''}{f': {_line(step.title)}' if step.title else ''}"
     done = [f"  done when: {_line(one, room)}" for one in step.done_when[: room // 80]]
-    return [head, *_fields(owns=owns, after=step.after, covers=step.covers), *done, *_quote(step.prompt or step.run, room), ""]
+    return [
+        head,
+        *_fields(owns=owns, after=step.after, covers=step.covers),
+        *done,
+        *_quote(step.prompt or step.run, room),
+        "",
+    ]
 
 
 def _decision(job: Job, decision: Decision) -> list[str]:
@@ -157,27 +204,42 @@ def _remarks(job: Job, kind: str) -> list[str]:
 
 def _outside(job: Job) -> list[str]:
     outside = job.lead.outside
-    return [f"Untrusted text read: {_line(outside.source)} at {datetime.fromtimestamp(outside.at, UTC):%H:%M} UTC"] if outside else []
+    return (
+        [f"Untrusted text read: {_line(outside.source)} at {datetime.fromtimestamp(outside.at, UTC):%H:%M} UTC"]
+        if outside
+        else []
+    )
 
 
 def _report(job: Job) -> list[str]:
     steps, lead = job.steps.values(), job.lead
     merged = sum(one.state == "done" for one in steps)
     cost = f", ${job.cost_usd:.2f}" if job.cost_usd is not None else ""
-    lines = [f"Job {job.id[:8]}: {_line(job.text, 2000)}", f"{job.state}{f': {_line(job.reason)}' if job.reason else ''}"]
-    lines += [f"{merged} of {_count(sum(not one.is_replaced for one in steps), 'step')} done, {job.tokens} tokens{cost}", *_outside(job), ""]
+    lines = [
+        f"Job {job.id[:8]}: {_line(job.text, 2000)}",
+        f"{job.state}{f': {_line(job.reason)}' if job.reason else ''}",
+    ]
+    lines += [
+        f"{merged} of {_count(sum(not one.is_replaced for one in steps), 'step')} done, {job.tokens} tokens{cost}",
+        *_outside(job),
+        "",
+    ]
     if lead.request:
         lines += _list(f"Round {job.round}", [lead.request], 2000)
     if job.is_planned:
         lines += [*_list("Decided for you", job.plan.decided), *_list("Out of scope", job.plan.out_of_scope)]
     if job.plan.requirements:
-        lines += _list("Requirements", [f"{one.id} ({_coverage(job, one.id)}): {one.text}" for one in job.plan.requirements])
+        lines += _list(
+            "Requirements", [f"{one.id} ({_coverage(job, one.id)}): {one.text}" for one in job.plan.requirements]
+        )
     room = DOCUMENT_BYTES_MAX // 2 // max(1, len(steps))
     lines += [line for one in steps for line in _outcome(one, room)]
     if job.plan.parts:
         lines += _list("Parts without a plan", [one.name for one in job.plan.parts])
     if lead.handled:
-        lines += _list("Handled by the lead", [f"{one.what}: {one.why}" if one.why else one.what for one in lead.handled])
+        lines += _list(
+            "Handled by the lead", [f"{one.what}: {one.why}" if one.why else one.what for one in lead.handled]
+        )
     return lines + (["The lead's last words:", *_quote(lead.reply)] if lead.reply else [])
 
 
@@ -188,9 +250,16 @@ def _coverage(job: Job, requirement: str) -> str:
 
 def _outcome(step: Step, room: int) -> list[str]:
     title = f": {_line(step.plan.title)}" if step.plan.title else ""
-    how = (step.state, step.attempt > 1 and f"attempt {step.attempt}", step.choice.agent, step.name and f"on {_line(step.name)}")
+    how = (
+        step.state,
+        step.attempt > 1 and f"attempt {step.attempt}",
+        step.choice.agent,
+        step.name and f"on {_line(step.name)}",
+    )
     flaky = dict.fromkeys(_line(one.text, 100) for one in step.results if one.is_flaky)
-    findings = [f"  {one.weight}, about the {one.about}: {_line(f'{one.file} {one.text}')}" for one in step.findings[:10]]
+    findings = [
+        f"  {one.weight}, about the {one.about}: {_line(f'{one.file} {one.text}')}" for one in step.findings[:10]
+    ]
     return [
         f"Step {step.plan.name} ({', '.join(one for one in how if one)}){title}",
         *([f"  {_line(step.reason)}"] if step.reason else []),
@@ -226,5 +295,7 @@ def _count(number: int, noun: str) -> str:
 def _cut(lines: Sequence[str], command: str) -> str:
     data = "\n".join(lines).rstrip().encode()
     if len(data) >= DOCUMENT_BYTES_MAX:
-        data = data[: DOCUMENT_BYTES_MAX - 200].rpartition(b"\n")[0] + f"\n\nThis is not all. The rest: {command}".encode()
+        data = (
+            data[: DOCUMENT_BYTES_MAX - 200].rpartition(b"\n")[0] + f"\n\nThis is not all. The rest: {command}".encode()
+        )
     return data.decode() + "\n"

@@ -15,7 +15,7 @@ from node.jobs.lead import change, documents, rights, versions
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import Ask
 from node.jobs.state.job import Job
-from node.jobs.state.lead import Errand, Gate
+from node.jobs.state.lead import Gate, LeadTurn
 from node.jobs.steps import documents as documents_step
 from node.jobs.steps import graph
 from node.jobs.steps.turn import Turn, listed
@@ -43,8 +43,20 @@ def show(turn: Turn, gate: Gate) -> None:
         versions.keep(job, gate)
     gate.action = turn.new_id("", "gate")
     kind = gate.kind if gate.kind in ("proposal", "question", "problem") else "gate"
-    options = _OPTIONS.get(gate.kind) or ("approve", "changes", *(verb for verb in ("back", "rethink") if may_go_back(job, gate, verb)), "reject")
-    ask = Ask(id=gate.action, kind=kind, step="", title=documents.title_of(job, gate), text=documents.text_of(job, gate), options=options)
+    options = _OPTIONS.get(gate.kind) or (
+        "approve",
+        "changes",
+        *(verb for verb in ("back", "rethink") if may_go_back(job, gate, verb)),
+        "reject",
+    )
+    ask = Ask(
+        id=gate.action,
+        kind=kind,
+        step="",
+        title=documents.title_of(job, gate),
+        text=documents.text_of(job, gate),
+        options=options,
+    )
     turn.emit(ask, is_lead=True)
 
 
@@ -83,7 +95,7 @@ def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
     close(turn, gate)
     turn.log("", f"{_named(gate)}: {how}")
     if gate.kind in ("brainstorm", "spec"):
-        job.lead.errands.append(Errand("spec" if gate.kind == "brainstorm" else "plan"))
+        job.lead.errands.append(LeadTurn("spec" if gate.kind == "brainstorm" else "plan"))
         return
     job.plan = change.with_statements(job.plan, plan)
     job.profile = change.profile_of(job, plan)
@@ -95,14 +107,21 @@ def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
         documents_step.add(turn, min((one.stage for one in plan.steps), default=1))
     else:
         others = (one for one in job.plan.parts if one.name != gate.name)
-        heirs = (replace(one, after=tuple(name for old in one.after for name in (names if old == gate.name else (old,)))) for one in others)
+        heirs = (
+            replace(one, after=tuple(name for old in one.after for name in (names if old == gate.name else (old,))))
+            for one in others
+        )
         job.plan = replace(job.plan, parts=tuple(heirs))
 
 
 def reject(turn: Turn, gate: Gate, words: str = "") -> None:
     """Give up what a gate stands before: its part, its round, or the whole job."""
     job = turn.job
-    reason = f"{_named(gate)} was rejected" if gate.kind != "problem" else f"planning{f' the part {gate.name}' if gate.name else ''} was given up"
+    reason = (
+        f"{_named(gate)} was rejected"
+        if gate.kind != "problem"
+        else f"planning{f' the part {gate.name}' if gate.name else ''} was given up"
+    )
     reason += f": {words}" if words else ""
     close(turn, gate)
     if not gate.name and job.round == 1:
@@ -131,12 +150,16 @@ def send_back(turn: Turn, gate: Gate, words: str) -> None:
     turn.log("", f"a person asks for changes: {words}" if words else "a person asks for another try")
     if gate.errand is not None:
         last = gate.errand
-        job.lead.errands.append(Errand(last.kind, last.part, "\n\n".join(filter(None, (last.words, words)))[-16_000:], previous=last.previous))
+        job.lead.errands.append(
+            LeadTurn(
+                last.kind, last.part, "\n\n".join(filter(None, (last.words, words)))[-16_000:], previous=last.previous
+            )
+        )
         return
     assert gate.kind in ("brainstorm", "spec", "plan", "part")
     withdraw_steps(turn, gate)
     job.lead.remarks.pop(gate.kind, None)
-    job.lead.errands.append(Errand(gate.kind, gate.name, words, previous=plan if plan.steps or plan.parts else None))
+    job.lead.errands.append(LeadTurn(gate.kind, gate.name, words, previous=plan if plan.steps or plan.parts else None))
 
 
 def may_go_back(job: Job, gate: Gate, verb: str) -> bool:
@@ -153,10 +176,14 @@ def go_back(turn: Turn, gate: Gate, verb: str, words: str) -> None:
     lead = turn.job.lead
     close(turn, gate)
     withdraw_steps(turn, gate)
-    turn.log("", f"a person {'goes back a gate' if verb == 'back' else 'asks to rethink the goal'}{f': {words}' if words else ''}")
+    turn.log(
+        "",
+        f"a person {'goes back a gate' if verb == 'back' else 'asks to rethink the goal'}"
+        f"{f': {words}' if words else ''}",
+    )
     if verb == "rethink":
         lead.drafts, lead.author, lead.brainstorm, lead.spec, lead.remarks = [], None, "", "", {}
-        lead.errands.append(Errand("draft", words=words))
+        lead.errands.append(LeadTurn("draft", words=words))
         return
     earlier = Gate("spec" if gate.kind == "plan" else "brainstorm")
     lead.remarks.pop(gate.kind, None)
@@ -174,4 +201,6 @@ def withdraw_steps(turn: Turn, gate: Gate) -> None:
 
 
 def _named(gate: Gate) -> str:
-    return {"spec": "the specification", "brainstorm": "the approach", "part": f"the part {gate.name}"}.get(gate.kind, "the plan")
+    return {"spec": "the specification", "brainstorm": "the approach", "part": f"the part {gate.name}"}.get(
+        gate.kind, "the plan"
+    )

@@ -1,7 +1,8 @@
-"""The engine's door to planner, lead and gates.
+"""The engine's entry to planner, lead and gates.
 
-An *errand* is a turn of an agent that is due or running, and a *gate* is something that waits for a person. A round is a chain
-of both: ``plan`` and its gate, and under ``--design full`` before them two drafts, their comparison and a specification.
+A *lead turn* is a turn of the lead, a planner or their helpers that is due or running, and a *gate* is something that
+waits for a person. A round is a chain of both: ``plan`` and its gate, and under ``--design full`` before them two
+drafts, their comparison and a specification.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Final, Literal
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
-from node.jobs.lead import change, decisions, documents, errands, gates, results
+from node.jobs.lead import change, decisions, documents, gates, lead_turns, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
 from node.jobs.lead.status import DETAILED_MAX
 from node.jobs.plan.checks import check_plan
@@ -19,7 +20,7 @@ from node.jobs.plan.plan import Part, Plan, StepPlan
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Step
-from node.jobs.state.lead import Errand, Gate, Predecessor
+from node.jobs.state.lead import Gate, LeadTurn, Predecessor
 from node.jobs.steps import budget, graph
 from node.jobs.steps.prompts import literal
 from node.jobs.steps.turn import Turn, brief
@@ -50,7 +51,7 @@ def predecessor_of(earlier: Job) -> Predecessor:
 
 
 def advance(turn: Turn) -> None:
-    """Start the errands and open the gates that the job's state calls for; again changes nothing."""
+    """Start the lead turns and open the gates that the job's state calls for; again changes nothing."""
     job, lead = turn.job, turn.job.lead
     if job.profile is None and not job.settings.plan_only:
         return
@@ -63,22 +64,24 @@ def advance(turn: Turn) -> None:
         return
     _plan_parts(turn)
     _call_lead(turn)
-    for errand in [one for one in lead.errands if not one.action]:
-        _start(turn, errand)
+    for lead_turn in [one for one in lead.errands if not one.action]:
+        _start(turn, lead_turn)
     for gate in lead.gates:
         if gate.kind != "plan" or all(one.kind != "read_plan" for one in lead.errands):
             gates.show(turn, gate)
-    job.is_planning = any(one.kind != "lead" for one in lead.errands) or any(one.kind not in ("proposal", "question") for one in lead.gates)
+    job.is_planning = any(one.kind != "lead" for one in lead.errands) or any(
+        one.kind not in ("proposal", "question") for one in lead.gates
+    )
 
 
 def on_result(turn: Turn, pending: Pending, event: object) -> None:
-    """Act on the end of an errand's task, or on the answer to a gate's item."""
+    """Act on the end of a lead turn's task, or on the answer to a gate's item."""
     assert isinstance(event, Ended | Answered | Failed)
     lead = turn.job.lead
-    errand = next((one for one in lead.errands if one.action == event.id), None)
+    lead_turn = next((one for one in lead.errands if one.action == event.id), None)
     gate = next((one for one in lead.gates if one.action == event.id), None)
-    if errand is not None and not isinstance(event, Answered):
-        results.on_ended(turn, errand, pending, event)
+    if lead_turn is not None and not isinstance(event, Answered):
+        results.on_ended(turn, lead_turn, pending, event)
     elif gate is not None and isinstance(event, Answered):
         on_answer(turn, gate, event)
     elif gate is not None:
@@ -102,14 +105,25 @@ def view(job: Job) -> dict[str, object]:
     """Return the lead's fields of a job's JSON; ``gate`` is the first of ``gates``."""
     lead = job.lead
     shown = [] if job.ended else sorted((one for one in lead.gates if one.action), key=lambda one: bool(one.name))
-    rows = [{"kind": one.kind, "name": one.name or None, "version": one.version, "digest": one.digest, "since": _time(one.since)} for one in shown]
+    rows = [
+        {
+            "kind": one.kind,
+            "name": one.name or None,
+            "version": one.version,
+            "digest": one.digest,
+            "since": _time(one.since),
+        }
+        for one in shown
+    ]
     last = lead.conversation
     return {
         "gate": rows[0] if rows else None,
         "gates": rows,
         "handled": [{"at": _time(one.at), "what": one.what, "why": one.why} for one in lead.handled],
         "untrusted": lead.outside and {"source": lead.outside.source, "at": _time(lead.outside.at)},
-        "lead": {"task": last.task or None, "agent": last.choice.agent or None, "context_pct": last.context_pct} if lead.is_led else None,
+        "lead": {"task": last.task or None, "agent": last.choice.agent or None, "context_pct": last.context_pct}
+        if lead.is_led
+        else None,
         "reply": lead.reply or None,
     }
 
@@ -134,11 +148,11 @@ def _begin(turn: Turn) -> None:
         step = StepPlan("work", literal(job.text), title=brief(job.text, 72), size="M", test="check")
         graph.set_plan(turn, replace(job.plan, steps=(step,)))
     else:
-        lead.errands.append(_first_errand(job))
+        lead.errands.append(_first_lead_turn(job))
 
 
-def _first_errand(job: Job) -> Errand:
-    return Errand("draft" if job.settings.design == "full" else "size" if job.settings.design == "large" else "plan")
+def _first_lead_turn(job: Job) -> LeadTurn:
+    return LeadTurn("draft" if job.settings.design == "full" else "size" if job.settings.design == "large" else "plan")
 
 
 def _forget_cancelled(job: Job) -> None:
@@ -155,7 +169,7 @@ def _review_gate(turn: Turn, gate: Gate) -> None:
         is_over = any(one.step in job.steps and job.steps[one.step].state in STEP_ENDED for one in gate.decisions)
         if is_over or any(name not in job.steps or job.steps[name].stage != "lead" for name in gate.steps):
             gates.close(turn, gate)
-    elif gate.name and errands.part_of(job, gate.name) is None:
+    elif gate.name and lead_turns.part_of(job, gate.name) is None:
         gates.close(turn, gate)
         gates.withdraw_steps(turn, gate)
     elif not gate.name and lead.said and not lead.errands:
@@ -168,13 +182,17 @@ def _review_gate(turn: Turn, gate: Gate) -> None:
 
 def _plan_parts(turn: Turn) -> None:
     job, lead = turn.job, turn.job.lead
-    for errand in [one for one in lead.errands if one.part and errands.part_of(job, one.part) is None]:
-        turn.cancel(errand.action)
-        lead.errands.remove(errand)
+    for lead_turn in [one for one in lead.errands if one.part and lead_turns.part_of(job, one.part) is None]:
+        turn.cancel(lead_turn.action)
+        lead.errands.remove(lead_turn)
     busy = {one.part for one in lead.errands} | {one.name for one in lead.gates}
     for part in job.plan.parts:
-        if part.name not in busy and _is_due(job, part) and sum(one.kind == "part" for one in lead.errands) < PLANNERS_MAX:
-            lead.errands.append(Errand("part", part.name))
+        if (
+            part.name not in busy
+            and _is_due(job, part)
+            and sum(one.kind == "part" for one in lead.errands) < PLANNERS_MAX
+        ):
+            lead.errands.append(LeadTurn("part", part.name))
 
 
 def _is_due(job: Job, part: Part) -> bool:
@@ -183,40 +201,53 @@ def _is_due(job: Job, part: Part) -> bool:
 
 
 def _call_lead(turn: Turn) -> None:
-    """Give the lead a turn for stopped steps, findings about briefs and a person's words; without a lead they go to the person."""
+    """Give the lead a turn for stopped steps, findings about briefs and a person's words; without a lead they go to the
+    person.
+    """
     job, lead = turn.job, turn.job.lead
     held = {name for gate in lead.gates for name in gate.steps}
     stopped = [name for name, one in job.steps.items() if one.stage == "lead" and name not in held]
-    if any(one.kind in errands.OF_LEAD for one in lead.errands):
+    if any(one.kind in lead_turns.OF_LEAD for one in lead.errands):
         return
     is_asked = bool(lead.said) and all(gate.name for gate in lead.gates) and all(one.part for one in lead.errands)
-    faulted = [name for name, one in job.steps.items() if one.state == "done" and name not in lead.noted and any(found.about == "brief" for found in one.findings)]
+    faulted = [
+        name
+        for name, one in job.steps.items()
+        if one.state == "done" and name not in lead.noted and any(found.about == "brief" for found in one.findings)
+    ]
     for name in faulted[:DETAILED_MAX]:
         lead.noted.append(name)
-        turn.log(name, f"the reviewer on its brief: {next(one.text for one in job.steps[name].findings if one.about == 'brief')}")
+        turn.log(
+            name,
+            f"the reviewer on its brief: {next(one.text for one in job.steps[name].findings if one.about == 'brief')}",
+        )
     if not is_asked and (not lead.is_led or lead.turns >= TURNS_MAX):
         decisions.hand_over(turn, stopped, f"The lead has had its {TURNS_MAX} turns." if lead.is_led else "")
     elif is_asked or stopped or faulted:
-        errand = Errand("lead", steps=tuple(stopped[:DETAILED_MAX]), noted=tuple(faulted[:DETAILED_MAX]))
+        lead_turn = LeadTurn("lead", steps=tuple(stopped[:DETAILED_MAX]), noted=tuple(faulted[:DETAILED_MAX]))
         lead.turns += not is_asked
-        lead.errands.append(errand)
-        for name in (*errand.steps, *errand.noted):
-            errands.taint(turn, job.steps[name].outside)
+        lead.errands.append(lead_turn)
+        for name in (*lead_turn.steps, *lead_turn.noted):
+            lead_turns.taint(turn, job.steps[name].outside)
 
 
-def _start(turn: Turn, errand: Errand) -> None:
-    """Start an errand unless the job is held or has no money; money that others hold may come back."""
+def _start(turn: Turn, lead_turn: LeadTurn) -> None:
+    """Start a lead turn unless the job is held or has no money; money that others hold may come back."""
     job, free = turn.job, budget.free_usd(turn.job)
     left = budget.own_left_usd(job)
-    if (job.held or job.is_paused) and not errand.task:
+    if (job.held or job.is_paused) and not lead_turn.task:
         return
     if free is None or free >= budget.CENT:
-        errands.start(turn, errand)
+        lead_turns.start(turn, lead_turn)
     elif left is not None and left < budget.CENT:
-        if errand.kind == "lead":
+        if lead_turn.kind == "lead":
             # Words that stayed would call the lead again at once.
-            errand.words, job.lead.said = "\n\n".join((errand.words, *job.lead.said)).strip(), []
-        results.give_up(turn, errand, f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one")
+            lead_turn.words, job.lead.said = "\n\n".join((lead_turn.words, *job.lead.said)).strip(), []
+        results.give_up(
+            turn,
+            lead_turn,
+            f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one",
+        )
         turn.changes += 1
-    elif errand.kind == "lead" and not errand.words and not job.lead.said and not budget.reserved_usd(job):
-        results.give_up(turn, errand, "a limit leaves it no money")
+    elif lead_turn.kind == "lead" and not lead_turn.words and not job.lead.said and not budget.reserved_usd(job):
+        results.give_up(turn, lead_turn, "a limit leaves it no money")

@@ -14,7 +14,7 @@ from node.jobs.plan.errors import PlanError
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Order
 from node.jobs.state.job import Job
-from node.jobs.state.lead import Conversation, Errand, Gate
+from node.jobs.state.lead import Conversation, Gate, LeadTurn
 from node.jobs.steps import graph
 from node.jobs.steps.turn import Turn, brief, listed
 
@@ -39,16 +39,24 @@ def refusal(job: Job, verb: str, step: str = "") -> str | None:
     if verb == "promote":
         return _promote_refusal(job)
     if job.ended:
-        return f"the job is {job.state}" + ("; `job more` plans a further round" if verb == "say" and _more_refusal(job) is None else "")
+        return f"the job is {job.state}" + (
+            "; `job more` plans a further round" if verb == "say" and _more_refusal(job) is None else ""
+        )
     if verb == "say":
         return None
     if _gates_for(job, verb, step):
         return None
     if verb in ("back", "rethink"):
-        return "only a job with --design full has gates to go back to" if job.settings.design != "full" else f"no gate is open from which `{verb}` leads anywhere"
+        return (
+            "only a job with --design full has gates to go back to"
+            if job.settings.design != "full"
+            else f"no gate is open from which `{verb}` leads anywhere"
+        )
     if step and (others := _gates_for(job, verb, "")):
         names = [one.name for one in others if one.name]
-        return f"no gate is named {step!r}; " + (f"these are open: {listed(names)}" if names else "the open one needs no name")
+        return f"no gate is named {step!r}; " + (
+            f"these are open: {listed(names)}" if names else "the open one needs no name"
+        )
     if any(one.kind == "problem" for one in job.lead.gates):
         return "the planner has failed; `job changes` has it try again, `job edit` takes your own plan"
     return "the plan is still being written" if job.is_planning else "nothing waits for an approval"
@@ -80,7 +88,9 @@ def on_order(turn: Turn, order: Order) -> None:
 
 
 def on_answer(turn: Turn, gate: Gate, answer: Answered) -> None:
-    """Act on the answer to a gate's item; words alone ask for changes, and an answer that decides nothing opens the item again."""
+    """Act on the answer to a gate's item; words alone ask for changes, and an answer that decides nothing opens the
+    item again.
+    """
     job, words = turn.job, answer.text.strip()[:WORDS_MAX]
     gate.action = ""
     if gate.kind == "question":
@@ -111,7 +121,11 @@ def _decide(turn: Turn, gate: Gate, verb: str, words: str) -> None:
 
 def _gates_for(job: Job, verb: str, name: str) -> list[Gate]:
     shown = [one for one in job.lead.gates if one.action and name in ("", one.name)]
-    return [one for one in shown if (gates.may_go_back(job, one, verb) if verb in ("back", "rethink") else one.kind in _KINDS[verb])]
+    return [
+        one
+        for one in shown
+        if (gates.may_go_back(job, one, verb) if verb in ("back", "rethink") else one.kind in _KINDS[verb])
+    ]
 
 
 def _gate_of(job: Job, order: Order) -> Gate:
@@ -119,9 +133,16 @@ def _gate_of(job: Job, order: Order) -> Gate:
     if order.digest:
         found = [one for one in found if one.digest == order.digest]
         if not found:
-            raise Refused("the plan has changed since you saw it", reason="state", hint=f"read it again: hivemesh job show {job.id[:8]} --document plan")
+            raise Refused(
+                "the plan has changed since you saw it",
+                reason="state",
+                hint=f"read it again: hivemesh job show {job.id[:8]} --document plan",
+            )
     if len(found) > 1 and all(one.name for one in found):
-        raise Usage(f"several gates are open: {listed([one.name for one in found], 10)}", hint=f"name one, as in {job.id[:8]}/{found[0].name}")
+        raise Usage(
+            f"several gates are open: {listed([one.name for one in found], 10)}",
+            hint=f"name one, as in {job.id[:8]}/{found[0].name}",
+        )
     return min(found, key=lambda one: bool(one.name))
 
 
@@ -130,7 +151,9 @@ def _edit(turn: Turn, gate: Gate, order: Order) -> None:
     job = turn.job
     if gate.kind in ("spec", "brainstorm"):
         text = change.parse_document_untrusted(order.text.encode(errors="replace"), is_spec=gate.kind == "spec")
-        job.lead.spec, job.lead.brainstorm = (text, job.lead.brainstorm) if gate.kind == "spec" else (job.lead.spec, text)
+        job.lead.spec, job.lead.brainstorm = (
+            (text, job.lead.brainstorm) if gate.kind == "spec" else (job.lead.spec, text)
+        )
         turn.log("", "a person edits the document")
         return
     if order.plan is None:
@@ -183,7 +206,9 @@ def _promote(turn: Turn, choice: Choice, words: str) -> None:
     job = turn.job
     if choice != Choice():
         job.settings = replace(job.settings, lead=choice)
-        job.lead.conversation = job.lead.conversation if choice.agent == job.lead.conversation.choice.agent else Conversation()
+        job.lead.conversation = (
+            job.lead.conversation if choice.agent == job.lead.conversation.choice.agent else Conversation()
+        )
     _next_round(turn, words or f"Plan what this goal needs besides the steps so far: {job.text}")
 
 
@@ -194,5 +219,5 @@ def _next_round(turn: Turn, words: str) -> None:
     job.round += 1
     job.is_planning = True
     lead.request, lead.spec_before, lead.turns, lead.remarks = words, lead.spec, 0, {}
-    lead.errands, lead.gates, lead.said = [Errand("spec" if lead.spec else "plan")], [], []
+    lead.errands, lead.gates, lead.said = [LeadTurn("spec" if lead.spec else "plan")], [], []
     turn.log("", f"round {job.round}: {words}")

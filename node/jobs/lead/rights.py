@@ -14,7 +14,9 @@ from node.jobs.state.lead import Decision
 from node.jobs.steps.turn import listed
 from node.tasks.apply.plan import runs_later
 
-_TOOL_FILES: Final = re.compile(r"(gnu)?makefile|\.?justfile|tox\.(ini|toml)|noxfile\.py|rakefile(\.rb)?|taskfile\.ya?ml", re.I)
+_TOOL_FILES: Final = re.compile(
+    r"(gnu)?makefile|\.?justfile|tox\.(ini|toml)|noxfile\.py|rakefile(\.rb)?|taskfile\.ya?ml", re.I
+)
 _SCRIPT: Final = re.compile(r"[^.]*|.*\.(ba|z)?sh|(run[-_]?)?(checks?|tests?|verify|lint|ci)\.\w+", re.I)
 _STRICTNESS: Final = {"none": 0, "": 1, "check": 1, "tdd": 2}
 
@@ -42,7 +44,14 @@ def grants_of(job: Job, plan: Plan) -> list[Grant]:
         for path in filter(names, one.owns or ()):
             last = names(path)[-1]
             if is_protected("/".join(names(path)), profile.protected):
-                found.append(Grant(one.name, path, "protected" if is_exact(path) else "protected; only an exact name opens a file", True))
+                found.append(
+                    Grant(
+                        one.name,
+                        path,
+                        "protected" if is_exact(path) else "protected; only an exact name opens a file",
+                        True,
+                    )
+                )
             elif runs_later(path.encode()):
                 found.append(Grant(one.name, path, "runs later", True))
             elif names(path) in named or _TOOL_FILES.fullmatch(last):
@@ -54,7 +63,11 @@ def grants_of(job: Job, plan: Plan) -> list[Grant]:
 def approved_patterns(job: Job) -> list[str]:
     """List the patterns that a person has approved; the engine's own steps add none."""
     steps = (one.plan for one in job.steps.values() if one.is_approved and not (one.is_fix or one.is_documents))
-    return list(dict.fromkeys([*job.lead.owned, *(entry for one in steps for entry in (("**",) if one.owns is None else one.owns))]))
+    return list(
+        dict.fromkeys(
+            [*job.lead.owned, *(entry for one in steps for entry in (("**",) if one.owns is None else one.owns))]
+        )
+    )
 
 
 def why_only_proposes(job: Job, decision: Decision, plan: Plan) -> str:

@@ -10,7 +10,7 @@ from msgspec import to_builtins
 
 from node.jobs.lead.rights import approved_patterns
 from node.jobs.state.job import Job, Step
-from node.jobs.steps import ladder
+from node.jobs.steps import escalation
 
 DETAILED_MAX: Final = 8
 """Steps on which the lead decides in one turn."""
@@ -37,7 +37,9 @@ def status_of(job: Job, detailed: Collection[str] = ()) -> str:
         "you_only_propose": job.lead.outside is not None,
         "your_decisions_so_far": [f"{one.what}: {one.why}" for one in job.lead.handled[-20:]],
         "steps": [_step(one, room) | (_details(one) if name in detailed else {}) for name, one in job.steps.items()],
-        "parts_without_a_plan": [{"id": one.name, "owns": one.owns, "needs": one.after, "covers": one.covers} for one in plan.parts],
+        "parts_without_a_plan": [
+            {"id": one.name, "owns": one.owns, "needs": one.after, "covers": one.covers} for one in plan.parts
+        ],
     }
     return json.dumps(status, indent=1 if len(job.steps) <= 50 else None, ensure_ascii=False)
 
@@ -45,7 +47,15 @@ def status_of(job: Job, detailed: Collection[str] = ()) -> str:
 def _step(step: Step, room: int) -> dict[str, object]:
     plan = step.plan
     state = "replaced" if step.is_replaced else "waits for you" if step.stage == "lead" else step.state
-    row = {"id": plan.name, "title": plan.title, "state": state, "owns": plan.owns, "needs": plan.after, "covers": plan.covers, "test": plan.test}
+    row = {
+        "id": plan.name,
+        "title": plan.title,
+        "state": state,
+        "owns": plan.owns,
+        "needs": plan.after,
+        "covers": plan.covers,
+        "test": plan.test,
+    }
     texts = {"brief": (plan.prompt or plan.run)[:room], "last_words": "" if step.outside else step.message[:room]}
     return {key: value for key, value in (row | texts).items() if value}
 
@@ -57,7 +67,16 @@ def _details(step: Step) -> dict[str, object]:
         "done_when": step.plan.done_when[:20],
         "last_words": step.message[-2000:],
         "attempts": [{"failed": one.reason, "changed": one.changed[:10]} for one in step.earlier],
-        "failure": failure and {"kind": failure.kind, "reason": failure.reason, "source": failure.source, "output": failure.output[-4096:]},
-        "findings": [{"weight": one.weight, "about": one.about, "file": one.file, "line": one.line, "text": one.text[:600]} for one in step.findings[:10]],
-        "you_may_retry": step.stage == "lead" and ladder.lead_may_retry(step),
+        "failure": failure
+        and {
+            "kind": failure.kind,
+            "reason": failure.reason,
+            "source": failure.source,
+            "output": failure.output[-4096:],
+        },
+        "findings": [
+            {"weight": one.weight, "about": one.about, "file": one.file, "line": one.line, "text": one.text[:600]}
+            for one in step.findings[:10]
+        ],
+        "you_may_retry": step.stage == "lead" and escalation.lead_may_retry(step),
     }

@@ -1,4 +1,6 @@
-"""The versions of a job's documents as they stood at their gates. They are part of the job's state, so they are compressed and bounded."""
+"""The versions of a job's documents as they stood at their gates. They are part of the job's state, so they are
+compressed and bounded.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,11 @@ def keep(job: Job, gate: Gate) -> None:
         return
     text = document_of(job, gate.kind, has_head=False)
     kept = job.lead.shown
-    kept.append(Version(gate.kind, gate.version, zlib.compress(text.encode(errors="replace")), job.lead.remarks.get(gate.kind, ())))
+    kept.append(
+        Version(
+            gate.kind, gate.version, zlib.compress(text.encode(errors="replace")), job.lead.remarks.get(gate.kind, ())
+        )
+    )
     while sum(len(one.data) + sum(map(len, one.findings)) + 64 for one in kept) > BYTES_MAX:
         del kept[0]
 
@@ -39,4 +45,8 @@ def read(job: Job, document: str, number: int | None) -> dict[str, object]:
     if number not in kept:
         hint = f"these are kept: {', '.join(map(str, kept))}" if kept else "only what has waited at a gate has versions"
         raise Usage(f"the job has no version {number} of its {document}", hint=hint)
-    return {"text": zlib.decompress(kept[number].data).decode(), "version": number, "findings": list(kept[number].findings)}
+    return {
+        "text": zlib.decompress(kept[number].data).decode(),
+        "version": number,
+        "findings": list(kept[number].findings),
+    }

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
 from itertools import chain, islice
 
-from node.agents.catalog import AGENTS
+from node.base.agents.catalog import AGENTS
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, Problem, quoted, suggestion
 from node.jobs.plan.patterns import PATTERN_CHARS_MAX, is_in_tree
 from node.jobs.plan.placeholders import KINDS, dotted_words
@@ -49,15 +49,26 @@ def check_graph(plan: Plan, known: Collection[str] = ()) -> list[str]:
 
 
 def check_plan(plan: Plan, profile: Profile, known: Collection[str] = (), *, by_agent: bool = False) -> list[str]:
-    """List the problems of :func:`check_graph`, those of coverage and size in a plan with a goal, and an agent's want of rights."""
+    """List the problems of :func:`check_graph`, those of coverage and size in a plan with a goal, and an agent's want
+    of rights.
+    """
     return [problem.text for problem in find_problems(plan, profile, known, by_agent=by_agent)]
 
 
-def find_problems(plan: Plan, profile: Profile | None, known: Collection[str] = (), *, by_agent: bool = False) -> list[Problem]:
-    """List problems with their places, such as ``("steps", 2, "after")``. Coverage and size are checked only with a profile."""
+def find_problems(
+    plan: Plan, profile: Profile | None, known: Collection[str] = (), *, by_agent: bool = False
+) -> list[Problem]:
+    """List problems with their places, such as ``("steps", 2, "after")``. Coverage and size are checked only with a
+    profile.
+    """
     if len(plan.steps) > STEPS_MAX or len(plan.parts) > PARTS_MAX:
         return [Problem((), f"a plan has at most {STEPS_MAX} tasks and {PARTS_MAX} parts; split it into several jobs")]
-    found = [_names(plan, known), _order(plan), _budgets(plan), *(_step(step, ("steps", at)) for at, step in enumerate(plan.steps))]
+    found = [
+        _names(plan, known),
+        _order(plan),
+        _budgets(plan),
+        *(_step(step, ("steps", at)) for at, step in enumerate(plan.steps)),
+    ]
     found += (_paths(part.name, part.owns, ("parts", at, "owns")) for at, part in enumerate(plan.parts))
     if by_agent:
         found.append(_rights(plan))
@@ -88,7 +99,11 @@ def _names(plan: Plan, known: Collection[str]) -> Iterator[Problem]:
         seen.add(member.name.casefold())
         for at, other in enumerate(member.after):
             if other not in every:
-                yield Problem((*place, "after", at), f"{name} comes after {quoted(other)}, but no task has that name{suggestion(other, every - {member.name})}")
+                yield Problem(
+                    (*place, "after", at),
+                    f"{name} comes after {quoted(other)}, but no task has that "
+                    f"name{suggestion(other, every - {member.name})}",
+                )
         if isinstance(member, StepPlan):
             yield from _references(member, place, every, known)
         elif not member.brief.strip():
@@ -97,7 +112,11 @@ def _names(plan: Plan, known: Collection[str]) -> Iterator[Problem]:
 
 def _references(step: StepPlan, place: Place, every: set[str], known: Collection[str]) -> Iterator[Problem]:
     if step.replaces and step.replaces not in known:
-        yield Problem((*place, "replaces"), f"{quoted(step.name)} replaces {quoted(step.replaces)}, but the job has no such task{suggestion(step.replaces, known)}")
+        yield Problem(
+            (*place, "replaces"),
+            f"{quoted(step.name)} replaces {quoted(step.replaces)}, but the job has no such "
+            f"task{suggestion(step.replaces, known)}",
+        )
     key = "run" if step.run else "prompt"
     words = dotted_words(step.run or step.prompt)
     if sum(kind in KINDS for _, kind in words) > PLACEHOLDERS_MAX:
@@ -107,7 +126,11 @@ def _references(step: StepPlan, place: Place, every: set[str], known: Collection
         if name in every and kind not in KINDS:
             yield Problem((*place, key), f"{word}: a task gives its message, stdout or diff, not {quoted(kind)}")
         elif name not in every and kind in KINDS:
-            yield Problem((*place, key), f"{word}: no task is named {quoted(name)}" + (suggestion(name, every) or "; a backslash before it makes it text"))
+            yield Problem(
+                (*place, key),
+                f"{word}: no task is named {quoted(name)}"
+                + (suggestion(name, every) or "; a backslash before it makes it text"),
+            )
         elif name == step.name:
             yield Problem((*place, key), f"{word}: a task cannot quote itself")
 
@@ -124,12 +147,22 @@ def _order(plan: Plan) -> Iterator[Problem]:
     for at, step in enumerate(plan.steps):
         for other in step.after:
             if stages.get(other, 0) > step.stage:
-                yield Problem(("steps", at, "after"), f"{quoted(step.name)} of stage {step.stage} cannot come after {quoted(other)} of stage {stages[other]}")
+                yield Problem(
+                    ("steps", at, "after"),
+                    f"{quoted(step.name)} of stage {step.stage} cannot come after {quoted(other)} of stage "
+                    f"{stages[other]}",
+                )
 
 
 def _budgets(plan: Plan) -> Iterator[Problem]:
-    """Check the amounts of a plan that came as data, and not through the grammar; setting aside a negative one would add money."""
-    amounts = (plan.budget_usd, *(step.budget_usd for step in plan.steps), *(one.budget_usd for step in plan.steps for one in step.verify))
+    """Check the amounts of a plan that came as data, and not through the grammar; setting aside a negative one would
+    add money.
+    """
+    amounts = (
+        plan.budget_usd,
+        *(step.budget_usd for step in plan.steps),
+        *(one.budget_usd for step in plan.steps for one in step.verify),
+    )
     if not all(usd is None or 0 < usd <= USD_MAX for usd in amounts):
         yield Problem((), f"'budget_usd' is a number above 0 and up to {USD_MAX}")
 
@@ -137,11 +170,16 @@ def _budgets(plan: Plan) -> Iterator[Problem]:
 def _step(step: StepPlan, place: Place) -> Iterator[Problem]:
     name = quoted(step.name) if step.name else "a task"
     if step.prompt.strip() and step.run.strip():
-        yield Problem((*place, "run"), f"{name} has both 'prompt' and 'run'; a command that checks an agent's work goes under 'verify'")
+        yield Problem(
+            (*place, "run"),
+            f"{name} has both 'prompt' and 'run'; a command that checks an agent's work goes under 'verify'",
+        )
     elif not step.prompt.strip() and not step.run.strip():
         yield Problem(place, f"{name} needs a 'prompt' for an agent, or a command to 'run'")
     if not is_in_tree(step.cwd):
-        yield Problem((*place, "cwd"), f"the 'cwd' of {name}, {quoted(step.cwd)}, is not a folder inside the repository")
+        yield Problem(
+            (*place, "cwd"), f"the 'cwd' of {name}, {quoted(step.cwd)}, is not a folder inside the repository"
+        )
     yield from _placement(step, place)
     for key, word in (("model", step.model), ("effort", step.effort), *(("verify", one.model) for one in step.verify)):
         if not _CHOICE.fullmatch(word):
@@ -162,10 +200,16 @@ def _placement(step: StepPlan, place: Place) -> Iterator[Problem]:
 
 def _paths(name: str, patterns: tuple[str, ...], place: Place) -> Iterator[Problem]:
     if len(patterns) > PATTERNS_MAX:
-        yield Problem(place, f"{quoted(place[-1])} of {quoted(name)} has more than {PATTERNS_MAX} entries; use patterns such as src/**")
+        yield Problem(
+            place,
+            f"{quoted(place[-1])} of {quoted(name)} has more than {PATTERNS_MAX} entries; use patterns such as src/**",
+        )
     for at, pattern in enumerate(patterns[:PATTERNS_MAX]):
         if not pattern or len(pattern) > PATTERN_CHARS_MAX or not is_in_tree(pattern):
-            yield Problem((*place, at), f"{quoted(pattern)} is not a path inside the repository; write it from the top, as in src/app.py")
+            yield Problem(
+                (*place, at),
+                f"{quoted(pattern)} is not a path inside the repository; write it from the top, as in src/app.py",
+            )
         elif _SEVERAL.search(pattern):
             yield Problem((*place, at), f"{quoted(pattern)}: patterns know only *, ? and **; list each path by itself")
 
@@ -179,7 +223,11 @@ def _rights(plan: Plan) -> Iterator[Problem]:
         for subject, keys in _PERSONS_KEYS.items():
             for key in keys:
                 if getattr(step, key) != getattr(plain, key):
-                    yield Problem(("steps", at, key), f"only a person chooses {subject}; leave {quoted(key.replace('timeout_s', 'timeout_min'))} out of {quoted(step.name)}")
+                    yield Problem(
+                        ("steps", at, key),
+                        f"only a person chooses {subject}; leave {quoted(key.replace('timeout_s', 'timeout_min'))} "
+                        f"out of {quoted(step.name)}",
+                    )
 
 
 def _coverage(plan: Plan, known: Collection[str]) -> Iterator[Problem]:
@@ -191,20 +239,30 @@ def _coverage(plan: Plan, known: Collection[str]) -> Iterator[Problem]:
         elif requirement.id in stated:
             yield Problem(("requirements", at), f"two requirements have the id {quoted(requirement.id)}")
         elif requirement.id not in covered:
-            yield Problem(("requirements", at), f"no task covers the requirement {quoted(requirement.id)}; name it in a task's 'covers'")
+            yield Problem(
+                ("requirements", at),
+                f"no task covers the requirement {quoted(requirement.id)}; name it in a task's 'covers'",
+            )
         stated.add(requirement.id)
     # An addition to a job may cover requirements of its earlier plans.
     for place, member in () if known else _members(plan):
         for one in member.covers:
             if one not in stated:
-                yield Problem((*place, "covers"), f"{quoted(member.name)} covers {quoted(one)}, but no requirement has that id")
+                yield Problem(
+                    (*place, "covers"), f"{quoted(member.name)} covers {quoted(one)}, but no requirement has that id"
+                )
 
 
 def _sizes(plan: Plan, profile: Profile) -> Iterator[Problem]:
     for at, step in enumerate(plan.steps):
         if step.owns is None and not step.run:
-            yield Problem(("steps", at), f"{quoted(step.name)} needs 'owns', the files that it may change; [] for a report")
+            yield Problem(
+                ("steps", at), f"{quoted(step.name)} needs 'owns', the files that it may change; [] for a report"
+            )
         elif len(step.owns or ()) <= PATTERNS_MAX and judge_size(step, profile) == "L":
             count = len(source_entries(step, profile))
             size = f"{count} source files" if count > FILES_MAX else "files of several modules"
-            yield Problem(("steps", at, "owns"), f"{quoted(step.name)} owns {size}; split it into tasks of up to {FILES_MAX} files in one module")
+            yield Problem(
+                ("steps", at, "owns"),
+                f"{quoted(step.name)} owns {size}; split it into tasks of up to {FILES_MAX} files in one module",
+            )

@@ -14,19 +14,20 @@ from typing import Any
 from mesh.base.printable import one_line
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, PlanError, Problem, quoted
 
-LETTER_BYTES_MAX = 256 * 1024
-"""Size of a plan or a letter; a larger one is refused unread."""
+DOCUMENT_BYTES_MAX = 256 * 1024
+"""Size of a plan or a report; a larger one is refused unread."""
 DEPTH_MAX = 12
 """Nested lists and tables, and names in a dotted key. Both parsers recurse, and TOML's is quadratic in the names."""
 WORD_CHARS_MAX = 1000
-"""Characters of a hexadecimal, octal or binary number. TOML's parser takes any, and Python refuses to print a huge one."""
+"""Characters of a hexadecimal, octal or binary number. TOML's parser takes any, and Python refuses to print a huge one.
+"""
 
 _TOKEN = re.compile(
     r'''"""(?:[^"\\]|\\.|"(?!""))*+"{0,5}|\'\'\'(?:[^']|'(?!''))*+'{0,5}|"(?:[^"\\\n]|\\.)*+"?|'[^'\n]*+'?'''
     r"""|\#[^\n]*+|[][{}=:,.\n]|[^][{}=:,.\s"'\#]++""",
     re.DOTALL,
 )
-_JSON_START = re.compile(r'\s*+(?:\{|\[\s*+[{\]])')
+_JSON_START = re.compile(r"\s*+(?:\{|\[\s*+[{\]])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +51,9 @@ class Document:
         def line(place: Place) -> int:
             return next((lines[place[:length]] for length in range(len(place), 0, -1) if place[:length] in lines), 1)
 
-        return [f"{self.source}:{line(one.place)}: {one.text}" for one in sorted(found, key=lambda one: line(one.place))]
+        return [
+            f"{self.source}:{line(one.place)}: {one.text}" for one in sorted(found, key=lambda one: line(one.place))
+        ]
 
 
 def read_document_untrusted(data: bytes, source: str) -> Document:
@@ -60,8 +63,8 @@ def read_document_untrusted(data: bytes, source: str) -> Document:
         PlanError: It is too large, is no text, or breaks the syntax.
     """
     source = one_line(source, 200)
-    if len(data) > LETTER_BYTES_MAX:
-        raise PlanError([f"{source}: the file is larger than {LETTER_BYTES_MAX // 1024} KiB; make it shorter"])
+    if len(data) > DOCUMENT_BYTES_MAX:
+        raise PlanError([f"{source}: the file is larger than {DOCUMENT_BYTES_MAX // 1024} KiB; make it shorter"])
     try:
         text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
     except UnicodeDecodeError as error:
@@ -73,7 +76,9 @@ def read_document_untrusted(data: bytes, source: str) -> Document:
     try:
         value = json.loads(text, object_pairs_hook=_without_repeats) if is_json else tomllib.loads(text)
     except json.JSONDecodeError as error:
-        raise _syntax_error(source, text, error.lineno, error.colno, f"not valid JSON: {error.msg.removesuffix(' at')}") from None
+        raise _syntax_error(
+            source, text, error.lineno, error.colno, f"not valid JSON: {error.msg.removesuffix(' at')}"
+        ) from None
     except tomllib.TOMLDecodeError as error:
         reason, _, where = str(error).rpartition(" (at ")
         line, column = map(int, re.findall(r"\d+", where) or (text.rstrip().count("\n") + 1, 1))

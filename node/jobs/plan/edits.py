@@ -8,11 +8,25 @@ from node.jobs.plan.document import read_document_untrusted
 from node.jobs.plan.errors import PlanError, Problem, quoted
 
 Table = dict[str, Any]
-_AMENDED = {"brief": "prompt", "acceptance": "done_when", "test_mode": "test", "deps": "after", "size": "size", "stage": "stage", "pair": "pair"}
-MESSAGES = {"info": ("say", ""), "change": ("say", "The plan or the code around your step has changed. "), "stop_and_wait": ("pause", "Your step was paused, and goes on now. The reason was: ")}
+_AMENDED = {
+    "brief": "prompt",
+    "acceptance": "done_when",
+    "test_mode": "test",
+    "deps": "after",
+    "size": "size",
+    "stage": "stage",
+    "pair": "pair",
+}
+MESSAGES = {
+    "info": ("say", ""),
+    "change": ("say", "The plan or the code around your step has changed. "),
+    "stop_and_wait": ("pause", "Your step was paused, and goes on now. The reason was: "),
+}
 """Kinds of a message to a step, each with its order and the start of its text."""
 _WITHOUT_EFFECT = ("test_mode_reason", "priority", "race")
-_OPERATIONS = "add_task, split_task, cancel_task, amend_task, add_dep, answer, message, refresh, pause, resume and finish"
+_OPERATIONS = (
+    "add_task, split_task, cancel_task, amend_task, add_dep, answer, message, refresh, pause, resume and finish"
+)
 
 
 class Edited(NamedTuple):
@@ -58,7 +72,9 @@ def _apply(edit: object, steps: list[Table], is_approved: bool) -> list[tuple[st
     match edit:
         case {"op": "add_task", "task": dict(task)}:
             steps.append(task)
-        case {"op": "split_task", "task_id": str(name), "into": list(parts)} if parts and all(isinstance(one, dict) and isinstance(one.get("id"), str) for one in parts):
+        case {"op": "split_task", "task_id": str(name), "into": list(parts)} if parts and all(
+            isinstance(one, dict) and isinstance(one.get("id"), str) for one in parts
+        ):
             _split(steps, name, [one | ({"replaces": name} if is_approved else {}) for one in parts])
         case {"op": "cancel_task", "task_id": str(name)}:
             step = _step(steps, name)
@@ -79,7 +95,9 @@ def _order(edit: object, steps: list[Table]) -> tuple[str, str, str]:
         case {"op": "answer", "task_id": str(name), "text": str(text)}:
             _step(steps, name)
             return "say", name, text
-        case {"op": "message", "to": str() | [str(), *_] as to, "text": str(text), **rest} if to and (kind := rest.get("kind", "info")) in tuple(MESSAGES):
+        case {"op": "message", "to": str() | [str(), *_] as to, "text": str(text), **rest} if to and (
+            kind := rest.get("kind", "info")
+        ) in tuple(MESSAGES):
             return MESSAGES[kind][0], to if isinstance(to, str) else ",".join(map(str, to)), MESSAGES[kind][1] + text
         case {"op": "refresh", "task_id": str(name)}:
             _step(steps, name)

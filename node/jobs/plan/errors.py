@@ -1,4 +1,4 @@
-"""Problems of a plan or a letter, as sentences for the person or the agent that wrote it."""
+"""Problems of a plan or a report, as sentences for the person or the agent that wrote it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Problem(NamedTuple):
 
 
 class PlanError(Usage):
-    """A plan or a letter cannot be used.
+    """A plan or a report cannot be used.
 
     Attributes:
         problems: One sentence for each problem.

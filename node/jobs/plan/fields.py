@@ -1,4 +1,6 @@
-"""Typed reading of one table of a document. A wrong value becomes a problem and a default, so that all are found in one pass."""
+"""Typed reading of one table of a document. A wrong value becomes a problem and a default, so that all are found in one
+pass.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +88,11 @@ class Fields:
             return None
         if type(value) in (int, float) and low <= value <= high and (not is_whole or value == int(value)):
             return float(value)
-        self.report(keys[0], f"{self._spelled(keys[0])} is a {'whole ' * is_whole}number from {low:g} to {high:g}, not {_described(value)}")
+        self.report(
+            keys[0],
+            f"{self._spelled(keys[0])} is a {'whole ' * is_whole}number from {low:g} to {high:g}, "
+            f"not {_described(value)}",
+        )
         return None
 
     def whole(self, *keys: str, low: int, high: int) -> int | None:
@@ -111,7 +117,9 @@ class Fields:
         return None
 
     def tables(self, *keys: str, text_as: str = "") -> list[Fields]:
-        """Return a list of tables, for which one table may stand. With ``text_as``, a text stands for a table with that key."""
+        """Return a list of tables, for which one table may stand. With ``text_as``, a text stands for a table with that
+        key.
+        """
         value = self.raw(*keys)
         found = []
         for item, place in () if value is None else self._items(value, self.places[keys[0]]):
@@ -137,7 +145,9 @@ class Fields:
         if not isinstance(value, list):
             return [(value, place)]
         if len(value) > ITEMS_MAX:
-            self._add((*place, ITEMS_MAX), f"{quoted(place[-1])} has {len(value)} entries; at most {ITEMS_MAX} are allowed")
+            self._add(
+                (*place, ITEMS_MAX), f"{quoted(place[-1])} has {len(value)} entries; at most {ITEMS_MAX} are allowed"
+            )
         return [(item, (*place, index)) for index, item in enumerate(value[:ITEMS_MAX])]
 
     def _text(self, value: object, place: Place, chars_max: int) -> str:

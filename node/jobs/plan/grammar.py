@@ -24,13 +24,45 @@ RETRIES_MAX = 4
 """Retries of a step, which has five attempts at most."""
 PARALLEL_MAX = 32
 _WEEK_S = 7 * 86400
-_VERIFIER_KINDS: dict[str, Literal["run", "model", "agent"]] = {"run": "run", "command": "run", "brain": "model", "model": "model", "agent": "agent"}
+_VERIFIER_KINDS: dict[str, Literal["run", "model", "agent"]] = {
+    "run": "run",
+    "command": "run",
+    "brain": "model",
+    "model": "model",
+    "agent": "agent",
+}
 _UNUSED_OF_PLAN = ("max_readers", "max_bounces")
-_UNUSED_OF_STEP = ("interface_change", "test_mode_reason", "priority", "epic", "scout_refs", "strength", "tool_calls", "tokens", "resume", "atomic", "atomic_reason", "race")
+_UNUSED_OF_STEP = (
+    "interface_change",
+    "test_mode_reason",
+    "priority",
+    "epic",
+    "scout_refs",
+    "strength",
+    "tool_calls",
+    "tokens",
+    "resume",
+    "atomic",
+    "atomic_reason",
+    "race",
+)
 _UNUSED_OF_PROFILE = (
-    "setup", "modules", "module_graph", "module_names", "module_test", "module_tests", "build_check", "check_timeout_secs",
-    "full_triggers", "slow_tests", "timing_tests", "test_paths", "skip_markers", "full_shards", "toolchain_id",
-)  # fmt: skip
+    "setup",
+    "modules",
+    "module_graph",
+    "module_names",
+    "module_test",
+    "module_tests",
+    "build_check",
+    "check_timeout_secs",
+    "full_triggers",
+    "slow_tests",
+    "timing_tests",
+    "test_paths",
+    "skip_markers",
+    "full_shards",
+    "toolchain_id",
+)
 """Keys of other tools that are accepted and have no effect; the reader is told."""
 
 
@@ -50,11 +82,12 @@ def parse_plan_untrusted(
     Args:
         data: The file.
         source: Its name in sentences.
-        by_agent: It is an agent's letter, which chooses no machines, models, budgets or commands.
+        by_agent: It is an agent's report, which chooses no machines, models, budgets or commands.
         known: Names of the steps and parts that the job has already.
         is_change: It changes a plan, so it need not state ``decided`` and ``out_of_scope``.
         profile: With it, coverage and sizes are checked too.
-        resolve: Turns a ``cwd`` into a folder of the repository, or raises ``Usage``. In a task file a missing one is ``.``.
+        resolve: Turns a ``cwd`` into a folder of the repository, or raises ``Usage``. In a task file a missing one is
+            ``.``.
         notes: Gets a sentence for each key that has no effect.
 
     Raises:
@@ -66,12 +99,19 @@ def parse_plan_untrusted(
     top = Fields({"task": document.value} if is_list else document.value, (), reader.problems)
     plan = reader.plan(top, known)
     if (plan.goal or by_agent) and not is_change and (by_agent or not reader.is_anthrex):
-        for key, about in (("decided", "the open questions that the plan answers"), ("out_of_scope", "what it leaves out")):
+        for key, about in (
+            ("decided", "the open questions that the plan answers"),
+            ("out_of_scope", "what it leaves out"),
+        ):
             if key not in top.places:
                 top.report("goal", f"{quoted(key)} is missing: a list of {about}; it may be []")
     if not (plan.goal or by_agent or is_change):
         for key in sorted({"goal", "decided", "out_of_scope", "requirement", "part"} & top.places.keys())[:1]:
-            top.report(key, f"{quoted(key)} belongs to a plan, which needs a 'goal' that is not empty; without one nothing is reviewed")
+            top.report(
+                key,
+                f"{quoted(key)} belongs to a plan, which needs a 'goal' that is not empty; "
+                "without one nothing is reviewed",
+            )
     # A key that could not be read would be reported again as missing.
     broken = {problem.place[:2] for problem in reader.problems}
     for problem in find_problems(plan, profile, known, by_agent=by_agent):
@@ -107,14 +147,19 @@ class _Reader:
         goal = top.text("goal").strip()
         # The table of idle work is read by node.jobs.profile.
         top.table("idle")
-        steps = [self._step(one, retries, "" if goal else ".") for one in self._list("steps", top.tables("task", "tasks", "step", "steps"))]
+        steps = [
+            self._step(one, retries, "" if goal else ".")
+            for one in self._list("steps", top.tables("task", "tasks", "step", "steps"))
+        ]
         plan = Plan(
             steps=_after_quoted(steps, known),
             name=top.text("name", chars_max=200),
             goal=goal,
             decided=top.texts("decided") or (),
             out_of_scope=top.texts("out_of_scope") or (),
-            requirements=tuple(map(_requirement, self._list("requirements", top.tables("requirement", "requirements")))),
+            requirements=tuple(
+                map(_requirement, self._list("requirements", top.tables("requirement", "requirements")))
+            ),
             parts=tuple(map(_part, self._list("parts", top.tables("part", "parts")))),
             profile=self._profile(top.table("profile")),
             budget_usd=_budget(top),
@@ -196,7 +241,9 @@ class _Reader:
                 # There it is a regular expression, here plain text.
                 value = re.sub(r"\\(\W)", r"\1", value.strip("^$"))
             elif key == "env" and isinstance(value, dict):
-                value = {name: one.replace("{worktree}", ".") if isinstance(one, str) else one for name, one in value.items()}
+                value = {
+                    name: one.replace("{worktree}", ".") if isinstance(one, str) else one for name, one in value.items()
+                }
             try:
                 override(Profile(), {key: value})
             except Usage as error:
@@ -208,17 +255,25 @@ class _Reader:
 
 
 def _verifier(fields: Fields) -> Verifier:
-    """Read ``run = "..."``, ``brain = "..."`` or ``agent = "..."``; ``model`` alone is a question, beside ``agent`` a model's name."""
+    """Read ``run = "..."``, ``brain = "..."`` or ``agent = "..."``; ``model`` alone is a question, beside ``agent`` a
+    model's name.
+    """
     key = fields.word(tuple(_VERIFIER_KINDS), "kind")
     if key is not None:
         text = fields.text("text", "command", "prompt")
     else:
-        given = [one for one in _VERIFIER_KINDS if fields.has(one) and (one != "model" or not fields.has("agent", "brain"))]
+        given = [
+            one for one in _VERIFIER_KINDS if fields.has(one) and (one != "model" or not fields.has("agent", "brain"))
+        ]
         texts = [fields.text(one) for one in given]
         if len(given) > 1:
-            fields.report(given[1], f"a verifier has both {quoted(given[0])} and {quoted(given[1])}; make it two verifiers")
+            fields.report(
+                given[1], f"a verifier has both {quoted(given[0])} and {quoted(given[1])}; make it two verifiers"
+            )
         key, text = (given[0], texts[0]) if given else ("run", "")
-    verifier = Verifier(_VERIFIER_KINDS[key], text, fields.text("model"), _budget(fields), _timeout(fields), fields.flag("red_before"))
+    verifier = Verifier(
+        _VERIFIER_KINDS[key], text, fields.text("model"), _budget(fields), _timeout(fields), fields.flag("red_before")
+    )
     if verifier.red_before and verifier.kind != "run":
         fields.report("red_before", "'red_before' goes only with 'run'")
     if not text.strip() and not fields.unread():
@@ -238,13 +293,17 @@ def _requirement(fields: Fields) -> Requirement:
 def _part(fields: Fields) -> Part:
     fields.lift("how")
     name = step_name(fields.text("name", "id", chars_max=200))
-    part = Part(name, fields.text("brief", "prompt"), fields.texts("owns") or (), _after(fields), fields.texts("covers") or ())
+    part = Part(
+        name, fields.text("brief", "prompt"), fields.texts("owns") or (), _after(fields), fields.texts("covers") or ()
+    )
     fields.close()
     return part
 
 
 def _after(fields: Fields) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(map(step_name, fields.texts("after", "needs", "depends_on", "deps", chars_max=200) or ())))
+    return tuple(
+        dict.fromkeys(map(step_name, fields.texts("after", "needs", "depends_on", "deps", chars_max=200) or ()))
+    )
 
 
 def _budget(fields: Fields) -> float | None:
@@ -272,6 +331,10 @@ def _after_quoted(steps: list[StepPlan], known: Collection[str]) -> tuple[StepPl
     every = {step.name for step in steps} | set(known)
 
     def quoted_by(step: StepPlan) -> list[str]:
-        return [name for name, kind in dotted_words(step.run or step.prompt) if kind in KINDS and name in every and name != step.name]
+        return [
+            name
+            for name, kind in dotted_words(step.run or step.prompt)
+            if kind in KINDS and name in every and name != step.name
+        ]
 
     return tuple(replace(step, after=tuple(dict.fromkeys((*step.after, *quoted_by(step))))) for step in steps)

@@ -52,14 +52,17 @@ def matches_any(patterns: Iterable[str], path: str) -> bool:
 def overlap(one: str, other: str) -> bool:
     """Return whether some path matches both patterns.
 
-    Against a pattern with ``**``, a last name with an extension counts as a file; else ``**/*.md`` would overlap everything.
+    Against a pattern with ``**``, a last name with an extension counts as a file; else ``**/*.md`` would overlap
+    everything.
     """
     first, second = names(one), names(other)
     return _intersect(_with_contents(first, second), _with_contents(second, first), "**", _overlap_names)
 
 
 def owns_overlap(one: Sequence[str] | None, other: Sequence[str] | None) -> bool:
-    """Return whether two steps may change the same path; None owns everything. Lists that are too costly to compare do."""
+    """Return whether two steps may change the same path; None owns everything. Lists that are too costly to
+    compare do.
+    """
     if one is None or other is None:
         return (one is None or bool(one)) and (other is None or bool(other))
     return _lists_overlap(tuple(one), tuple(other))

@@ -23,7 +23,9 @@ class Placeholder(NamedTuple):
 
 
 def step_name(written: str) -> str:
-    """Return a step's name as it is used in ids and commands, with a dash for each run of spaces and signs, since it may be free text."""
+    """Return a step's name as it is used in ids and commands, with a dash for each run of spaces and signs, since it
+    may be free text.
+    """
     name = "-".join(normalize("NFC", written).split())
     if re.fullmatch(r"\w[\w.-]{0,63}", name) and ".." not in name:
         return name

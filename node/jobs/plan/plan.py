@@ -82,7 +82,8 @@ class Part(Struct, frozen=True, omit_defaults=True):
 
 
 class Plan(Struct, frozen=True, omit_defaults=True):
-    """A whole plan. One with a ``goal`` is held to the repository's profile and reviewed; a task file only to its verifiers.
+    """A whole plan. One with a ``goal`` is held to the repository's profile and reviewed; a task file only to its
+    verifiers.
 
     Attributes:
         profile: Keys of the profile that this plan overrides.

@@ -32,8 +32,10 @@ class Profile(Struct, frozen=True, omit_defaults=True):
         deliver: ``local``, or ``pr`` for pull requests.
         remote: The git remote of those; empty for that of the branch.
         env: Variables of all commands.
-        ok_on: Platforms on which the check was proved, or ids of machines where those of a platform differ; empty for all.
-        models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``, ``brainstorm``.
+        ok_on: Platforms on which the check was proved, or ids of machines where those of a platform differ; empty for
+            all.
+        models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``,
+            ``brainstorm``.
     """
 
     check: str = ""

@@ -1,4 +1,6 @@
-"""The keys of a profile and the rows of models: their meaning, and validation of what people, plans and agents give for them."""
+"""The keys of a profile and the rows of models: their meaning, and validation of what people, plans and agents give for
+them.
+"""
 
 from __future__ import annotations
 
@@ -12,15 +14,15 @@ from typing import Any, Literal, NamedTuple
 from msgspec.structs import replace
 
 from mesh.base.errors import Usage
-from node.agents.roles import ROLES, check_field, flat_keys, split_key
+from node.base.agents.roles import ROLES, check_field, flat_keys, split_key
+from node.base.config.task_environment import why_never_sent
 from node.jobs.plan.profile import Choice, ModelRow, Profile
-from node.tasks.policy.environment import why_never_sent
 
 TEXT_CHARS_MAX = 2_000
 """Characters of a command, a pattern or a variable's value in a profile; a longer one is refused."""
 ITEMS_MAX = 64
 """Patterns or variables of one key of a profile; more are refused."""
-LETTER_BYTES_MAX = 64 << 10
+PROFILE_BYTES_MAX = 64 << 10
 """Bytes of the profile that an agent writes; a larger one is refused."""
 
 
@@ -44,7 +46,12 @@ KEYS = {
     "remote": Key("remote", "The git remote that gets the pull requests; empty for that of the branch."),
     "env": Key("variables", "Variables of these commands; not for secrets."),
 }
-_OTHER_NAMES = {"single_test": "test_one", "delivery": "deliver", "delivery.mode": "deliver", "delivery.remote": "remote"}
+_OTHER_NAMES = {
+    "single_test": "test_one",
+    "delivery": "deliver",
+    "delivery.mode": "deliver",
+    "delivery.remote": "remote",
+}
 _OF_AGENTS = ("check", "test_one", "test_passed", "source", "protected", "hub", "generated")
 
 
@@ -57,16 +64,24 @@ def key_of(name: str) -> str:
     if (key := _OTHER_NAMES.get(name, name)) in KEYS:
         return key
     if name == "setup":
-        raise Usage("a profile has no set-up of its own", hint="put the commands into .hivemesh/setup in the repository")
+        raise Usage(
+            "a profile has no set-up of its own", hint="put the commands into .hivemesh/setup in the repository"
+        )
     close = difflib.get_close_matches(name[:40], KEYS, 1)
-    raise Usage(f"{name[:40]!r} is not a key of a profile", hint=f"did you mean {close[0]}?" if close else f"the keys are {', '.join(KEYS)}")
+    raise Usage(
+        f"{name[:40]!r} is not a key of a profile",
+        hint=f"did you mean {close[0]}?" if close else f"the keys are {', '.join(KEYS)}",
+    )
 
 
 def _line(key: str, raw: object) -> str:
     if not isinstance(raw, str) or len(raw) > TEXT_CHARS_MAX:
         raise Usage(f"{key} must be a text of at most {TEXT_CHARS_MAX} characters")
     if hidden := next((sign for sign in raw if not sign.isprintable()), ""):
-        raise Usage(f"{key} must be one line of visible text, and contains {hidden!a}", hint="join several commands with &&" * (hidden == "\n"))
+        raise Usage(
+            f"{key} must be one line of visible text, and contains {hidden!a}",
+            hint="join several commands with &&" * (hidden == "\n"),
+        )
     return raw
 
 
@@ -86,7 +101,10 @@ def _variables(raw: object) -> dict[str, str]:
         raise Usage(f"env must be a table of at most {ITEMS_MAX} variables")
     for name in raw:
         if why := why_never_sent(name):
-            raise Usage(f"env cannot contain {name[:64]!r}: {why}", hint="if a command needs it, write NAME=VALUE before that command")
+            raise Usage(
+                f"env cannot contain {name[:64]!r}: {why}",
+                hint="if a command needs it, write NAME=VALUE before that command",
+            )
     return {name: _line(f"env.{name}", value) for name, value in raw.items()}
 
 
@@ -127,7 +145,10 @@ def read_typed(key: str, text: str) -> object:
             return [part.strip() for part in text.split(",") if part.strip()]
         return {name: value for name, value in (word.split("=", 1) for word in shlex.split(text))}
     except (ValueError, RecursionError):
-        raise Usage(f"{key} cannot be {text[:60]!r}", hint="write src/**,lib/**" if kind == "patterns" else "write NAME=VALUE NAME=VALUE") from None
+        raise Usage(
+            f"{key} cannot be {text[:60]!r}",
+            hint="write src/**,lib/**" if kind == "patterns" else "write NAME=VALUE NAME=VALUE",
+        ) from None
 
 
 def value_text(value: object) -> str:
@@ -161,7 +182,8 @@ def model_text(choice: Choice | None) -> str | None:
 
 
 def model_rows(stated: Mapping[str, object]) -> dict[str, ModelRow]:
-    """Make rows of keys such as ``models.reviewer.model``. Of a role's names the first one with a value gives the whole row.
+    """Make rows of keys such as ``models.reviewer.model``. Of a role's names the first one with a value gives the whole
+    row.
 
     Raises:
         Usage: A key or a value is invalid.
@@ -171,9 +193,15 @@ def model_rows(stated: Mapping[str, object]) -> dict[str, ModelRow]:
         name, field = split_key(key)
         if value := check_field(field, raw):
             by_name.setdefault(name, {})[field] = value
-    found = {role: next((by_name[name] for name in (role, *others) if name in by_name), None) for role, others in ROLES.items()}
+    found = {
+        role: next((by_name[name] for name in (role, *others) if name in by_name), None)
+        for role, others in ROLES.items()
+    }
     return {
-        role: ModelRow(choice_of(row.get("model", ""), row.get("effort", "")), choice_of(row["fallback"]) if "fallback" in row else None)
+        role: ModelRow(
+            choice_of(row.get("model", ""), row.get("effort", "")),
+            choice_of(row["fallback"]) if "fallback" in row else None,
+        )
         for role, row in found.items()
         if row
     }
@@ -190,7 +218,9 @@ def override(profile: Profile, table: Mapping[str, object]) -> Profile:
             profile = replace(profile, models=profile.models | model_rows(dict(flat_keys(name, raw))))
         else:
             value = check_value(key := key_of(name), raw)
-            profile = with_value(profile, key, tuple(dict.fromkeys(profile.protected + value)) if key == "protected" else value)
+            profile = with_value(
+                profile, key, tuple(dict.fromkeys(profile.protected + value)) if key == "protected" else value
+            )
     return profile
 
 
@@ -203,8 +233,8 @@ def parse_profile_untrusted(data: bytes) -> tuple[Profile, str]:
     Raises:
         Usage: It is invalid; the message is for the agent.
     """
-    if len(data) > LETTER_BYTES_MAX:
-        raise Usage(f"profile.toml is larger than {LETTER_BYTES_MAX} bytes")
+    if len(data) > PROFILE_BYTES_MAX:
+        raise Usage(f"profile.toml is larger than {PROFILE_BYTES_MAX} bytes")
     try:
         table = tomllib.loads(data.decode("utf-8-sig"))
     except (ValueError, RecursionError) as error:

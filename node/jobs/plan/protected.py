@@ -1,4 +1,6 @@
-"""Protected paths: files that steer agents or run outside of a sandbox later. Only an exact entry of ``owns`` opens one."""
+"""Protected paths: files that steer agents or run outside of a sandbox later. Only an exact entry of ``owns`` opens
+one.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +9,31 @@ from collections.abc import Iterable
 from node.jobs.plan.patterns import is_exact, matches
 
 PROTECTED = (
-    "**/.claude/**", "**/.mcp.json", "**/.codex/**", "**/.agents/**", "**/CLAUDE.md", "**/CLAUDE.local.md", "**/AGENTS.md", "**/AGENTS.override.md",
-    ".github/workflows/**", ".github/actions/**", ".gitlab-ci.yml", ".circleci/**", ".buildkite/**", "Jenkinsfile", "azure-pipelines.yml",
-    ".githooks/**", ".husky/**", ".pre-commit-config.yaml", "**/.cargo/**", "**/rust-toolchain", "**/rust-toolchain.toml",
-    ".gitea/workflows/**", ".forgejo/workflows/**", ".hivemesh/**",
-)  # fmt: skip
+    "**/.claude/**",
+    "**/.mcp.json",
+    "**/.codex/**",
+    "**/.agents/**",
+    "**/CLAUDE.md",
+    "**/CLAUDE.local.md",
+    "**/AGENTS.md",
+    "**/AGENTS.override.md",
+    ".github/workflows/**",
+    ".github/actions/**",
+    ".gitlab-ci.yml",
+    ".circleci/**",
+    ".buildkite/**",
+    "Jenkinsfile",
+    "azure-pipelines.yml",
+    ".githooks/**",
+    ".husky/**",
+    ".pre-commit-config.yaml",
+    "**/.cargo/**",
+    "**/rust-toolchain",
+    "**/rust-toolchain.toml",
+    ".gitea/workflows/**",
+    ".forgejo/workflows/**",
+    ".hivemesh/**",
+)
 
 
 def is_protected(path: str, more: Iterable[str] = ()) -> bool:

@@ -16,7 +16,11 @@ _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 def to_toml(plan: Plan) -> str:
     """Write a plan so that it is read back as the same plan. Characters that a terminal would obey are escaped."""
-    top: dict[str, Any] = {key: getattr(plan, key) for key in ("name", "goal", "budget_usd", "parallel", "decided", "out_of_scope") if getattr(plan, key)}
+    top: dict[str, Any] = {
+        key: getattr(plan, key)
+        for key in ("name", "goal", "budget_usd", "parallel", "decided", "out_of_scope")
+        if getattr(plan, key)
+    }
     if plan.goal:
         top |= {"decided": plan.decided, "out_of_scope": plan.out_of_scope}
     blocks = [_table("", top)] if top else []
@@ -25,7 +29,9 @@ def to_toml(plan: Plan) -> str:
     blocks += [_table("[[requirement]]", to_builtins(one)) for one in plan.requirements]
     blocks += [_table("[[part]]", to_builtins(one)) for one in plan.parts]
     for step in plan.steps:
-        blocks.append(_table("[[task]]", _in_minutes({key: value for key, value in to_builtins(step).items() if key != "verify"})))
+        blocks.append(
+            _table("[[task]]", _in_minutes({key: value for key, value in to_builtins(step).items() if key != "verify"}))
+        )
         blocks += [_table("[[task.verify]]", _verifier(one)) for one in step.verify]
     return "\n".join(blocks)
 
@@ -45,7 +51,12 @@ def _in_minutes(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _table(header: str, fields: Mapping[str, Any]) -> str:
-    return "".join([f"{header}\n" if header else "", *(f"{_key(key)} = {_value(value, is_alone=True)}\n" for key, value in fields.items())])
+    return "".join(
+        [
+            f"{header}\n" if header else "",
+            *(f"{_key(key)} = {_value(value, is_alone=True)}\n" for key, value in fields.items()),
+        ]
+    )
 
 
 def _key(key: str) -> str:

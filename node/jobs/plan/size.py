@@ -14,15 +14,20 @@ from node.jobs.plan.profile import Profile
 FILES_MAX = 3
 """Source files of one step. Tests, documents and generated files are not counted."""
 _COMPANION = re.compile(
-    r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|Tests?)\.\w+$|\.(?:md|rst|lock)$"
+    r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|"
+    r"Tests?)\.\w+$|\.(?:md|rst|lock)$"
     r"|(?:^|/)(?:package-lock\.json|pnpm-lock\.yaml|go\.sum)$"
 )
-_CONTAINERS = frozenset({"src", "lib", "app", "apps", "crates", "packages", "pkg", "internal", "cmd", "services", "modules"})
+_CONTAINERS = frozenset(
+    {"src", "lib", "app", "apps", "crates", "packages", "pkg", "internal", "cmd", "services", "modules"}
+)
 """Top folders in which each folder is a module."""
 
 
 def judge_size(step: StepPlan, profile: Profile) -> Literal["S", "M", "hub", "L"]:
-    """Judge a step: S is one source file, M up to three in one module, hub a file on which much depends, L too large."""
+    """Judge a step: S is one source file, M up to three in one module, hub a file on which much depends, L
+    too large.
+    """
     if step.owns is None:
         return "M" if step.run else "L"
     source = source_entries(step, profile)
@@ -36,7 +41,9 @@ def judge_size(step: StepPlan, profile: Profile) -> Literal["S", "M", "hub", "L"
 
 def source_entries(step: StepPlan, profile: Profile) -> list[str]:
     """List the entries of ``owns`` that count for the size."""
-    return [entry for entry in step.owns or () if not _COMPANION.search(entry) and not matches_any(profile.generated, entry)]
+    return [
+        entry for entry in step.owns or () if not _COMPANION.search(entry) and not matches_any(profile.generated, entry)
+    ]
 
 
 def with_sizes(plan: Plan, profile: Profile) -> Plan:
@@ -44,7 +51,11 @@ def with_sizes(plan: Plan, profile: Profile) -> Plan:
     steps = []
     for step in plan.steps:
         size = judge_size(step, profile)
-        steps.append(replace(step, size="M" if size == "L" else size, test="tdd" if size == "hub" and not step.run else step.test))
+        steps.append(
+            replace(
+                step, size="M" if size == "L" else size, test="tdd" if size == "hub" and not step.run else step.test
+            )
+        )
     return replace(plan, steps=tuple(steps))
 
 

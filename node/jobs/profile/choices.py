@@ -17,8 +17,8 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Usage
-from node.agents.catalog import CLAUDE, CODEX, environment_of
-from node.agents.roles import check_field
+from node.base.agents.catalog import CLAUDE, CODEX, environment_of
+from node.base.agents.roles import check_field
 from node.hooks.plugins.codex_server import ask_new_server
 from node.tasks.agent.setup import find_executable
 
@@ -30,7 +30,18 @@ MODELS_MAX = 64
 """Models of one agent that are offered; further ones can be typed."""
 _EFFORTS_MAX = 12
 _INITIALIZE = b'{"type":"control_request","request_id":"1","request":{"subtype":"initialize"}}\n'
-_CLAUDE_OPTIONS = ("-p", "--input-format", "stream-json", "--output-format", "stream-json", "--verbose", "--setting-sources", "", "--strict-mcp-config", "--no-session-persistence")
+_CLAUDE_OPTIONS = (
+    "-p",
+    "--input-format",
+    "stream-json",
+    "--output-format",
+    "stream-json",
+    "--verbose",
+    "--setting-sources",
+    "",
+    "--strict-mcp-config",
+    "--no-session-persistence",
+)
 
 Choices = dict[str, list[str]]
 """The efforts of each ``AGENT:MODEL``."""
@@ -53,10 +64,16 @@ def parse_choices_untrusted(agent: str, data: bytes) -> Choices:
         with suppress(ValueError, RecursionError):
             reply = json.loads(line)
             for model in _items(_at(reply, "response", "response", "models") or _at(reply, "data"), MODELS_MAX):
-                name, efforts = _at(model, "value") or _at(model, "model"), _at(model, "supportedEffortLevels") or _at(model, "supportedReasoningEfforts")
+                name, efforts = (
+                    _at(model, "value") or _at(model, "model"),
+                    _at(model, "supportedEffortLevels") or _at(model, "supportedReasoningEfforts"),
+                )
                 with suppress(Usage):
                     if isinstance(name, str) and not _at(model, "hidden") and len(found) < MODELS_MAX:
-                        words = [check_field("effort", _at(one, "reasoningEffort") or one) for one in _items(efforts, _EFFORTS_MAX)]
+                        words = [
+                            check_field("effort", _at(one, "reasoningEffort") or one)
+                            for one in _items(efforts, _EFFORTS_MAX)
+                        ]
                         found[check_field("model", f"{agent}:{name}")] = words
                         found |= {f"{agent}:default": words} if _at(model, "isDefault") else {}
     return found
@@ -65,9 +82,14 @@ def parse_choices_untrusted(agent: str, data: bytes) -> Choices:
 async def _ask_claude(program: str, environ: Mapping[str, str]) -> bytes:
     with tempfile.TemporaryDirectory() as empty, tempfile.TemporaryFile() as out:
         process = await trio.lowlevel.open_process(
-            [program, *_CLAUDE_OPTIONS], stdin=subprocess.PIPE, stdout=out, stderr=subprocess.DEVNULL, cwd=empty,
-            env={**environ, **environment_of(CLAUDE, empty)}, start_new_session=True,
-        )  # fmt: skip
+            [program, *_CLAUDE_OPTIONS],
+            stdin=subprocess.PIPE,
+            stdout=out,
+            stderr=subprocess.DEVNULL,
+            cwd=empty,
+            env={**environ, **environment_of(CLAUDE, empty)},
+            start_new_session=True,
+        )
         try:
             assert process.stdin is not None
             async with process.stdin:
@@ -84,17 +106,25 @@ async def _ask_claude(program: str, environ: Mapping[str, str]) -> bytes:
 async def _ask_codex(program: str, environ: Mapping[str, str], folder: Path) -> bytes:
     with tempfile.TemporaryDirectory() as empty:
         on_path = {**environ, "PATH": f"{os.path.dirname(program)}:{environ.get('PATH', '')}"}
-        return json.dumps(await ask_new_server(folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {}, program)).encode()
+        return json.dumps(
+            await ask_new_server(
+                folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {}, program
+            )
+        ).encode()
 
 
-async def ask_agents(environ: Mapping[str, str], codex_folder: Path, programs: Mapping[str, str] | None = None) -> Choices:
+async def ask_agents(
+    environ: Mapping[str, str], codex_folder: Path, programs: Mapping[str, str] | None = None
+) -> Choices:
     """Return the choices of the agents that are installed; one that does not answer has only its default."""
     found: dict[str, Choices] = {}
 
     async def ask(agent: str, program: str) -> None:
         found[agent] = {f"{agent}:default": ["low", "medium", "high"]}
         with trio.move_on_after(ANSWER_S), suppress(OSError, Refused, trio.BrokenResourceError):
-            reply = await (_ask_claude(program, environ) if agent == CLAUDE else _ask_codex(program, environ, codex_folder))
+            reply = await (
+                _ask_claude(program, environ) if agent == CLAUDE else _ask_codex(program, environ, codex_folder)
+            )
             found[agent] |= parse_choices_untrusted(agent, reply)
 
     async with trio.open_nursery() as nursery:

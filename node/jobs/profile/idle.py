@@ -8,8 +8,8 @@ from typing import Literal
 
 from msgspec import Struct
 
-from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
+from mesh.base.quantities import parse_duration_s
 from node.jobs.plan.document import read_document_untrusted
 
 _EXAMPLE = 'write [idle] with after = "15m", usd = 5, slots = 2, power = "mains" or "any", quota_left = 50'
@@ -70,7 +70,12 @@ class Facts:
 
 def _number(table: dict[str, object], name: str, default: float, low: float, high: float) -> float:
     value = table.get(name, default)
-    if isinstance(value, bool) or not isinstance(value, (int, float)) or not low <= value <= high or (name != "usd" and value != math.floor(value)):
+    if (
+        isinstance(value, bool)
+        or not isinstance(value, (int, float))
+        or not low <= value <= high
+        or (name != "usd" and value != math.floor(value))
+    ):
         raise Usage(f"idle.{name} must be a {'whole ' * (name != 'usd')}number from {low} to {high}", hint=_EXAMPLE)
     return value
 
@@ -90,9 +95,12 @@ def parse_terms_untrusted(data: bytes, source: str = "idle.toml") -> IdleTerms:
     if (power := table.get("power", usual.power)) not in ("mains", "any"):
         raise Usage("idle.power must be mains or any", hint=_EXAMPLE)
     return IdleTerms(
-        max(1, parse_duration_s(str(table.get("after", "15m")))), _number(table, "usd", usual.usd, 0.01, 10_000), int(_number(table, "slots", usual.slots, 1, 32)),
-        power, int(_number(table, "quota_left", usual.quota_left, 0, 100)),
-    )  # fmt: skip
+        max(1, parse_duration_s(str(table.get("after", "15m")))),
+        _number(table, "usd", usual.usd, 0.01, 10_000),
+        int(_number(table, "slots", usual.slots, 1, 32)),
+        power,
+        int(_number(table, "quota_left", usual.quota_left, 0, 100)),
+    )
 
 
 def why_held(state: IdleState, facts: Facts) -> str:
@@ -104,13 +112,21 @@ def why_held(state: IdleState, facts: Facts) -> str:
         return "idle work waits until you are away"
     if terms.power == "mains" and facts.on_battery:
         return "idle work waits for mains power"
-    return f"idle work waits until {terms.quota_left} % of the quota is left" if 100 - facts.quota_used < terms.quota_left else ""
+    return (
+        f"idle work waits until {terms.quota_left} % of the quota is left"
+        if 100 - facts.quota_used < terms.quota_left
+        else ""
+    )
 
 
 def why_no_new_job(state: IdleState, facts: Facts, job_state: str) -> str:
-    """Say why no new job may start; there is one for each absence, and none while the last one is unfinished or its result waits."""
+    """Say why no new job may start; there is one for each absence, and none while the last one is unfinished or its
+    result waits.
+    """
     if job_state == "ready":
         return "the result of its last job waits for you"
     if job_state not in ("", "accepted", "discarded", "failed", "cancelled"):
         return why_held(state, facts) or "its job is under way"
-    return why_held(state, facts) or ("it has had its turn in this absence" if state.begun_ms > max(facts.sign_ms, state.since_ms) else "")
+    return why_held(state, facts) or (
+        "it has had its turn in this absence" if state.begun_ms > max(facts.sign_ms, state.since_ms) else ""
+    )

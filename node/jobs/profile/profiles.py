@@ -14,7 +14,10 @@ import trio
 from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, Refused, Usage
-from node.inbox.decisions import Decision, Decisions
+from node.base.git.repository import Repository
+from node.base.supervisor import Supervisor, contained
+from node.base.wakeup import Wakeup
+from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs.plan.profile import ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
 from node.jobs.profile.detect.candidates import find_candidates_untrusted, sample_for
@@ -34,8 +37,6 @@ from node.jobs.profile.record import (
     with_proof,
 )
 from node.jobs.profile.store import ProfileStore, key_of
-from node.supervisor import Supervisor, contained
-from node.tasks.git.repository import Repository
 
 _REJECTED = "the proposal was rejected"
 
@@ -74,7 +75,7 @@ class _Live:
     writing: trio.Lock = field(default_factory=trio.Lock)
     detecting: trio.Lock = field(default_factory=trio.Lock)
     editing: trio.Lock = field(default_factory=trio.Lock)
-    changed: trio.Event = field(default_factory=trio.Event)
+    changed: Wakeup = field(default_factory=Wakeup)
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     progress: str = ""
     rejections: int = 0
@@ -83,7 +84,6 @@ class _Live:
     def tell(self, progress: str) -> None:
         self.progress = progress
         self.changed.set()
-        self.changed = trio.Event()
 
     def stop(self) -> None:
         self.scope.cancel()
@@ -93,7 +93,9 @@ class _Live:
 class Profiles:
     """Keeps one profile for each repository. Only a person's yes or edit changes the one in use."""
 
-    def __init__(self, store: ProfileStore, around: Surroundings, decisions: Decisions, nursery: Supervisor) -> None:
+    def __init__(
+        self, store: ProfileStore, around: Surroundings, decisions: NodeQuestions, nursery: Supervisor
+    ) -> None:
         self._store = store
         self._around = around
         self._decisions = decisions
@@ -117,12 +119,18 @@ class Profiles:
 
     def record(self, repository: Repository) -> Record:
         """Return the stored state of a repository."""
-        return replace(self._store.read(key_of(repository)), project=repository.project, top=str(repository.top).encode(errors="replace").decode())
+        return replace(
+            self._store.read(key_of(repository)),
+            project=repository.project,
+            top=str(repository.top).encode(errors="replace").decode(),
+        )
 
     async def show(self, repository: Repository) -> dict[str, Any]:
         """Return the JSON of ``profile show``."""
         files, key = await trio.to_thread.run_sync(read_files, repository.top), key_of(repository)
-        return record_json(self.record(repository), files.digests(), self._of(key).progress) | {"inbox": self._decisions.id_of(f"profile/{key}")}
+        return record_json(self.record(repository), files.digests(), self._of(key).progress) | {
+            "inbox": self._decisions.id_of(f"profile/{key}")
+        }
 
     async def for_task_file(self, top: Path, overrides: Mapping[str, object]) -> Profile:
         """Return the profile in use, else an empty one, with all models and a plan's overrides.
@@ -165,22 +173,44 @@ class Profiles:
     def why(self, top: Path) -> str:
         """Say why the jobs of a work tree wait."""
         key = next((key for key, live in self._live.items() if top in live.waiting), None)
-        state, why = ("detecting", "starting") if key is None else state_of(self._store.read(key), {}, self._of(key).progress)
+        state, why = (
+            ("detecting", "starting") if key is None else state_of(self._store.read(key), {}, self._of(key).progress)
+        )
         if state == "proposed":
             return "the repository's profile waits for your review: hivemesh profile show, then hivemesh profile use"
-        return f"the repository has no profile: {why}; name its check: {SET_CHECK}" if state == "none" else f"finding out how the repository is tested: {why}"
+        return (
+            f"the repository has no profile: {why}; name its check: {SET_CHECK}"
+            if state == "none"
+            else f"finding out how the repository is tested: {why}"
+        )
 
     async def copy(self, repository: Repository) -> None:
         """Copy the profile of another machine, unless there is something here."""
 
         def is_empty(record: Record) -> bool:
-            return not (record.is_in_use or record.is_proposed or record.used.edited or record.trouble == _REJECTED or self._of(key_of(repository)).progress)
+            return not (
+                record.is_in_use
+                or record.is_proposed
+                or record.used.edited
+                or record.trouble == _REJECTED
+                or self._of(key_of(repository)).progress
+            )
 
         def take(version: Version, is_trusted: bool, record: Record) -> Record:
             version = _with_models(version, version.profile.models | record.used.profile.models)
-            return Record(record.project, record.top, version if is_trusted else record.used, None if is_trusted else version) if is_empty(record) else record
+            return (
+                Record(
+                    record.project, record.top, version if is_trusted else record.used, None if is_trusted else version
+                )
+                if is_empty(record)
+                else record
+            )
 
-        if repository.repository_id and is_empty(self.record(repository)) and (found := await self._around.copy(repository.repository_id)):
+        if (
+            repository.repository_id
+            and is_empty(self.record(repository))
+            and (found := await self._around.copy(repository.repository_id))
+        ):
             await self._change(repository, partial(take, *found))
 
     def detect(self, repository: Repository, agreed: tuple[str, ...] = (), *, by_agent: bool = False) -> None:
@@ -193,7 +223,7 @@ class Profiles:
         """Pass on the steps of a detection until none runs."""
         live, told = self._of(key_of(repository)), ""
         while live.progress:
-            changed = live.changed
+            changed = live.changed.next()
             if live.progress != told:
                 await tell(told := live.progress)
             await changed.wait()
@@ -210,11 +240,19 @@ class Profiles:
             if digest not in ("", record.digest):
                 raise Refused("the proposal has changed meanwhile", reason="changed", hint="hivemesh profile show")
             if not (record.is_proposed or record.is_in_use):
-                raise Refused(f"there is no profile to use: {record.trouble or 'none was proposed'}", reason="no_profile", hint=f"hivemesh profile detect, or {SET_CHECK}")
+                raise Refused(
+                    f"there is no profile to use: {record.trouble or 'none was proposed'}",
+                    reason="no_profile",
+                    hint=f"hivemesh profile detect, or {SET_CHECK}",
+                )
             agreed.extend(record.unproved)
             if record.proposal:
                 return replace(record, used=record.proposal, proposal=None)
-            return replace(record, unproved=()) if record.unproved else replace(record, used=replace(record.used, manifests=manifests), trouble="", tried={})
+            return (
+                replace(record, unproved=())
+                if record.unproved
+                else replace(record, used=replace(record.used, manifests=manifests), trouble="", tried={})
+            )
 
         checked = (await self._change(repository, accept)).used.checked.get("check")
         if agreed:
@@ -230,12 +268,19 @@ class Profiles:
         """
         live = self._of(key := subject if isinstance(subject, str) else key_of(subject))
         if not (self._store.read(key).is_proposed or live.progress or live.waiting):
-            raise Refused("no profile is proposed for this repository", reason="no_proposal", hint="hivemesh profile show")
+            raise Refused(
+                "no profile is proposed for this repository", reason="no_proposal", hint="hivemesh profile show"
+            )
         if by_agent and live.waiting:
-            raise Refused("a job waits for this profile, and an agent may not end it", reason="agent_caller", hint="ask your user")
+            raise Refused(
+                "a job waits for this profile, and an agent may not end it", reason="agent_caller", hint="ask your user"
+            )
         live.stop()
         live.rejections += 1
-        await self._change(key, lambda record: replace(record, proposal=None, unproved=(), trouble="" if record.is_in_use else _REJECTED))
+        await self._change(
+            key,
+            lambda record: replace(record, proposal=None, unproved=(), trouble="" if record.is_in_use else _REJECTED),
+        )
 
     async def prove_edit(self, repository: Repository, key: str, value: object, *, of_proposal: bool) -> Checked | None:
         """Run the command that an edit concerns; None if there is none, or no test's name is known for it.
@@ -246,13 +291,24 @@ class Profiles:
         record, files = self.record(repository), await trio.to_thread.run_sync(read_files, repository.top)
         profile = with_value(((of_proposal and record.proposal) or record.used).profile, key, value)
         command = "test_one" if key == "test_passed" else key
-        sample = sample_for(profile.test_one, files) if command == "test_one" else next((name for name in files.names if not name.endswith("/")), "")
-        if KEYS[command].kind != "command" or not value or not getattr(profile, command) or (command == "test_one" and (not sample or "{test}" in profile.test_passed)):
+        sample = (
+            sample_for(profile.test_one, files)
+            if command == "test_one"
+            else next((name for name in files.names if not name.endswith("/")), "")
+        )
+        if (
+            KEYS[command].kind != "command"
+            or not value
+            or not getattr(profile, command)
+            or (command == "test_one" and (not sample or "{test}" in profile.test_passed))
+        ):
             return None
         async with self._of(key_of(repository)).editing, self._around.open_prover("profile-edit", repository) as prover:
             return await prover.prove(command, profile, is_agreed=key == command or not of_proposal, sample=sample)
 
-    async def edit(self, repository: Repository, key: str, value: object, checked: Checked | None, *, of_proposal: bool = False) -> None:
+    async def edit(
+        self, repository: Repository, key: str, value: object, checked: Checked | None, *, of_proposal: bool = False
+    ) -> None:
         """Store a validated value, also in the proposal; a check takes the proposal's place.
 
         Raises:
@@ -277,9 +333,16 @@ class Profiles:
         """Store or remove a repository's row of models."""
 
         def with_row(version: Version) -> Version:
-            return _with_models(version, {name: one for name, one in (version.profile.models | {role: row}).items() if one is not None})
+            return _with_models(
+                version, {name: one for name, one in (version.profile.models | {role: row}).items() if one is not None}
+            )
 
-        await self._change(repository, lambda record: replace(record, used=with_row(record.used), proposal=record.proposal and with_row(record.proposal)))
+        await self._change(
+            repository,
+            lambda record: replace(
+                record, used=with_row(record.used), proposal=record.proposal and with_row(record.proposal)
+            ),
+        )
 
     def _of(self, key: str) -> _Live:
         return self._live.setdefault(key, _Live())
@@ -304,10 +367,22 @@ class Profiles:
         name, settle = f"profile/{key}", partial(self._settle, key, record)
         if record.is_proposed:
             what = f"Use this {'changed ' * record.is_in_use}profile for the jobs in {record.project}?"
-            await self._decisions.open(Decision(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project))
+            await self._decisions.ask_person(
+                Question(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project)
+            )
         elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != _REJECTED:
             text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh profile show\n  {SET_CHECK}"
-            await self._decisions.open(Decision(name, "problem", f"A job in {record.project} needs a check", text, settle, ("detect", "reject"), record.project))
+            await self._decisions.ask_person(
+                Question(
+                    name,
+                    "problem",
+                    f"A job in {record.project} needs a check",
+                    text,
+                    settle,
+                    ("detect", "reject"),
+                    record.project,
+                )
+            )
         else:
             self._decisions.withdraw(name)
 
@@ -349,18 +424,32 @@ class Profiles:
 
         try:
             async with self._around.open_prover("profile-detect", repository) as prover:
-                detection = Detection(prover, files, candidates, self.record(repository).used, agreed, helper, tell, by_agent)
-                agreed = () if prover.has_sandbox else agreed  # Then other commands can pass too, which nobody has seen.
+                detection = Detection(
+                    prover, files, candidates, self.record(repository).used, agreed, helper, tell, by_agent
+                )
+                # Then other commands can pass too, which nobody has seen.
+                agreed = () if prover.has_sandbox else agreed
                 if not (unproved := detection.needs_yes()):
                     version, tried = await detection.run(self._around.now_ms), detection.tried
-            setup = f"dependencies are installed by .hivemesh/setup, which is missing ({candidates.setup})" if candidates.setup and tried else ""
-            trouble = "; ".join(filter(None, ("no check passes" if tried else "no CI file or manifest names a check", detection.trouble, setup)))
+            setup = (
+                f"dependencies are installed by .hivemesh/setup, which is missing ({candidates.setup})"
+                if candidates.setup and tried
+                else ""
+            )
+            trouble = "; ".join(
+                filter(
+                    None,
+                    ("no check passes" if tried else "no CI file or manifest names a check", detection.trouble, setup),
+                )
+            )
         except MeshError as fault:
             trouble = "; ".join(filter(None, (fault.message, fault.hint)))
 
         def finish(record: Record) -> Record:
             found = version and _with_edits_of(record.used, version)
-            record = replace(record, proposal=found, unproved=unproved, trouble="" if found or unproved else trouble, tried=tried)
+            record = replace(
+                record, proposal=found, unproved=unproved, trouble="" if found or unproved else trouble, tried=tried
+            )
             return replace(record, used=found, proposal=None) if found and agreed else _settled(record)
 
         await self._change(repository, finish)
@@ -371,7 +460,11 @@ class Profiles:
 
         def finish(checked: Checked, record: Record) -> Record:
             is_news = checked.on and record.used.profile.check == profile.check
-            return replace(record, used=with_proof(record.used, "check", checked, self._around.now_ms())) if is_news else record
+            return (
+                replace(record, used=with_proof(record.used, "check", checked, self._around.now_ms()))
+                if is_news
+                else record
+            )
 
         with suppress(Refused):
             async with self._around.open_prover("profile-detect", repository) as prover:

@@ -43,7 +43,9 @@ def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
         on=tuple(machine.name for machine, _ in green),
         failed_on=tuple(machine.name for machine, _ in red),
         not_run_on=tuple(pair[0].name for pair in results if pair not in ran),
-        ok_on=tuple(dict.fromkeys(machine.node if machine.platform in split else machine.platform for machine, _ in green)),
+        ok_on=tuple(
+            dict.fromkeys(machine.node if machine.platform in split else machine.platform for machine, _ in green)
+        ),
         seconds=max((one.took_ms for _, one in green or red), default=0) / 1000,
         tail="\n".join(filter(None, (telling.tail.rstrip(), reason)))[-TAIL_CHARS:],
     )
@@ -80,7 +82,11 @@ class Prover:
             if event is None:
                 with trio.move_on_after(CANCEL_S, shield=True), suppress(MeshError):
                     await self.perform(Cancel(id=self.new_id(action.step), action=action.id))
-        return event if isinstance(event, Ended) else Ended(id=action.id, outcome="refused", reason=event.reason if isinstance(event, Failed) else "")
+        return (
+            event
+            if isinstance(event, Ended)
+            else Ended(id=action.id, outcome="refused", reason=event.reason if isinstance(event, Failed) else "")
+        )
 
     async def prove(self, key: str, profile: Profile, *, is_agreed: bool, sample: str = "") -> Checked:
         """Run the command of a key; where it fails although it passes elsewhere, once more.
@@ -94,13 +100,26 @@ class Prover:
         command = one_test(profile, sample) if key == "test_one" else getattr(profile, key)
         first_of = {machine.platform: machine for machine in reversed(self.machines)}
         machines = sorted(self.machines, key=lambda machine: first_of[machine.platform] is not machine)[:MACHINES_MAX]
-        results = {machine.node: Ended(id="", outcome="refused", reason=f"{machine.name} has no sandbox") for machine in machines}
+        results = {
+            machine.node: Ended(id="", outcome="refused", reason=f"{machine.name} has no sandbox")
+            for machine in machines
+        }
 
         async def run_on(machine: Machine) -> None:
-            results[machine.node] = await self.run(RunCommand(
-                id=self.new_id(key), step=key, commit=self.commit, command=command, placement=Placement(on=machine.node), env=profile.env,
-                stdin=f"{sample}\n" * (key == "affected"), timeout_s=PROOF_S, is_check=True, is_unproved=not is_agreed,
-            ))  # fmt: skip
+            results[machine.node] = await self.run(
+                RunCommand(
+                    id=self.new_id(key),
+                    step=key,
+                    commit=self.commit,
+                    command=command,
+                    placement=Placement(on=machine.node),
+                    env=profile.env,
+                    stdin=f"{sample}\n" * (key == "affected"),
+                    timeout_s=PROOF_S,
+                    is_check=True,
+                    is_unproved=not is_agreed,
+                )
+            )
 
         async def run_all(chosen: Sequence[Machine]) -> Checked:
             async with trio.open_nursery() as nursery:
@@ -109,7 +128,11 @@ class Prover:
             return checked_of([(machine, results[machine.node]) for machine in machines])
 
         checked = await run_all([machine for machine in machines if is_agreed or machine.has_sandbox])
-        return await run_all([machine for machine in machines if machine.name in checked.failed_on]) if checked.on and checked.failed_on else checked
+        return (
+            await run_all([machine for machine in machines if machine.name in checked.failed_on])
+            if checked.on and checked.failed_on
+            else checked
+        )
 
 
 def failures_text(tried: Mapping[str, Checked]) -> str:

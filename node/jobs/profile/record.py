@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
-from node.gate.storage import digest
+from node.base.storage.checksummed import digest
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import KEYS, value_of, value_text, with_value
 
@@ -23,7 +23,8 @@ class Checked(Struct, frozen=True, omit_defaults=True):
     Attributes:
         on: Names of the machines on which it passed.
         not_run_on: Machines that gave no result.
-        ok_on: Where tasks may go: a platform on whose machines it never failed, else the ids of those on which it passed.
+        ok_on: Where tasks may go: a platform on whose machines it never failed, else the ids of those on which it
+            passed.
         tail: End of the output of a failure, else of a pass.
     """
 
@@ -111,12 +112,18 @@ def with_edit(version: Version, key: str, value: object, checked: Checked | None
 
 def changed_keys(record: Record) -> list[str]:
     """List the keys in which the proposal differs from what is stored."""
-    return [key for key in KEYS if record.proposal and value_of(record.proposal.profile, key) != value_of(record.used.profile, key)]
+    return [
+        key
+        for key in KEYS
+        if record.proposal and value_of(record.proposal.profile, key) != value_of(record.used.profile, key)
+    ]
 
 
 def changed_files(version: Version, manifests: Mapping[str, str]) -> list[str]:
     """List the manifests that were changed, added or removed since a version was made."""
-    return sorted(path for path in {*version.manifests, *manifests} if version.manifests.get(path) != manifests.get(path))
+    return sorted(
+        path for path in {*version.manifests, *manifests} if version.manifests.get(path) != manifests.get(path)
+    )
 
 
 def where_text(checked: Checked | None) -> str:
@@ -129,7 +136,9 @@ def where_text(checked: Checked | None) -> str:
 
 def _check_text(version: Version) -> str:
     checked = version.checked.get("check")
-    restricted = f", so tasks go only to {', '.join(checked.on)}" if checked and checked.on and checked.failed_on else ""
+    restricted = (
+        f", so tasks go only to {', '.join(checked.on)}" if checked and checked.on and checked.failed_on else ""
+    )
     return f"the check {where_text(checked)}{restricted}"
 
 
@@ -146,27 +155,48 @@ def state_of(record: Record, manifests: Mapping[str, str], progress: str) -> tup
     if record.unproved:
         return "proposed", "no machine has a sandbox, so the repository's commands run only after your yes"
     if record.proposal:
-        return "proposed", f"{', '.join(changed_keys(record))} would change; {_check_text(record.proposal)}" if record.is_in_use else _check_text(record.proposal)
+        return (
+            "proposed",
+            f"{', '.join(changed_keys(record))} would change; {_check_text(record.proposal)}"
+            if record.is_in_use
+            else _check_text(record.proposal),
+        )
     if not record.is_in_use:
         return "none", record.trouble or "this repository has no profile yet"
     more = f"; the last detection failed: {record.trouble}" if record.trouble else ""
     if changed := changed_files(record.used, manifests):
-        return "stale", f"{', '.join(changed[:3])}{' and more' * (len(changed) > 3)} changed; jobs still use this profile; {_check_text(record.used)}{more}"
+        return (
+            "stale",
+            f"{', '.join(changed[:3])}{' and more' * (len(changed) > 3)} changed; jobs still use this profile; "
+            f"{_check_text(record.used)}{more}",
+        )
     return "ready", _check_text(record.used) + more
 
 
 def card_text(record: Record) -> str:
     """Write the inbox item of a proposal; of a profile that is in use it has only the rows that change."""
     if record.proposal is None:
-        head = "No machine has a sandbox. To find the check, these commands of the repository would run with your rights, and so would any file that they call:"
-        return "\n".join([head, "", *(f"  {command}" for command in record.unproved), "", "A check that passes becomes the profile."])
+        head = (
+            "No machine has a sandbox. To find the check, these commands of the repository would run with your "
+            "rights, and so would any file that they call:"
+        )
+        return "\n".join(
+            [head, "", *(f"  {command}" for command in record.unproved), "", "A check that passes becomes the profile."]
+        )
     lines, proposal = [], record.proposal
     for key in changed_keys(record):
         before = value_text(value_of(record.used.profile, key))
-        lines += [f"{key}: {value_text(value_of(proposal.profile, key)) or '(none)'}", *[f"  before: {before}"] * bool(before)]
-        lines += [f"  {where_text(proposal.checked.get(key))}"] * (KEYS[key].kind == "command" and bool(value_of(proposal.profile, key)))
+        lines += [
+            f"{key}: {value_text(value_of(proposal.profile, key)) or '(none)'}",
+            *[f"  before: {before}"] * bool(before),
+        ]
+        lines += [f"  {where_text(proposal.checked.get(key))}"] * (
+            KEYS[key].kind == "command" and bool(value_of(proposal.profile, key))
+        )
     origin = f"Copied from {proposal.copied_from}." if proposal.copied_from else f"From {proposal.source}."
-    failed = ["", "These were tried first, and did not pass:", *(f"  {command}" for command in record.tried)] * bool(record.tried)
+    failed = ["", "These were tried first, and did not pass:", *(f"  {command}" for command in record.tried)] * bool(
+        record.tried
+    )
     return "\n".join([*lines, *failed, "", f"{origin} Jobs will run these commands like your own tasks."])
 
 
@@ -174,22 +204,47 @@ def checked_json(checked: Checked | None) -> dict[str, Any] | None:
     """Return the JSON of a proof."""
     if checked is None:
         return None
-    return {"ok": bool(checked.on), "on": checked.on, "failed_on": checked.failed_on, "not_run_on": checked.not_run_on, "seconds": checked.seconds, "tail": checked.tail}
+    return {
+        "ok": bool(checked.on),
+        "on": checked.on,
+        "failed_on": checked.failed_on,
+        "not_run_on": checked.not_run_on,
+        "seconds": checked.seconds,
+        "tail": checked.tail,
+    }
 
 
 def record_json(record: Record, manifests: Mapping[str, str], progress: str = "") -> dict[str, Any]:
     """Return the JSON of ``profile show``; its values are the proposed ones while there are any."""
-    (state, why), shown, changed = state_of(record, manifests, progress), record.proposal or record.used, changed_keys(record)
+    (state, why), shown, changed = (
+        state_of(record, manifests, progress),
+        record.proposal or record.used,
+        changed_keys(record),
+    )
     keys = [
         {
-            "key": key, "value": value_of(shown.profile, key), "default": value_of(Profile(), key), "about": one.about,
-            "checked": checked_json(shown.checked.get(key)), "changed": key in changed, "used": value_of(record.used.profile, key),
+            "key": key,
+            "value": value_of(shown.profile, key),
+            "default": value_of(Profile(), key),
+            "about": one.about,
+            "checked": checked_json(shown.checked.get(key)),
+            "changed": key in changed,
+            "used": value_of(record.used.profile, key),
         }
         for key, one in KEYS.items()
-    ]  # fmt: skip
+    ]
     return {
-        "repository": record.top, "project": record.project, "state": state, "verified_at": rfc3339(shown.verified_ms) if shown.verified_ms else None,
-        "why": why, "keys": keys, "in_use": record.is_in_use, "ok_on": shown.profile.ok_on, "source": shown.source or None,
-        "copied_from": shown.copied_from or None, "unproved": record.unproved, "digest": record.digest if record.is_proposed else None,
+        "repository": record.top,
+        "project": record.project,
+        "state": state,
+        "verified_at": rfc3339(shown.verified_ms) if shown.verified_ms else None,
+        "why": why,
+        "keys": keys,
+        "in_use": record.is_in_use,
+        "ok_on": shown.profile.ok_on,
+        "source": shown.source or None,
+        "copied_from": shown.copied_from or None,
+        "unproved": record.unproved,
+        "digest": record.digest if record.is_proposed else None,
         "tried": [{"command": command, "checked": checked_json(checked)} for command, checked in record.tried.items()],
-    }  # fmt: skip
+    }

@@ -7,7 +7,12 @@ from collections.abc import Sequence
 from node.jobs.lead.documents import Facts
 from node.jobs.work.ports import Machine
 
-_NETWORKS = {"on": "public addresses, through a proxy", "off": "none", "host": "all that the machine reaches", "": "as tasks.network says there"}
+_NETWORKS = {
+    "on": "public addresses, through a proxy",
+    "off": "none",
+    "host": "all that the machine reaches",
+    "": "as tasks.network says there",
+}
 _NO_SANDBOX = "no sandbox, so all that your account reaches"
 
 
@@ -17,6 +22,10 @@ def facts_of(machines: Sequence[Machine], estimate: str) -> Facts:
         return Facts("none takes its tasks now; later any of yours", estimate=estimate)
     groups: dict[str, list[str]] = {}
     for one in machines:
-        groups.setdefault(_NETWORKS.get(one.network, _NETWORKS[""]) if one.has_sandbox else _NO_SANDBOX, []).append(one.name)
-    network = "; ".join(words if len(groups) == 1 else f"{words} on {', '.join(names)}" for words, names in groups.items())
+        groups.setdefault(_NETWORKS.get(one.network, _NETWORKS[""]) if one.has_sandbox else _NO_SANDBOX, []).append(
+            one.name
+        )
+    network = "; ".join(
+        words if len(groups) == 1 else f"{words} on {', '.join(names)}" for words, names in groups.items()
+    )
     return Facts(f"any of yours, now {', '.join(one.name for one in machines)}", network, estimate)

@@ -17,16 +17,19 @@ import trio
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import base32
-from node.agents.catalog import KEEPS_BUDGET
-from node.inbox.decisions import Decision, Decisions
+from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.journal.journal import Journal
+from node.base.supervisor import Supervisor, contained
+from node.base.wakeup import Wakeup
+from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs import engine, view
+from node.jobs.branch.base import Base, take_base
+from node.jobs.branch.branch import JobBranch
 from node.jobs.history.history import History
-from node.jobs.line.base import Base, take_base
-from node.jobs.line.line import Line
 from node.jobs.profile.profiles import Profiles
-from node.jobs.service.anchor import read_anchor
+from node.jobs.service.copied_home import read_anchor
 from node.jobs.service.journal_rows import notice_of, rows_of
-from node.jobs.service.performer import Performer, history_origin, remaining
+from node.jobs.service.run_action import ActionRunner, history_origin, remaining
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
@@ -34,11 +37,9 @@ from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Ended, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.work.work import Work
-from node.journal.journal import Journal
-from node.supervisor import Supervisor, contained
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
-from node.tasks.state.brakes import wait_for_hold
 from node.tasks.state.context import TaskContext
+from node.tasks.state.start_conditions import wait_for_hold
 
 MACHINES_S = 30.0
 """Interval at which the machines that can take a job's tasks are counted."""
@@ -47,7 +48,9 @@ SWEEP_S = 3_600.0
 CLOSE_S = 5.0
 """Time for which an order that ends a job waits until its tasks and refs are gone."""
 UNCOUNTED_S = 5.0
-"""Time after the end of a task for which its cost is taken off the limits, since its machine may not have reported it yet."""
+"""Time after the end of a task for which its cost is taken off the limits, since its machine may not have reported it
+yet.
+"""
 GIVEN_D_MIN = 90
 """Days for which the base of a job that runs elsewhere is kept at least."""
 DAY_MS = 86_400_000
@@ -61,7 +64,7 @@ class JobPorts:
     """The parts of the node that jobs use.
 
     Attributes:
-        anchor: The file of :mod:`node.jobs.service.anchor`.
+        anchor: The file of :mod:`node.jobs.service.copied_home`.
         is_restored: Returns whether the home was restored from a backup and has not resumed.
         left_usd: Returns the money that the limits leave to a project, or None.
         announce: Sends a notice with the name of its event.
@@ -72,7 +75,7 @@ class JobPorts:
     context: TaskContext
     store: JobStore
     journal: Journal
-    decisions: Decisions
+    decisions: NodeQuestions
     work: Work
     history: History
     profiles: Profiles
@@ -97,12 +100,14 @@ class Jobs:
         self.hold_by: list[Callable[[str, str], str]] = [lambda id_, _: self._held.get(id_, "")]
         self.followers = Counter[str]()
         self._nursery = nursery
-        self._performer = Performer(ports.context, ports.work, ports.history, ports.decisions, nursery, self._notify)
+        self._action_runner = ActionRunner(
+            ports.context, ports.work, ports.history, ports.decisions, nursery, self._notify
+        )
         self._anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
         self._uncounted: list[tuple[float, float]] = []
-        self._changed = trio.Event()
+        self._changed = Wakeup()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
         ports.context.brakes.job_cents = self._cents_of
@@ -128,7 +133,7 @@ class Jobs:
 
     def changed(self) -> trio.Event:
         """Return the event that the next change of any job sets."""
-        return self._changed
+        return self._changed.next()
 
     def wake(self) -> None:
         """Have the conditions of all jobs looked at."""
@@ -142,7 +147,6 @@ class Jobs:
 
     def _notify(self) -> None:
         self._changed.set()
-        self._changed = trio.Event()
 
     # Loading ---------------------------------------------------------------------------------------------------
 
@@ -174,7 +178,9 @@ class Jobs:
         try:
             run = self._load(id_)
         except UnreadableJob as error:
-            raise Refused(f"job {id_[:12]} cannot be read: {error}", reason="unreadable", hint=f"see hivemesh job show {id_[:12]}") from None
+            raise Refused(
+                f"job {id_[:12]} cannot be read: {error}", reason="unreadable", hint=f"see hivemesh job show {id_[:12]}"
+            ) from None
         run.users += 1
         try:
             yield run
@@ -187,7 +193,10 @@ class Jobs:
         """Return the id of the one job here with a prefix, or None; raises Usage for several."""
         found = self.ports.store.find(prefix) if prefix else []
         if len(found) > 1:
-            raise Usage(f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found)}", hint="type more characters of the id")
+            raise Usage(
+                f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found)}",
+                hint="type more characters of the id",
+            )
         return found[0] if found else None
 
     def origin_of(self, id_: str) -> Origin | None:
@@ -211,21 +220,37 @@ class Jobs:
             try:
                 caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
                 address = request.agent.address if request.agent else ""
-                found = await self.create(id_, request.brief(), Origin(base, caller=caller, address=address, tag=request.tag, stack=request.stack))
+                found = await self.create(
+                    id_,
+                    request.brief(),
+                    Origin(base, caller=caller, address=address, tag=request.tag, stack=request.stack),
+                )
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await self.forget_base(id_, base)
                 raise
-        limits = [f"limits of this job, because an agent started it: ${found['budget_usd']:.2f}"] if request.agent else []
+        limits = (
+            [f"limits of this job, because an agent started it: ${found['budget_usd']:.2f}"] if request.agent else []
+        )
         return found | {"notes": [*notes, *limits]}
 
     def _within_session_limit(self, request: StartRequest) -> StartRequest:
         if request.agent is None or (cents := session_share_cents(self.ports.context, request.agent)) is None:
             return request
         if not cents:
-            raise Refused("this session has no money left for another agent", reason="agent_limit", hint="do the work in this session")
-        if request.plan is not None and any(step.agent and step.agent not in KEEPS_BUDGET for step in request.plan.steps):
-            raise Refused("this session has a limit, and an agent of this job does not report its cost", reason="agent_limit", hint="leave out the agent")
+            raise Refused(
+                "this session has no money left for another agent",
+                reason="agent_limit",
+                hint="do the work in this session",
+            )
+        if request.plan is not None and any(
+            step.agent and step.agent not in KEEPS_BUDGET for step in request.plan.steps
+        ):
+            raise Refused(
+                "this session has a limit, and an agent of this job does not report its cost",
+                reason="agent_limit",
+                hint="leave out the agent",
+            )
         return replace(request, budget_usd=min(request.brief().budget_usd or math.inf, cents / 100))
 
     def _cents_of(self, caller: bytes, since_ms: int) -> int:
@@ -242,10 +267,22 @@ class Jobs:
         self.check_room()
         if agent is not None:
             caller = base32(caller_id(context, agent))
-            check_agent(context, agent, None, has_job=any(run.origin.caller == caller and run.job.state not in ENDED for run in self._runs.values()))
+            check_agent(
+                context,
+                agent,
+                None,
+                has_job=any(run.origin.caller == caller and run.job.state not in ENDED for run in self._runs.values()),
+            )
         id_ = base32(context.entropy(16))
         try:
-            taken = await take_base(context, id_, request.cwd, yes=yes or request.may_send, setup_yes=yes or request.may_set_up, ref=request.ref)
+            taken = await take_base(
+                context,
+                id_,
+                request.cwd,
+                yes=yes or request.may_send,
+                setup_yes=yes or request.may_set_up,
+                ref=request.ref,
+            )
         except trio.Cancelled:
             with trio.CancelScope(shield=True):
                 await self.forget_base(id_, Base(str(request.cwd), "", ""))
@@ -255,7 +292,11 @@ class Jobs:
                 check_agent(context, agent, taken.base.project, has_job=False)
             self.check_not_held(request.brief(), taken.base.project)
             if request.stack is not None and taken.base.commit != request.ref:
-                raise Refused("a tree with submodules cannot be delivered as pull requests", reason="submodules", hint="use --deliver local")
+                raise Refused(
+                    "a tree with submodules cannot be delivered as pull requests",
+                    reason="submodules",
+                    hint="use --deliver local",
+                )
         except Refused:
             await self.forget_base(id_, taken.base)
             raise
@@ -264,12 +305,16 @@ class Jobs:
     async def forget_base(self, id_: str, base: Base) -> None:
         """Delete the refs of a job that was not stored."""
         if not self.ports.store.find(id_):
-            await Line(self.ports.context, id_, base).remove()
+            await JobBranch(self.ports.context, id_, base).remove()
 
     def check_room(self) -> None:
         """Refuse a further job if there are too many."""
         if len(self.ports.store.unfinished()) >= UNFINISHED_MAX:
-            raise Refused(f"this machine has {UNFINISHED_MAX} unfinished jobs, which is the limit", reason="limit", hint="wait for one or cancel one: hivemesh job list")
+            raise Refused(
+                f"this machine has {UNFINISHED_MAX} unfinished jobs, which is the limit",
+                reason="limit",
+                hint="wait for one or cancel one: hivemesh job list",
+            )
 
     def check_not_held(self, brief: Brief, project: str) -> None:
         """Refuse a new goal under a hold, since its plan would be out of date by the end of it; a task file waits."""
@@ -279,15 +324,25 @@ class Jobs:
     def new_job(self, id_: str, brief: Brief, base: Base) -> Job:
         """Make the first state of a job."""
         return engine.new_job(
-            id_, project=base.project, text=brief.text, base=base.commit, now=self.now(), settings=brief.settings, plan=brief.plan, branch=base.branch,
-            budget_usd=brief.budget_usd, parallel=brief.parallel,
-        )  # fmt: skip
+            id_,
+            project=base.project,
+            text=brief.text,
+            base=base.commit,
+            now=self.now(),
+            settings=brief.settings,
+            plan=brief.plan,
+            branch=base.branch,
+            budget_usd=brief.budget_usd,
+            parallel=brief.parallel,
+        )
 
     async def create(self, id_: str, brief: Brief, origin: Origin) -> Json:
         """Store a job whose base is in its repository, and run it."""
         ports, top, job = self.ports, Path(origin.base.top), self.new_job(id_, brief, origin.base)
         origin = msgspec.structs.replace(origin, anchor=self._anchor)
-        profile = await (ports.profiles.current if job.is_planned else ports.profiles.for_task_file)(top, job.plan.profile)
+        profile = await (ports.profiles.current if job.is_planned else ports.profiles.for_task_file)(
+            top, job.plan.profile
+        )
         await ports.history.begin(history_origin(job, origin))
         run = JobRun(Stored(origin, msgspec.json.encode(job)), ports.store, self, is_new=True)
         run.machines = max(1, len(await ports.work.machines(top)))
@@ -312,7 +367,11 @@ class Jobs:
         try:
             hold, left_usd = ports.context.store.hold_on(project), ports.left_usd(project)
         except MeshError:
-            return Conditions(held="its holds or limits cannot be read; see hivemesh doctor", left_usd=run.job.left_usd, machines=run.machines)
+            return Conditions(
+                held="its holds or limits cannot be read; see hivemesh doctor",
+                left_usd=run.job.left_usd,
+                machines=run.machines,
+            )
         reasons = (
             "it waits for a yes in the inbox" if run.origin.approval else "",
             wait_for_hold(hold, mine=True).detail if hold else "",
@@ -339,25 +398,34 @@ class Jobs:
         if before is not None and run.job.left_usd is not None:
             if isinstance(event, Ended) and event.cost_usd:
                 now_s = trio.current_time()
-                self._uncounted = [*(one for one in self._uncounted if now_s < one[0]), (now_s + UNCOUNTED_S, event.cost_usd)]
+                self._uncounted = [
+                    *(one for one in self._uncounted if now_s < one[0]),
+                    (now_s + UNCOUNTED_S, event.cost_usd),
+                ]
             self.wake()
         self._notify()
 
     def stopped(self, run: JobRun) -> None:
         """Tell of a job that cannot go on."""
         if run.stop:
-            self.ports.journal.record("job.stopped", job=run.id, project=run.job.project or None, what=run.job.text.partition("\n")[0], reason=run.stop)
+            self.ports.journal.record(
+                "job.stopped",
+                job=run.id,
+                project=run.job.project or None,
+                what=run.job.text.partition("\n")[0],
+                reason=run.stop,
+            )
             self.ports.announce("job.stopped", f"job {run.id[:12]} is stopped: hivemesh job show {run.id[:12]}")
         self._notify()
 
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
         """Carry out an action."""
-        return await self._performer.perform(run, action, begin)
+        return await self._action_runner.perform(run, action, begin)
 
     async def finish(self, run: JobRun) -> None:
         """Do what follows from the end of a job."""
         self._held.pop(run.id, None)
-        await self._performer.finish(run, self.ports.store.tasks(run.id))
+        await self._action_runner.finish(run, self.ports.store.tasks(run.id))
 
     async def accompany(self, run: JobRun) -> None:
         """Get a job its approval and its profile, and count its machines, until cancelled."""
@@ -374,11 +442,15 @@ class Jobs:
         while True:
             await trio.sleep(MACHINES_S)
             with suppress(MeshError):
-                run.machines = max(1, len(await self.ports.work.machines(top))) if run.job.state == "running" else run.machines
+                run.machines = (
+                    max(1, len(await self.ports.work.machines(top))) if run.job.state == "running" else run.machines
+                )
 
     async def _wait_approval(self, run: JobRun) -> None:
         key, done = f"{run.id}/approval", trio.Event()
-        giver = next((one for one in self.ports.context.directory.members() if base32(one.node) == run.origin.given_by), None)
+        giver = next(
+            (one for one in self.ports.context.directory.members() if base32(one.node) == run.origin.given_by), None
+        )
 
         async def settle(option: str, _: str) -> str:
             if option == "run":
@@ -393,8 +465,17 @@ class Jobs:
 
         what = f"job {run.id[:12]}: {giver.name if giver else 'another machine'} wants to run a job here"
         try:
-            decision = Decision(key, "gate", what, run.origin.approval, settle, ("run", "refuse"), run.job.project, barred=giver.node if giver else None)
-            run.items[key] = await self.ports.decisions.open(decision)
+            decision = Question(
+                key,
+                "gate",
+                what,
+                run.origin.approval,
+                settle,
+                ("run", "refuse"),
+                run.job.project,
+                barred=giver.node if giver else None,
+            )
+            run.items[key] = await self.ports.decisions.ask_person(decision)
             self._notify()
             await done.wait()
         finally:
@@ -405,8 +486,7 @@ class Jobs:
         """Stop the unfinished jobs if the home turns out to be restored, as the first synchronisation may show."""
         was_restored = is_restored = self.ports.is_restored()  # Then the anchor was replaced at the start.
         while was_restored or not is_restored:
-            with trio.move_on_after(1 if self._runs else math.inf):
-                await self._changed.wait()
+            await self._changed.wait(1 if self._runs else math.inf)
             was_restored, is_restored = is_restored, self.ports.is_restored()
         with suppress(OSError, MeshError):
             self.ports.anchor.unlink(missing_ok=True)
@@ -423,7 +503,11 @@ class Jobs:
         """List the unfinished jobs and the newest finished ones, newest first."""
         store = self.ports.store
         unfinished = [self.json(id_, details=False) for id_ in store.unfinished()]
-        return sorted([*unfinished, *map(self._completed, store.finished(ALL_MAX if all_ else LISTED_MAX))], key=lambda row: row["created"] or "", reverse=True)
+        return sorted(
+            [*unfinished, *map(self._completed, store.finished(ALL_MAX if all_ else LISTED_MAX))],
+            key=lambda row: row["created"] or "",
+            reverse=True,
+        )
 
     def json(self, id_: str, *, details: bool = True) -> Json:
         """Convert a job to the JSON object that scripts rely on; of one that cannot be read, as much as is known."""
@@ -437,7 +521,12 @@ class Jobs:
         row = self._completed(store.summary(id_))
         if id_ not in store.unfinished():
             return row
-        return row | {"state": "held", "reason": f"{why}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
+        return row | {
+            "state": "held",
+            "reason": f"{why}; to give it up: hivemesh job cancel {id_[:12]}",
+            "needs_person": True,
+            "actions": [],
+        }
 
     def _completed(self, summary: Json) -> Json:
         me = self.ports.context.directory.me
@@ -447,9 +536,21 @@ class Jobs:
 
     def _json(self, run: JobRun, *, details: bool) -> Json:
         job, ports, me = run.job, self.ports, self.ports.context.directory.me
-        left_s = None if job.state in ENDED else ports.history.left_s(history_origin(job, run.origin), *remaining(job, self.now()))
+        left_s = (
+            None
+            if job.state in ENDED
+            else ports.history.left_s(history_origin(job, run.origin), *remaining(job, self.now()))
+        )
         lessons = ports.history.lessons_of(job.id) if details else {}
-        row = view.job_json(job, node=base32(me.node), name=me.name, inbox=list(run.items.values()), left_s=left_s, lessons=lessons, details=details)
+        row = view.job_json(
+            job,
+            node=base32(me.node),
+            name=me.name,
+            inbox=list(run.items.values()),
+            left_s=left_s,
+            lessons=lessons,
+            details=details,
+        )
         row |= _more_fields(job, run.origin)
         waits = {pending.step: why for id_, pending in job.pending.items() if (why := ports.work.waiting(id_))}
         for step in row["steps"]:
@@ -462,18 +563,29 @@ class Jobs:
             row["needs_person"] = True
         if run.stop:
             ways = f"to go on here: hivemesh job resume {job.id[:12]}; to give it up: hivemesh job cancel {job.id[:12]}"
-            return row | {"state": "held", "reason": f"{run.stop}; {ways}", "needs_person": True, "actions": _STOPPED_ACTIONS}
+            return row | {
+                "state": "held",
+                "reason": f"{run.stop}; {ways}",
+                "needs_person": True,
+                "actions": _STOPPED_ACTIONS,
+            }
         return row | ({"state": "held", "reason": run.trouble} if run.trouble else {})
 
     def is_at_rest(self, row: Json, *, through: bool) -> bool:
-        """Return whether a command that follows a job ends at this row of it; with ``through`` only at the job's end."""
+        """Return whether a command that follows a job ends at this row of it; with ``through`` only at the
+        job's end.
+        """
         run = self._runs.get(row["job"])
         outbox = () if run is None or run.stop else run.outbox.values()
         if row["state"] in ENDED:
             return not any(isinstance(action, Record) for action in outbox)
-        if through or (run is not None and any(isinstance(action, Ask) and action.id not in run.items for action in outbox)):
+        if through or (
+            run is not None and any(isinstance(action, Ask) and action.id not in run.items for action in outbox)
+        ):
             return False
-        return bool(row["needs_person"]) or (row["state"] == "waiting" and run is not None and run.job.profile is None and not run.origin.approval)
+        return bool(row["needs_person"]) or (
+            row["state"] == "waiting" and run is not None and run.job.profile is None and not run.origin.approval
+        )
 
     # Steering --------------------------------------------------------------------------------------------------
 
@@ -493,9 +605,15 @@ class Jobs:
             if run.stop and is_giving_up:
                 return await self._abandon(id_, order, with_tasks=run.stop != COPIED)
             if run.stop and order.verb != "resume":
-                raise Refused(f"job {id_[:12]} takes no orders: {run.stop}", reason="stopped", hint=f"hivemesh job resume {id_[:12]}, or hivemesh job cancel {id_[:12]}")
+                raise Refused(
+                    f"job {id_[:12]} takes no orders: {run.stop}",
+                    reason="stopped",
+                    hint=f"hivemesh job resume {id_[:12]}, or hivemesh job cancel {id_[:12]}",
+                )
             if run.origin.approval and not (is_giving_up or run.stop):
-                raise Refused(f"job {id_[:12]} has no yes of this machine yet", reason="state", hint="see hivemesh inbox")
+                raise Refused(
+                    f"job {id_[:12]} has no yes of this machine yet", reason="state", hint="see hivemesh inbox"
+                )
             if run.origin.anchor != self._anchor:
                 await run.set_origin(msgspec.structs.replace(run.origin, anchor=self._anchor))
             if run.stop:
@@ -515,8 +633,16 @@ class Jobs:
         if id_ in store.unfinished():
             for task in store.tasks(id_) if with_tasks else ():
                 await self.ports.cancel_task(task)
-            ended: Json = {"state": "cancelled", "reason": order.text or "it was given up", "ended": rfc3339(self.ports.context.now_ms()), "needs_person": False, "actions": []}
-            await store.abandon(id_, store.summary(id_) | ended | {"steps": [], "inbox": []}, self.ports.context.now_ms())
+            ended: Json = {
+                "state": "cancelled",
+                "reason": order.text or "it was given up",
+                "ended": rfc3339(self.ports.context.now_ms()),
+                "needs_person": False,
+                "actions": [],
+            }
+            await store.abandon(
+                id_, store.summary(id_) | ended | {"steps": [], "inbox": []}, self.ports.context.now_ms()
+            )
             self.ports.journal.record("job.cancelled", job=id_, reason=ended["reason"])
         if run := self._runs.get(id_):
             run.is_closed, run.reserved_usd = True, 0
@@ -540,13 +666,22 @@ class Jobs:
             if id_ in self._runs or (origin is not None and origin.given_to and id_ not in oldest):
                 continue
             if origin is not None:
-                before = "" if ports.store.summary(id_).get("state") == "accepted" else f"the clean-up of job {id_[:12]}"
-                if copy := await Line(ports.context, id_, origin.base).remove(ports.store.tasks(id_), before=before):
-                    ports.context.tell_set_aside(f"the old job {id_[:12]} was never accepted, and its work was set aside; to bring it back: hivemesh undo {copy.id}")
+                before = (
+                    "" if ports.store.summary(id_).get("state") == "accepted" else f"the clean-up of job {id_[:12]}"
+                )
+                if copy := await JobBranch(ports.context, id_, origin.base).remove(
+                    ports.store.tasks(id_), before=before
+                ):
+                    ports.context.tell_set_aside(
+                        f"the old job {id_[:12]} was never accepted, and its work was set aside; to bring it back: "
+                        f"hivemesh undo {copy.id}"
+                    )
             await ports.store.delete(id_)
 
 
-_STOPPED_ACTIONS = [{"do": do, "label": do.capitalize(), "needs": "confirm", "refused": None} for do in ("resume", "cancel")]
+_STOPPED_ACTIONS = [
+    {"do": do, "label": do.capitalize(), "needs": "confirm", "refused": None} for do in ("resume", "cancel")
+]
 
 
 def _more_fields(job: Job, origin: Origin) -> Json:

@@ -21,13 +21,28 @@ def rows_of(before: Job | None, job: Job, event: Event | None) -> Iterator[tuple
         yield "job.ordered", fields | {"order": event.verb, "step": event.step or None}
     for name, step in job.steps.items():
         old = before.steps.get(name) if before else None
-        if step.state not in ("waiting", "ready") and (old is None or (old.state, old.attempt) != (step.state, step.attempt)):
-            yield "job.step", fields | {"step": name, "state": step.state, "attempt": step.attempt, "task": step.task or None, "reason": step.reason or None}
+        if step.state not in ("waiting", "ready") and (
+            old is None or (old.state, old.attempt) != (step.state, step.attempt)
+        ):
+            yield (
+                "job.step",
+                fields
+                | {
+                    "step": name,
+                    "state": step.state,
+                    "attempt": step.attempt,
+                    "task": step.task or None,
+                    "reason": step.reason or None,
+                },
+            )
         if step.attempt > max(1, old.attempt if old else 0):
             yield "job.retried", fields | {"step": name, "attempt": step.attempt}
         for result in step.results:
             if old is None or result not in old.results:
-                yield "job.checked", fields | {"step": name, "kind": result.kind, "verdict": "pass" if result.passed else "fail"}
+                yield (
+                    "job.checked",
+                    fields | {"step": name, "kind": result.kind, "verdict": "pass" if result.passed else "fail"},
+                )
     if before is None or before.state != job.state:
         yield f"job.{job.state}", whole | {"reason": job.reason or None}
     if engine.needs_person(job) and not (before and engine.needs_person(before)):
@@ -36,5 +51,7 @@ def rows_of(before: Job | None, job: Job, event: Event | None) -> Iterator[tuple
 
 
 def notice_of(event: str, job: Job) -> str:
-    """Return the sentence that tells an absent person of a row, or nothing. It may go to a webhook, so it has no text of the job."""
+    """Return the sentence that tells an absent person of a row, or nothing. It may go to a webhook, so it has no text
+    of the job.
+    """
     return f"job {job.id[:12]} {_NOTICED[event]}: hivemesh job show {job.id[:12]}" if event in _NOTICED else ""

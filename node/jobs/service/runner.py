@@ -1,4 +1,6 @@
-"""The runner of one job, and its only writer: commits each event with the actions that follow from it, and then carries these out."""
+"""The runner of one job, and its only writer: commits each event with the actions that follow from it, and then carries
+these out.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +15,8 @@ import trio
 
 from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base.supervisor import contained
+from node.base.wakeup import Wakeup
 from node.jobs import engine
 from node.jobs.plan.profile import Profile
 from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, decode_job
@@ -20,7 +24,6 @@ from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
 from node.jobs.steps.budget import reserved_usd
-from node.supervisor import contained
 
 LOOK_S = 5.0
 """Longest time between two looks at a job's conditions and its clock."""
@@ -51,7 +54,9 @@ class Surroundings(Protocol):
         """Take note of a fault or a full disk."""
 
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
-        """Carry out an action and return its result, or None if that is committed already; ``begin`` tells that it can be cancelled."""
+        """Carry out an action and return its result, or None if that is committed already; ``begin`` tells that it can
+        be cancelled.
+        """
 
     async def accompany(self, run: JobRun) -> None:
         """Supply a job with its profile and its number of machines, until cancelled."""
@@ -92,7 +97,7 @@ class JobRun:
         self.users = 0
         self._body, self._store, self._around, self._is_new = stored.body, store, around, is_new
         self._lock = trio.Lock()
-        self._woken = trio.Event()
+        self._woken = Wakeup()
         self._scopes: dict[str, trio.CancelScope] = {}
         self._begun: dict[str, trio.Event] = {}
 
@@ -112,7 +117,11 @@ class JobRun:
             if not isinstance(event, Order | Tick | Conditions | None) and event.id not in self.outbox:
                 raise Refused("too late: the job has gone on without this", reason="too_late")
             found = self._around.conditions(self)
-            is_news = self._is_new or profile is not None or (found.held, found.left_usd, found.machines) != (job.held, job.left_usd, job.machines)
+            is_news = (
+                self._is_new
+                or profile is not None
+                or (found.held, found.left_usd, found.machines) != (job.held, job.left_usd, job.machines)
+            )
             actions = engine.handle(job, msgspec.structs.replace(found, profile=profile), now) if is_news else []
             return actions if event is None else [*actions, *engine.handle(job, event, now)]
 
@@ -146,7 +155,14 @@ class JobRun:
             # Before the write, during which another job may ask for the same money.
             self.reserved_usd = max(self.reserved_usd, reserved_usd(draft))
             try:
-                await self._write(draft, self.origin, body, added=added, removed=removed, task=event.task if isinstance(event, Started) else "")
+                await self._write(
+                    draft,
+                    self.origin,
+                    body,
+                    added=added,
+                    removed=removed,
+                    task=event.task if isinstance(event, Started) else "",
+                )
                 before, self.job, self._body = None if self._is_new else self.job, draft, body
             finally:
                 self.reserved_usd = reserved_usd(self.job)
@@ -156,10 +172,28 @@ class JobRun:
             self._around.committed(self, before, event)
 
     async def _write(
-        self, job: Job, origin: Origin, body: bytes, *, added: list[Action] | None = None, removed: list[str] | None = None, task: str = "", is_closed: bool = False
+        self,
+        job: Job,
+        origin: Origin,
+        body: bytes,
+        *,
+        added: list[Action] | None = None,
+        removed: list[str] | None = None,
+        task: str = "",
+        is_closed: bool = False,
     ) -> None:
         ended_ms = int(self._around.now() * 1000) if is_closed else None
-        change = Change(job.id, int(job.created * 1000), origin, body, self._around.summary(job, origin), added or (), removed or (), task, ended_ms)
+        change = Change(
+            job.id,
+            int(job.created * 1000),
+            origin,
+            body,
+            self._around.summary(job, origin),
+            added or (),
+            removed or (),
+            task,
+            ended_ms,
+        )
         with trio.CancelScope(shield=True):  # Else the disk could be ahead of the memory.
             await self._store.put(change)
 
@@ -186,7 +220,6 @@ class JobRun:
         """
         while not self.is_closed or self.users:
             if self.stop or self.is_closed:
-                self._woken = trio.Event()
                 await self._woken.wait()
                 continue
             with contained(f"job {self.id[:12]}") as failure:
@@ -196,13 +229,16 @@ class JobRun:
                     nursery.cancel_scope.cancel()
             self._scopes, self._begun = {}, {}
             if failure.error is not None:
-                self.stop = f"it is stopped by an error in the node: {failure.error.message[:200]}; {failure.error.hint or 'see its log'}"
+                self.stop = (
+                    f"it is stopped by an error in the node: {failure.error.message[:200]}; "
+                    f"{failure.error.hint or 'see its log'}"
+                )
                 self._around.stopped(self)
 
     async def _work(self, nursery: trio.Nursery) -> None:
         look_s = -math.inf
         while not self.stop and not self.is_closed:
-            self._woken = woken = trio.Event()
+            self._woken.clear()
             self._follow_outbox(nursery)
             if self.job.state in ENDED and engine.is_idle(self.job) and not self.outbox:
                 await self.insist(self._close)
@@ -215,8 +251,7 @@ class JobRun:
             found = self._around.conditions(self)
             if (found.held, found.left_usd, found.machines) != (self.job.held, self.job.left_usd, self.job.machines):
                 await self.insist(partial(self.apply, None))
-            with trio.move_on_after(LOOK_S if due is None else min(LOOK_S, max(TICK_S, due - self._around.now()))):
-                await woken.wait()
+            await self._woken.wait(LOOK_S if due is None else min(LOOK_S, max(TICK_S, due - self._around.now())))
 
     async def _close(self) -> None:
         async with self._lock:

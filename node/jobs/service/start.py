@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from mesh.base.errors import Refused
-from node.control.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.job import Settings
@@ -78,10 +78,20 @@ class StartRequest:
         plan, parallel, budget_usd = self.plan, self.parallel, self.budget_usd
         if self.agent is not None:
             if plan is not None and plan.profile:
-                raise Refused("an agent's job is held to the repository's profile, and this file has a [profile]", reason="agent_caller", hint=f"remove that table, or {RUN_IT_YOURSELF}")
+                raise Refused(
+                    "an agent's job is held to the repository's profile, and this file has a [profile]",
+                    reason="agent_caller",
+                    hint=f"remove that table, or {RUN_IT_YOURSELF}",
+                )
             parallel = min(parallel or (plan and plan.parallel) or OPEN_MAX, OPEN_MAX)
             budget_usd = min(budget_usd or (plan and plan.budget_usd) or AGENT_BUDGET_USD, AGENT_BUDGET_USD)
-        return Brief(self.text if plan is None else plan.goal or plan.name or self.name or "a task file", plan, parallel, budget_usd, self.settings)
+        return Brief(
+            self.text if plan is None else plan.goal or plan.name or self.name or "a task file",
+            plan,
+            parallel,
+            budget_usd,
+            self.settings,
+        )
 
 
 def check_agent(context: TaskContext, agent: CallingAgent, project: str | None, *, has_job: bool) -> None:
@@ -92,12 +102,24 @@ def check_agent(context: TaskContext, agent: CallingAgent, project: str | None, 
     """
     own = (task for task in context.store.find(agent.task) if task.key.side == WORKED and not task.final)
     if any(task.spec.terminal is None or task.agent_depth for task in own):
-        raise Refused("a delegated task cannot start a job", reason="agent_limit", hint="do the work in this task, or ask your user to start the job")
+        raise Refused(
+            "a delegated task cannot start a job",
+            reason="agent_limit",
+            hint="do the work in this task, or ask your user to start the job",
+        )
     if project is not None and project != agent.project:
-        whose = f"this is not {agent.project}" if agent.project else "that of the calling one is not certain at the moment"
-        raise Refused(f"an agent starts jobs only in its own project, and {whose}", reason="agent_caller", hint=RUN_IT_YOURSELF)
+        whose = (
+            f"this is not {agent.project}" if agent.project else "that of the calling one is not certain at the moment"
+        )
+        raise Refused(
+            f"an agent starts jobs only in its own project, and {whose}", reason="agent_caller", hint=RUN_IT_YOURSELF
+        )
     if has_job:
-        raise Refused("a job that this agent started has not ended, and one is the limit", reason="agent_limit", hint="wait for it or cancel it: hivemesh job list")
+        raise Refused(
+            "a job that this agent started has not ended, and one is the limit",
+            reason="agent_limit",
+            hint="wait for it or cancel it: hivemesh job list",
+        )
 
 
 def within_agent_limits(action: RunAgent | RunCommand) -> RunAgent | RunCommand:

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from mesh.base.db import Connection, Database
-from node.jobs.line.base import Base
+from node.jobs.branch.base import Base
 from node.jobs.state.actions import Action
 from node.jobs.state.job import Job
 from node.jobs.state.stack import Stack
@@ -104,14 +104,31 @@ def _decoded(decoder: msgspec.json.Decoder[_Value], data: bytes) -> _Value:
 def _put(connection: Connection, change: Change) -> None:
     encode = msgspec.json.encode
     connection.execute(
-        "INSERT INTO job (id, created_ms, ended_ms, format, origin, summary, body) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
-        " ended_ms = excluded.ended_ms, format = excluded.format, origin = excluded.origin, summary = excluded.summary, body = excluded.body",
-        (change.id, change.created_ms, change.ended_ms, FORMAT, encode(change.origin), encode(change.summary), change.body),
+        "INSERT INTO job (id, created_ms, ended_ms, format, origin, summary, body) VALUES (?, ?, ?, ?, ?, ?, "
+        "?) ON CONFLICT DO UPDATE SET"
+        " ended_ms = excluded.ended_ms, format = excluded.format, origin = excluded.origin, "
+        "summary = excluded.summary, body = excluded.body",
+        (
+            change.id,
+            change.created_ms,
+            change.ended_ms,
+            FORMAT,
+            encode(change.origin),
+            encode(change.summary),
+            change.body,
+        ),
     )
-    connection.executemany("INSERT INTO job_action (job, id, body) VALUES (?, ?, ?)", [(change.id, one.id, encode(one)) for one in change.added])
-    connection.executemany("DELETE FROM job_action WHERE job = ? AND id = ?", [(change.id, id_) for id_ in change.removed])
+    connection.executemany(
+        "INSERT INTO job_action (job, id, body) VALUES (?, ?, ?)",
+        [(change.id, one.id, encode(one)) for one in change.added],
+    )
+    connection.executemany(
+        "DELETE FROM job_action WHERE job = ? AND id = ?", [(change.id, id_) for id_ in change.removed]
+    )
     if change.task:
-        connection.execute("INSERT INTO job_task (task, job) VALUES (?, ?) ON CONFLICT DO NOTHING", (change.task, change.id))
+        connection.execute(
+            "INSERT INTO job_task (task, job) VALUES (?, ?) ON CONFLICT DO NOTHING", (change.task, change.id)
+        )
 
 
 def _summary(id_: str, data: bytes) -> Json:
@@ -139,30 +156,48 @@ class JobStore:
         """Finish a job without its engine, for good."""
 
         def write(connection: Connection) -> None:
-            connection.execute("UPDATE job SET ended_ms = ?, summary = ?, body = x'' WHERE id = ?", (now_ms, msgspec.json.encode(summary), id_))
+            connection.execute(
+                "UPDATE job SET ended_ms = ?, summary = ?, body = x'' WHERE id = ?",
+                (now_ms, msgspec.json.encode(summary), id_),
+            )
             connection.execute("DELETE FROM job_action WHERE job = ?", (id_,))
 
         await self._database.write(write)
 
     async def delete(self, id_: str) -> None:
         """Delete a finished job."""
-        await self._database.write(lambda connection: connection.execute("DELETE FROM job WHERE id = ? AND ended_ms IS NOT NULL", (id_,)).fetchall())
+        await self._database.write(
+            lambda connection: connection.execute(
+                "DELETE FROM job WHERE id = ? AND ended_ms IS NOT NULL", (id_,)
+            ).fetchall()
+        )
 
     def get(self, id_: str) -> Stored:
         """Read a job with its outbox; raises UnreadableJob."""
-        for format_, origin, body, ended_ms in self._rows("SELECT format, origin, body, ended_ms FROM job WHERE id = ?", id_):
+        for format_, origin, body, ended_ms in self._rows(
+            "SELECT format, origin, body, ended_ms FROM job WHERE id = ?", id_
+        ):
             if format_ > FORMAT:
                 raise UnreadableJob("a newer version of HiveMesh has stored it")
             if not body:
                 raise UnreadableJob("it was given up")
-            outbox = tuple(_decoded(_ACTIONS, data) for (data,) in self._rows("SELECT body FROM job_action WHERE job = ? ORDER BY rowid", id_))
+            outbox = tuple(
+                _decoded(_ACTIONS, data)
+                for (data,) in self._rows("SELECT body FROM job_action WHERE job = ? ORDER BY rowid", id_)
+            )
             return Stored(_decoded(msgspec.json.Decoder(Origin), origin), body, outbox, ended_ms is not None)
         raise UnreadableJob("it has been deleted")
 
     def origin(self, id_: str) -> Origin | None:
         """Read a job's origin, also if it was given up; None if that is damaged."""
         try:
-            return next((_decoded(msgspec.json.Decoder(Origin), data) for (data,) in self._rows("SELECT origin FROM job WHERE id = ?", id_)), None)
+            return next(
+                (
+                    _decoded(msgspec.json.Decoder(Origin), data)
+                    for (data,) in self._rows("SELECT origin FROM job WHERE id = ?", id_)
+                ),
+                None,
+            )
         except UnreadableJob:
             return None
 
@@ -188,11 +223,18 @@ class JobStore:
 
     def summary(self, id_: str) -> Json:
         """Read a job's row of lists."""
-        return next((_summary(id_, data) for (data,) in self._rows("SELECT summary FROM job WHERE id = ?", id_)), {"job": id_})
+        return next(
+            (_summary(id_, data) for (data,) in self._rows("SELECT summary FROM job WHERE id = ?", id_)), {"job": id_}
+        )
 
     def finished(self, count: int) -> list[Json]:
         """Read the rows of the newest finished jobs."""
-        return [_summary(*row) for row in self._rows("SELECT id, summary FROM job WHERE ended_ms IS NOT NULL ORDER BY ended_ms DESC LIMIT ?", count)]
+        return [
+            _summary(*row)
+            for row in self._rows(
+                "SELECT id, summary FROM job WHERE ended_ms IS NOT NULL ORDER BY ended_ms DESC LIMIT ?", count
+            )
+        ]
 
     def tasks(self, id_: str) -> list[str]:
         """List the ids of a job's tasks."""

@@ -209,7 +209,9 @@ class Ask(_Action, frozen=True, kw_only=True):
 
 
 class Cancel(_Action, frozen=True, kw_only=True):
-    """End the task or withdraw the item of another action; ``Done``. A task still reports ``Ended``, an item nothing."""
+    """End the task or withdraw the item of another action; ``Done``. A task still reports ``Ended``, an
+    item nothing.
+    """
 
     action: str
 

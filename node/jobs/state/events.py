@@ -110,7 +110,7 @@ class Merged(_Result, frozen=True, kw_only=True):
 
     Attributes:
         steering: Changed files that steer a check, such as manifests' scripts and existing tests.
-        control: The merge with the line's version of these files, which must pass too; empty without any.
+        control: The merge with the branch's version of these files, which must pass too; empty without any.
         steered: The commands that must pass on it; one that asks for a new test by name cannot.
     """
 
@@ -147,9 +147,26 @@ class Order(Struct, frozen=True, kw_only=True):
     """
 
     verb: Literal[
-        "approve", "reject", "changes", "edit", "back", "rethink", "say", "change", "retry", "override", "resume", "cancel", "accept", "discard", "more",
-        "pause", "finish", "refresh", "promote",
-    ]  # fmt: skip
+        "approve",
+        "reject",
+        "changes",
+        "edit",
+        "back",
+        "rethink",
+        "say",
+        "change",
+        "retry",
+        "override",
+        "resume",
+        "cancel",
+        "accept",
+        "discard",
+        "more",
+        "pause",
+        "finish",
+        "refresh",
+        "promote",
+    ]
     step: str = ""
     text: str = ""
     plan: Plan | None = None

@@ -76,7 +76,7 @@ class Check(Struct, frozen=True, omit_defaults=True):
     Attributes:
         text: The command or the question, as it is shown.
         command: The command that runs, if it is not ``text``.
-        tries: Earlier runs that gave no verdict: lost tasks, or letters that were refused.
+        tries: Earlier runs that gave no verdict: lost tasks, or reports that were refused.
         reds: Earlier runs that were red; ``tests`` failed in the first.
         avoid: Machines on which it was red or lost.
     """
@@ -164,30 +164,31 @@ class Step(Struct, omit_defaults=True):
     """A step and its progress.
 
     Attributes:
-        stage: The part of its state: ``test`` or ``write`` while it runs; ``inspect``, ``verify``, ``queue``, ``merge`` or
-            ``lead`` (it waits for the lead) while it is checked.
+        stage: The part of its state: ``test`` or ``write`` while it runs; ``inspect``, ``verify``, ``queue``, ``merge``
+            or ``lead`` (it waits for the lead) while it is checked.
         is_approved: It may start.
         is_fix: The engine added it for a red full check.
         is_documents: The engine added it to commit the approved documents.
         is_paused: It begins no turn and no check until a person lets it go on.
-        wants_line: The line is to be merged into its work before its next turn or check; ``onto`` is the commit of that merge.
+        wants_line: The job's branch is to be merged into its work before its next turn or check; ``onto`` is the commit
+            of that merge.
         is_replaced: A change of the plan took it out, so its end does not fail the job.
-        attempt: The ladder's one counter; a lost task, a letter asked for again and a conflict do not count.
+        attempt: The one counter of escalation; a lost task, a report asked for again and a conflict do not count.
         attempts_max: Set when the lead or a person grants another attempt.
-        next: The kind of its next turn: one more of the ``same`` conversation, a ``fresh`` one on the line, or a new one
-            that is to ``resume`` the work so far.
-        start: The commit of the line on which its work stands.
+        next: The kind of its next turn: one more of the ``same`` conversation, a ``fresh`` one on the job's branch, or
+            a new one that is to ``resume`` the work so far.
+        start: The commit of the job's branch on which its work stands.
         commit: Its work so far.
-        merged: Its commit on the line.
-        seen: Number of merges on the line when its last attempt began.
+        merged: Its commit on the job's branch.
+        seen: Number of merges on the job's branch when its last attempt began.
         task: Its writer's last task; ``report`` is the one whose words and output other steps quote.
-        choice: The agent that ran last; ``wish`` is the ladder's choice for the next.
+        choice: The agent that ran last; ``wish`` is the one that escalation chose for the next.
         red: The commit at which ``test`` fails; ``is_proved`` once that was seen.
         pair_files: The files that the other agent of a pair wrote.
         words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
         waived: Kinds of failure that a person has accepted for this attempt.
         losses: Tasks lost or limited in a row.
-        letters: Times that its letter was asked for again in this attempt.
+        letters: Times that its report was asked for again in this attempt.
         objections: Reviews that asked for changes.
         lead_calls: Times that it went to the lead; ``lead_retries`` of them ended in another attempt.
         was_asked: It has been with a person, and so no longer goes to the lead.
@@ -286,7 +287,7 @@ class Pending(Struct, omit_defaults=True):
 
 
 class Candidate(Struct, omit_defaults=True):
-    """A step's result merged onto the line, or onto the candidate before it in the train.
+    """A step's result merged onto the job's branch, or onto the candidate before it.
 
     Attributes:
         failure: Its conflict or red check, which counts only when all before it have been merged.
@@ -302,7 +303,7 @@ class Candidate(Struct, omit_defaults=True):
 
 
 class Landing(Struct, frozen=True, array_like=True):
-    """A merge on the line."""
+    """A merge on the job's branch."""
 
     step: str
     commit: str
@@ -337,7 +338,9 @@ class Job(Struct, omit_defaults=True):
         is_paused: A person has said that no turn of an agent or command is to begin.
         is_finishing: Steps that have not begun, or that stop, are dropped.
         held: With ``left_usd`` and ``machines``, the last ``Conditions``.
-        queue: Steps that wait for a place in the train.
+        queue: Steps that wait to become candidates.
+        train: The candidates of the merge queue, in order.
+        line: The last commit of the job's branch.
         checked: Number of merges up to which the full check has passed, or -1.
         green: The last commits on which the full check itself ran and passed; ``checked`` also counts a person's word.
         moved: The time of the last merge.

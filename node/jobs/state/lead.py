@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
 
-ErrandKind = Literal["size", "draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
+LeadTurnKind = Literal["size", "draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
 Verb = Literal["retry", "cancel", "override", "ask", "person", "plan"]
 GateKind = Literal["brainstorm", "spec", "plan", "part", "proposal", "question", "problem"]
 
@@ -23,8 +23,8 @@ class Conversation(Struct, frozen=True, omit_defaults=True):
     context_tokens: int | None = None
 
 
-class Errand(Struct, omit_defaults=True):
-    """A turn of an agent that is due or running.
+class LeadTurn(Struct, omit_defaults=True):
+    """A turn of the lead, a planner or one of their helpers that is due or running.
 
     Attributes:
         part: The part to plan.
@@ -33,13 +33,13 @@ class Errand(Struct, omit_defaults=True):
         noted: The merged steps whose briefs a reviewer found fault with.
         previous: The plan that was sent back.
         action: The id of its running action.
-        task: The conversation in which a refused letter is asked for again.
-        problems: The objections to its last letter.
-        refusals: Letters that were refused.
+        task: The conversation in which a refused report is asked for again.
+        problems: The objections to its last report.
+        refusals: Reports that were refused.
         losses: Tasks that ended without a result.
     """
 
-    kind: ErrandKind
+    kind: LeadTurnKind
     part: str = ""
     words: str = ""
     steps: tuple[str, ...] = ()
@@ -70,7 +70,7 @@ class Gate(Struct, omit_defaults=True):
         decisions: The decisions that a yes carries out.
         steps: The steps that wait for it.
         text: The question, the problem, or the reason why the lead only proposes.
-        errand: The turn that failed.
+        errand: The lead turn that failed.
         action: The id of its inbox item.
         digest: Of all that its item shows.
     """
@@ -81,7 +81,7 @@ class Gate(Struct, omit_defaults=True):
     decisions: tuple[Decision, ...] = ()
     steps: tuple[str, ...] = ()
     text: str = ""
-    errand: Errand | None = None
+    errand: LeadTurn | None = None
     action: str = ""
     digest: str = ""
     version: int = 0
@@ -145,7 +145,7 @@ class Lead(Struct, omit_defaults=True):
     request: str = ""
     conversation: Conversation = Conversation()
     outside: Outside | None = None
-    errands: list[Errand] = []
+    errands: list[LeadTurn] = []
     gates: list[Gate] = []
     drafts: list[str] = []
     author: Choice | None = None

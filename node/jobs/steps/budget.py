@@ -1,7 +1,7 @@
 """A job's money: set aside for a step before it starts, handed to its tasks, and given back.
 
-At all times the cost so far and everything set aside together stay within the job's budget. A step holds the money for its
-writer and for its checkers, so that work which has been paid for can also be checked.
+At all times the cost so far and everything set aside together stay within the job's budget. A step holds the money for
+its writer and for its checkers, so that work which has been paid for can also be checked.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from node.jobs.state.actions import Record, RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
-from node.jobs.steps import commands, ladder, models
+from node.jobs.steps import commands, escalation, models
 from node.jobs.steps.turn import Turn, brief
 
 TRIES_MAX: Final = 4
@@ -20,7 +20,7 @@ _MUST_FAIL: Final = frozenset({"red", "red_before"})
 
 
 def run(turn: Turn, name: str, stage: str, check: Check) -> None:
-    """Start a check of a step, or of the line if ``name`` is empty."""
+    """Start a check of a step, or of the job's branch if ``name`` is empty."""
     job = turn.job
     step = job.steps.get(name)
     place = models.placement(job, step if check.kind in ("run", "red_before", "control") else None, check.avoid)
@@ -34,7 +34,8 @@ def run(turn: Turn, name: str, stage: str, check: Check) -> None:
             placement=replace(place, where=tuple(one for one in place.where if not one.startswith("agent"))),
             cwd=check.cwd,
             env=commands.env_of(job),
-            timeout_s=check.timeout_s or (step.plan.timeout_s if step and check.kind in ("run", "red_before") else None),
+            timeout_s=check.timeout_s
+            or (step.plan.timeout_s if step and check.kind in ("run", "red_before") else None),
             is_check=True,
             # The work of a step that changed no file is elsewhere, such as a deployment.
             must_run=step is not None and step.commit == step.start,
@@ -58,14 +59,23 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
         return None
     passed = event.outcome == ("failed" if check.kind in _MUST_FAIL else "ok")
     if event.outcome == "failed" and not passed and check.reds + 1 < (QUARANTINE_RUNS if event.is_quarantined else 2):
-        run(turn, pending.step, pending.stage, replace(check, reds=check.reds + 1, tests=check.tests or event.tests[:20], avoid=avoid))
+        run(
+            turn,
+            pending.step,
+            pending.stage,
+            replace(check, reds=check.reds + 1, tests=check.tests or event.tests[:20], avoid=avoid),
+        )
         return None
     is_flaky = passed and check.reds > 0
     if is_flaky:
         flaky = turn.new_id(pending.step, "record")
-        turn.emit(Record(id=flaky, step=pending.step, outcome="flaky", tests=check.tests, node=avoid[0] if avoid else ""))
+        turn.emit(
+            Record(id=flaky, step=pending.step, outcome="flaky", tests=check.tests, node=avoid[0] if avoid else "")
+        )
     if passed:
-        reasons = ["flaky: it failed, and then passed on the same commit"] * is_flaky + [event.reason] * (event.outcome == "ok")
+        reasons = ["flaky: it failed, and then passed on the same commit"] * is_flaky + [event.reason] * (
+            event.outcome == "ok"
+        )
     else:
         reasons = [_reason(check, event), event.tail[-300:].strip()]
     return Result(
@@ -81,7 +91,7 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
 
 def failure_of(check: Check, event: Ended) -> Failure:
     """Describe a red check for the next attempt."""
-    mark = ladder.signature(check.text, event.outcome) + (event.signature or ladder.signature(event.tail))
+    mark = escalation.signature(check.text, event.outcome) + (event.signature or escalation.signature(event.tail))
     return Failure(check.kind, _reason(check, event), event.tail[-4096:], brief(check.text, 200), mark)
 
 
@@ -100,7 +110,13 @@ def describe(result: Result) -> str:
 
 def label(check: Check) -> str:
     """Name a check at the start of a sentence."""
-    names = {"red": "The test", "prove": "The test", "full": "The full check", "model": "The model's check", "agent": "The agent's check"}
+    names = {
+        "red": "The test",
+        "prove": "The test",
+        "full": "The full check",
+        "model": "The model's check",
+        "agent": "The agent's check",
+    }
     if check.kind == "review":
         return "The review"
     if check.command and check.kind not in names:

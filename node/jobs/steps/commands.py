@@ -66,7 +66,8 @@ def checks_of(job: Job, step: Step) -> list[Check]:
             todo.append(Check("red", step.test, step.red, command))
         todo.append(Check("prove", step.test, step.commit, command))
     own = [
-        Check(one.kind, one.text, step.commit, "", plan.cwd, one.model, one.budget_usd, one.timeout_s) for one in plan.verify
+        Check(one.kind, one.text, step.commit, "", plan.cwd, one.model, one.budget_usd, one.timeout_s)
+        for one in plan.verify
     ]
     for verifier, check in zip(plan.verify, own, strict=True):
         if verifier.kind == "run":
@@ -80,7 +81,9 @@ def checks_of(job: Job, step: Step) -> list[Check]:
 
 
 def merge_checks(job: Job, step: Step, onto: str, merged: Merged) -> list[Check]:
-    """List the checks of a candidate: those that have not passed on its tree, and those that it steers on the control."""
+    """List the checks of a candidate: those that have not passed on its tree, and those that it steers on
+    the control.
+    """
     commit = merged.commit
     own = [
         Check("run", one.text, commit, cwd=step.plan.cwd, timeout_s=one.timeout_s)
@@ -108,7 +111,8 @@ def one_test(profile: Profile, test: str) -> str:
     words = shlex.quote(profile.test_passed.replace("{test}", test))
     return (
         f"out=$(sh -c {shlex.quote(command)} 2>&1); code=$?; printf '%s\\n' \"$out\"; [ $code = 0 ] || exit $code; "
-        f'case "$out" in *{words}*) ;; *) printf \'The test did not run: the output lacks %s\\n\' {words}; exit 1;; esac'
+        f"case \"$out\" in *{words}*) ;; *) printf 'The test did not run: the output lacks %s\\n' {words}; exit 1;; "
+        "esac"
     )
 
 

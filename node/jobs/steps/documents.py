@@ -14,7 +14,7 @@ from node.jobs.plan.render import to_toml
 from node.jobs.state.actions import WriteFiles
 from node.jobs.state.events import Failed, Merged
 from node.jobs.state.job import Job, Obstacle, Step
-from node.jobs.steps import ladder
+from node.jobs.steps import escalation
 from node.jobs.steps.turn import Turn
 
 
@@ -27,7 +27,14 @@ def add(turn: Turn, stage: int) -> None:
         turn.log("", "the documents are not committed: jobs.docs_dir is no folder of the repository")
         return
     name = next(name for number in count(1) if (name := f"documents-{number}") not in job.steps)
-    plan = StepPlan(name, run="(no command: the node writes these files)", title="Add the approved specification and plan", owns=_paths(job), test="none", stage=stage)
+    plan = StepPlan(
+        name,
+        run="(no command: the node writes these files)",
+        title="Add the approved specification and plan",
+        owns=_paths(job),
+        test="none",
+        stage=stage,
+    )
     job.steps[name] = Step(plan, is_documents=True, was_asked=True)
 
 
@@ -36,14 +43,20 @@ def write(turn: Turn, step: Step) -> None:
     job = turn.job
     texts = (job.lead.spec + "\n", to_toml(replace(job.plan, profile={})))
     turn.move(step, "running", "documents")
-    turn.emit(WriteFiles(id=turn.new_id(step.plan.name, "documents"), onto=step.start, files=dict(zip(_paths(job), texts, strict=True))))
+    turn.emit(
+        WriteFiles(
+            id=turn.new_id(step.plan.name, "documents"),
+            onto=step.start,
+            files=dict(zip(_paths(job), texts, strict=True)),
+        )
+    )
     step.began = step.began or turn.now
 
 
 def on_written(turn: Turn, step: Step, event: Merged | Failed) -> None:
     """Pass the commit on, to be checked and merged like any result."""
     if isinstance(event, Failed):
-        ladder.park(turn, step, Obstacle(f"The documents could not be written: {event.reason}"))
+        escalation.park(turn, step, Obstacle(f"The documents could not be written: {event.reason}"))
         return
     step.commit = step.report = event.commit
     turn.move(step, "checking", "inspect")

@@ -1,4 +1,4 @@
-"""The full check of the line, when it rests and before the job is ready; a red one is bisected and gets a fix step."""
+"""The full check of a job's branch, when it rests and before the job is ready; a red one is bisected and fixed."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from node.jobs.plan.plan import StepPlan, Verifier
 from node.jobs.state.actions import Ask
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Bisect, Check, Failure, Job, Obstacle, Pending, Step
-from node.jobs.steps import checks, commands, graph, ladder, prompts, stages
+from node.jobs.steps import checks, commands, escalation, graph, prompts, stages
 from node.jobs.steps.turn import Turn, awaited, brief
 
 FIXES_MAX: Final = 2
@@ -18,13 +18,15 @@ GREEN_MAX: Final = 64
 
 
 def is_checked(job: Job) -> bool:
-    """Tell whether the line as it stands needs no full check."""
+    """Tell whether the job's branch as it stands needs no full check."""
     return not commands.profile_of(job).check or not job.landings or job.checked >= len(job.landings)
 
 
 def is_given_up(job: Job) -> bool:
-    """Tell whether a fix step was cancelled, so that the line stays red."""
-    return any(one.is_fix and one.state in ("cancelled", "failed") and not one.is_replaced for one in job.steps.values())
+    """Tell whether a fix step was cancelled, so that the job's branch stays red."""
+    return any(
+        one.is_fix and one.state in ("cancelled", "failed") and not one.is_replaced for one in job.steps.values()
+    )
 
 
 def due_at(job: Job) -> float | None:
@@ -73,7 +75,7 @@ def on_checked(turn: Turn, pending: Pending, event: Ended | Failed) -> None:
 
 
 def on_answer(turn: Turn, event: Answered | Failed) -> None:
-    """Act on a person's answer about a line that stays red."""
+    """Act on a person's answer about a job's branch that stays red."""
     job = turn.job
     word = "cancel" if isinstance(event, Failed) else event.option or event.text.strip().lower()
     if word == "cancel":
@@ -84,7 +86,7 @@ def on_answer(turn: Turn, event: Answered | Failed) -> None:
     elif word == "retry":
         job.fixes = min(job.fixes, FIXES_MAX - 1)
     elif isinstance(event, Answered):
-        ladder.add_words(_add_fix(turn, Bisect(-1, 0), None), event.text)
+        escalation.add_words(_add_fix(turn, Bisect(-1, 0), None), event.text)
 
 
 def _commits(job: Job) -> list[str]:
@@ -111,7 +113,7 @@ def _bisect(turn: Turn, bisect: Bisect) -> None:
     step = _add_fix(turn, bisect, guilty)
     if guilty is None:
         step.failure = Failure("full", reason, bisect.tail, command)
-        ladder.escalate(turn, step)
+        escalation.escalate(turn, step)
 
 
 def _add_fix(turn: Turn, bisect: Bisect, guilty: Step | None) -> Step:
@@ -135,6 +137,18 @@ def _add_fix(turn: Turn, bisect: Bisect, guilty: Step | None) -> Step:
 
 
 def _ask(turn: Turn, reason: str, tail: str) -> None:
-    meanings = "`retry` checks again, `accept` goes on without a green check, `cancel` fails the job. Other words go to a new fix step."
+    meanings = (
+        "`retry` checks again, `accept` goes on without a green check, `cancel` fails the job. "
+        "Other words go to a new fix step."
+    )
     text = "\n\n".join(filter(None, (reason, tail and prompts.quoted("the check", tail, 2000), meanings)))
-    turn.emit(Ask(id=turn.new_id("", "red"), kind="problem", step="", title=brief(reason, 160), text=text, options=("retry", "accept", "cancel")))
+    turn.emit(
+        Ask(
+            id=turn.new_id("", "red"),
+            kind="problem",
+            step="",
+            title=brief(reason, 160),
+            text=text,
+            options=("retry", "accept", "cancel"),
+        )
+    )

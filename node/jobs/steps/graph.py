@@ -19,8 +19,8 @@ Outcome = Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky
 def set_plan(turn: Turn, plan: Plan, *, is_approved: bool = True) -> None:
     """Adopt a whole plan that has been checked.
 
-    New steps are added, changed ones begin again, and those that are missing or that another ``replaces`` are cancelled.
-    Merged steps and the engine's own stay.
+    New steps are added, changed ones begin again, and those that are missing or that another ``replaces`` are
+    cancelled. Merged steps and the engine's own stay.
     """
     job = turn.job
     if job.is_planned and job.profile is not None:
@@ -57,7 +57,9 @@ def propagate(turn: Turn) -> None:
         before = [job.steps.get(name) for name in predecessors(job, step)]
         lost = next((one for one in before if one and one.state in STEP_ENDED and one.state != "done"), None)
         if lost is not None:
-            turn.move(step, "skipped", reason=step.reason if step.state == "skipped" else f"{lost.plan.name} is not done")
+            turn.move(
+                step, "skipped", reason=step.reason if step.state == "skipped" else f"{lost.plan.name} is not done"
+            )
         elif not step.is_approved or not all(one and one.state == "done" for one in before):
             turn.move(step, "waiting")
         elif step.state != "ready":
@@ -79,14 +81,14 @@ def predecessors(job: Job, step: Step) -> Iterator[str]:
 
 
 def is_landed(job: Job, step: Step) -> bool:
-    """Tell whether a step is merged, or the line is being moved to it."""
+    """Tell whether a step is merged, or the job's branch is being moved to it."""
     return step.state == "done" or any(one.step == step.plan.name and one.state == "moving" for one in job.train)
 
 
 def stop(turn: Turn, step: Step) -> None:
     """End all that is under way for a step, and give its money back.
 
-    The candidates behind it in the train stand on its work, so they go back to the front of the queue.
+    The candidates behind it stand on its work, so they go back to the front of the queue.
     """
     job, name = turn.job, step.plan.name
     turn.cancel_all(name)
@@ -133,8 +135,10 @@ def reopen(turn: Turn) -> None:
         turn.log("", "running")
 
 
-def end_job(turn: Turn, state: Literal["ready", "accepted", "discarded", "failed", "cancelled"], reason: str = "") -> None:
-    """End a job, with all its tasks and inbox items. A move of the line that has begun is still awaited."""
+def end_job(
+    turn: Turn, state: Literal["ready", "accepted", "discarded", "failed", "cancelled"], reason: str = ""
+) -> None:
+    """End a job, with all its tasks and inbox items. A move of the job's branch that has begun is still awaited."""
     job = turn.job
     for step in reversed(job.steps.values()):
         if step.state not in STEP_ENDED and state != "ready":
@@ -201,7 +205,12 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
 def _is_grant(step: Step, plan: StepPlan) -> bool:
     """Tell whether a change is only about the paths at which a step has stopped, so that its work can be kept."""
     has_stopped = (step.state == "needs_human" or step.stage == "lead") and not step.obstacle
-    if not has_stopped or step.failure is None or step.failure.kind not in ("pinned", "protected", "unowned") or plan.owns == ():
+    if (
+        not has_stopped
+        or step.failure is None
+        or step.failure.kind not in ("pinned", "protected", "unowned")
+        or plan.owns == ()
+    ):
         return False
     return _work(replace(plan, owns=step.plan.owns, protect=step.plan.protect, size=step.plan.size)) == _work(step.plan)
 

@@ -26,7 +26,7 @@ def role_of(step: Step) -> str:
 
 
 def choice_of(job: Job, step: Step) -> Choice:
-    """Choose the writer of a step's next turn: the ladder's wish, else the step's words over the table's."""
+    """Choose the writer of a step's next turn: the one that escalation chose, else the step's own, else the table's."""
     if step.wish is not None:
         return step.wish
     plan, row = step.plan, row_of(job, role_of(step)).choice

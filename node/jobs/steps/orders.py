@@ -11,7 +11,7 @@ from node.jobs.plan.checks import check_graph, check_plan
 from node.jobs.plan.errors import PlanError
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED, STEP_ENDED, Job, Step
-from node.jobs.steps import full_check, graph, ladder, write
+from node.jobs.steps import escalation, full_check, graph, write
 from node.jobs.steps.turn import Turn, brief, listed
 
 _CLOSED: Final = ("accepted", "discarded")
@@ -28,10 +28,22 @@ def refusal(job: Job, verb: str, step: Step | None) -> str | None:
     if verb in ("accept", "discard"):
         return _accept_refusal(job) if verb == "accept" else None
     if verb in _PACE:
-        return _resume_refusal(job, step) if verb == "resume" else f"the job is {job.state}" if job.ended else _pace_refusal(job, verb, step)
+        return (
+            _resume_refusal(job, step)
+            if verb == "resume"
+            else f"the job is {job.state}"
+            if job.ended
+            else _pace_refusal(job, verb, step)
+        )
     if verb == "change":
         is_early = job.is_planned and not any(one.is_approved for one in job.steps.values())
-        return "the job has no approved plan yet" if is_early else "the job was cancelled" if job.state == "cancelled" else None
+        return (
+            "the job has no approved plan yet"
+            if is_early
+            else "the job was cancelled"
+            if job.state == "cancelled"
+            else None
+        )
     if job.ended and job.is_planning:
         return "the job ended before its plan was whole"
     if step is not None:
@@ -55,16 +67,22 @@ def check(job: Job, order: Order) -> None:
         raise Usage(f"`{order.verb}` is for the whole job", hint="`job override JOB/STEP` accepts one step's result")
     if order.verb == "say" and not order.text.strip():
         raise Usage("there are no words to say")
-    if len(order.text) > ladder.WORDS_MAX:
-        raise Usage(f"the text has more than {ladder.WORDS_MAX} characters")
+    if len(order.text) > escalation.WORDS_MAX:
+        raise Usage(f"the text has more than {escalation.WORDS_MAX} characters")
     if order.verb != "change":
         return
     if order.plan is None or not order.plan.steps:
         raise Usage("`change` needs a file with all the steps of the job")
     if bool(order.plan.goal) != job.is_planned:
-        raise Usage("the file must have the job's `goal`" if job.is_planned else "a task file cannot get a `goal`; start a new job")
+        raise Usage(
+            "the file must have the job's `goal`"
+            if job.is_planned
+            else "a task file cannot get a `goal`; start a new job"
+        )
     known = set(job.steps) - {one.name for one in order.plan.steps}
-    problems = check_plan(order.plan, job.profile, known) if job.is_planned and job.profile else check_graph(order.plan, known)
+    problems = (
+        check_plan(order.plan, job.profile, known) if job.is_planned and job.profile else check_graph(order.plan, known)
+    )
     if problems:
         raise PlanError(problems)
 
@@ -89,13 +107,13 @@ def carry_out(turn: Turn, order: Order) -> None:
     elif order.verb in _PACE:
         _set_pace(turn, step, order)
     elif order.verb == "override":
-        ladder.override(turn, target := step or _targets(job, "override")[0])
+        escalation.override(turn, target := step or _targets(job, "override")[0])
         if order.text:
             turn.log(target.plan.name, f"the reason: {order.text}")
     else:
         graph.reopen(turn)
         for one in [step] if step else _targets(job, "retry"):
-            ladder.retry(turn, one, order.text)
+            escalation.retry(turn, one, order.text)
 
 
 def _set_pace(turn: Turn, step: Step | None, order: Order) -> None:
@@ -118,17 +136,21 @@ def _set_pace(turn: Turn, step: Step | None, order: Order) -> None:
         for one in () if step else job.steps.values():
             _go_on(turn, one)
         for one in _targets(job, "resume"):
-            ladder.retry(turn, one, order.text)
+            escalation.retry(turn, one, order.text)
 
 
 def _pause(turn: Turn, step: Step | None, words: str) -> None:
-    """Let running turns end, and begin no other. A step's result is held back too, and the words wait for its next turn."""
-    turn.log(step.plan.name if step else "", f"a person pauses it: {brief(words, 200)}" if words else "a person pauses it")
+    """Let running turns end, and begin no other. A step's result is held back too, and the words wait for its next
+    turn.
+    """
+    turn.log(
+        step.plan.name if step else "", f"a person pauses it: {brief(words, 200)}" if words else "a person pauses it"
+    )
     if step is None:
         turn.job.is_paused = True
         return
     step.is_paused = True
-    ladder.add_words(step, words)
+    escalation.add_words(step, words)
     if step.state == "checking" and step.words:
         write.continue_with_words(turn, step)
     elif step.state == "checking":
@@ -157,7 +179,9 @@ def _resume_refusal(job: Job, step: Step | None) -> str | None:
 def _pace_refusal(job: Job, verb: str, step: Step | None) -> str | None:
     """Return why a job that runs cannot be paused or finished, or a step not be paused or refreshed."""
     if verb == "finish":
-        is_early = any(not one.part and one.kind != "lead" for one in job.lead.errands) or any(not one.name for one in job.lead.gates)
+        is_early = any(not one.part and one.kind != "lead" for one in job.lead.errands) or any(
+            not one.name for one in job.lead.gates
+        )
         return "its plan is not approved yet; reject or cancel it" if is_early or not job.steps else None
     if step is None:
         return "name a step, as in JOB/STEP" if verb == "refresh" else None
@@ -170,7 +194,9 @@ def _pace_refusal(job: Job, verb: str, step: Step | None) -> str | None:
 
 
 def _change_budget(turn: Turn, budget_usd: float | None) -> None:
-    """Take a changed file's budget, and let the step that lacked money try again; a file removes only a budget that it has set."""
+    """Take a changed file's budget, and let the step that lacked money try again; a file removes only a budget that it
+    has set.
+    """
     job = turn.job
     if budget_usd == job.plan.budget_usd or (budget_usd is None and job.budget_usd != job.plan.budget_usd):
         return
@@ -178,7 +204,7 @@ def _change_budget(turn: Turn, budget_usd: float | None) -> None:
     for step in job.steps.values():
         if step.state == "needs_human" and step.obstacle and step.obstacle.lacks_usd:
             step.obstacle = replace(step.obstacle, lacks_usd=0)
-            ladder.retry(turn, step)
+            escalation.retry(turn, step)
 
 
 def _cancel(turn: Turn, step: Step | None, reason: str) -> None:
@@ -192,9 +218,9 @@ def _say(turn: Turn, step: Step, words: str) -> None:
     turn.log(step.plan.name, f"a person says: {brief(words, 200)}")
     _go_on(turn, step)
     if _has_stopped(step):
-        ladder.retry(turn, step, words)
+        escalation.retry(turn, step, words)
         return
-    ladder.add_words(step, words)
+    escalation.add_words(step, words)
     if step.state == "checking":
         write.continue_with_words(turn, step)
 
@@ -202,7 +228,7 @@ def _say(turn: Turn, step: Step, words: str) -> None:
 def _targets(job: Job, verb: str) -> list[Step]:
     """List the steps that an order without a step means."""
     if verb == "resume":
-        return [one for one in job.steps.values() if ladder.is_halting(one)]
+        return [one for one in job.steps.values() if escalation.is_halting(one)]
     return [one for one in job.steps.values() if _step_refusal(job, verb, one) is None]
 
 
@@ -224,7 +250,7 @@ def _step_refusal(job: Job, verb: str, step: Step) -> str | None:
         return f"{name} is {step.state}"
     if verb == "say":
         return f"{name} is a command, and has no agent to tell" if step.plan.run else None
-    return ladder.override_refusal(step) if _has_stopped(step) else f"{name} waits for no decision"
+    return escalation.override_refusal(step) if _has_stopped(step) else f"{name} waits for no decision"
 
 
 def _cancel_refusal(job: Job, step: Step | None) -> str | None:

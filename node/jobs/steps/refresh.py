@@ -1,11 +1,11 @@
-"""Merges the job's line into the work of a step between two of its turns, when a person has asked for that."""
+"""Merges the job's branch into the work of a step between two of its turns, when a person has asked for that."""
 
 from __future__ import annotations
 
 from node.jobs.state.actions import Merge
 from node.jobs.state.events import Failed, Merged
 from node.jobs.state.job import Step
-from node.jobs.steps import commands, graph, ladder, train
+from node.jobs.steps import commands, escalation, graph, merge_queue
 from node.jobs.steps.turn import Turn
 
 
@@ -22,7 +22,16 @@ def begin(turn: Turn, step: Step) -> bool:
     if step.state == "ready":
         turn.move(step, "running", "refresh")
     message = "Merge the job's newest work"
-    turn.emit(Merge(id=turn.new_id(step.plan.name, "refresh"), onto=job.line, old=step.start, new=step.commit, message=message, keeps_commits=True))
+    turn.emit(
+        Merge(
+            id=turn.new_id(step.plan.name, "refresh"),
+            onto=job.line,
+            old=step.start,
+            new=step.commit,
+            message=message,
+            keeps_commits=True,
+        )
+    )
     return True
 
 
@@ -38,9 +47,9 @@ def on_merged(turn: Turn, step: Step, event: Merged | Failed) -> None:
         turn.log(name, "the newest work is merged into it")
     if isinstance(event, Merged) and event.conflicts:
         graph.stop(turn, step)
-        step.failure, step.waived, step.conflicts = train.conflict_of(event), [], max(step.conflicts, 1)
+        step.failure, step.waived, step.conflicts = merge_queue.conflict_of(event), [], max(step.conflicts, 1)
         step.pair_files = tuple(path for path in step.pair_files if path not in event.conflicts)
-        step.next = "same" if ladder.can_continue(step) else "resume"
+        step.next = "same" if escalation.can_continue(step) else "resume"
         turn.move(step, "ready", reason=step.failure.reason)
     elif step.state == "running":
         turn.move(step, "ready")

@@ -6,14 +6,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from node.jobs.plan.agent_reports import Verdict, parse_pass_untrusted, parse_verdict_untrusted
 from node.jobs.plan.errors import PlanError
-from node.jobs.plan.letters import Verdict, parse_pass_untrusted, parse_verdict_untrusted
 from node.jobs.plan.patterns import matches_any
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import AskModel, Quote, RunAgent
 from node.jobs.state.events import Ended, Failed, Judged
 from node.jobs.state.job import Check, Failure, Finding, Obstacle, Pending, Result, Step
-from node.jobs.steps import budget, checks, ladder, models, prompts, write
+from node.jobs.steps import budget, checks, escalation, models, prompts, write
 from node.jobs.steps.turn import Turn, brief
 
 FINDINGS_MAX: Final = 12
@@ -24,22 +24,33 @@ _TOOL_CALLS: Final = 100
 def ask_model(turn: Turn, step: Step) -> None:
     """Start a step's next check, which is a question to the model."""
     name, check = step.plan.name, step.todo[0]
-    turn.emit(AskModel(id=turn.new_id(name, "model"), step=name, question=check.text, old=step.start, new=step.commit), check=check)
+    turn.emit(
+        AskModel(id=turn.new_id(name, "model"), step=name, question=check.text, old=step.start, new=step.commit),
+        check=check,
+    )
 
 
 def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str, list[str]] | None = None) -> None:
-    """Start a step's next check, which is an agent's; ``again`` has the task and the objections to its letter."""
+    """Start a step's next check, which is an agent's; ``again`` has the task and the objections to its report."""
     job, name, check = turn.job, step.plan.name, step.todo[0]
     work, row = write.assignment(job, step), models.row_of(job, "reviewer")
     is_report = step.plan.owns == ()
     result = Quote(name, "message" if is_report else "diff", task=step.report, old=step.start, new=step.commit)
     results = [checks.describe(one) for one in step.results if one.attempt == step.attempt and one.kind != "review"]
     if again is not None:
-        prompt = prompts.letter_again(prompts.VERDICT, again[1])
+        prompt = prompts.report_again(prompts.VERDICT, again[1])
     elif check.kind == "review":
         before = [_line(one) for one in step.findings if one.weight != "minor" and one.about == "code"]
         is_trusted = job.is_planned and not step.is_fix and job.lead.outside is None
-        prompt = prompts.reviewer(work, result, summary=step.message, results=results, weakened=step.weakened, before=before, is_trusted=is_trusted)
+        prompt = prompts.reviewer(
+            work,
+            result,
+            summary=step.message,
+            results=results,
+            weakened=step.weakened,
+            before=before,
+            is_trusted=is_trusted,
+        )
     else:
         prompt = prompts.verifier(work, check.text, result, results=results)
     turn.emit(
@@ -77,12 +88,24 @@ def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | 
     elif isinstance(event, Failed):
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")
     elif event.outcome in checks.NO_VERDICT:
-        _without_verdict(turn, step, pending, event.reason or f"its task was {event.outcome}", may_repeat=event.outcome not in checks.HOPELESS)
+        _without_verdict(
+            turn,
+            step,
+            pending,
+            event.reason or f"its task was {event.outcome}",
+            may_repeat=event.outcome not in checks.HOPELESS,
+        )
     elif check.kind == "agent":
         passed, reasons = _verifier_verdict(event)
         _conclude(turn, step, _result(check, pending, event, passed, reasons))
     elif event.outcome != "ok":
-        _without_verdict(turn, step, pending, event.reason or f"the reviewer's task ended as {event.outcome}", may_repeat=not check.tries)
+        _without_verdict(
+            turn,
+            step,
+            pending,
+            event.reason or f"the reviewer's task ended as {event.outcome}",
+            may_repeat=not check.tries,
+        )
     else:
         _on_review(turn, step, pending, event)
 
@@ -115,18 +138,25 @@ def _on_review(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
     counted = [one for one in serious if one.about == "code" and _is_own(step, one.file)]
     if verdict is not None and not counted:
         problems = [f"No finding answers this; add one with its file: {one}" for one in _unanswered(step, findings)]
-        problems += ['"changes" needs a finding that says what to change.'] * (verdict.verdict == "changes" and not findings)
+        problems += ['"changes" needs a finding that says what to change.'] * (
+            verdict.verdict == "changes" and not findings
+        )
     if verdict is None or problems:
         amount = budget.checker_usd(job, step)
-        if check.tries + 1 >= write.LETTERS_MAX or budget.lacks_usd(job, step, amount):
-            _without_verdict(turn, step, pending, problems[0] if problems else f"the reviewer wrote no {prompts.VERDICT}")
+        if check.tries + 1 >= write.REPORT_TURNS_MAX or budget.lacks_usd(job, step, amount):
+            _without_verdict(
+                turn, step, pending, problems[0] if problems else f"the reviewer wrote no {prompts.VERDICT}"
+            )
         else:
             step.todo[0] = replace(check, tries=check.tries + 1)
             ask_agent(turn, step, amount, again=(event.task or pending.task, problems))
         return
-    # A serious fault in a file that the step does not own is the brief's. The lead reads these, also of the first round.
+    # A serious fault in a file that the step does not own is the brief's. The lead reads these, also of the first
+    # round.
     findings = [replace(one, about="brief") if one in serious and one not in counted else one for one in findings]
-    step.findings = tuple(dict.fromkeys((*findings, *(one for one in step.findings if one.about == "brief"))))[:FINDINGS_MAX]
+    step.findings = tuple(dict.fromkeys((*findings, *(one for one in step.findings if one.about == "brief"))))[
+        :FINDINGS_MAX
+    ]
     step.objections += bool(counted)
     _conclude(turn, step, _result(check, pending, event, not counted, [_line(one) for one in counted]))
 
@@ -156,7 +186,15 @@ def _line(finding: Finding) -> str:
 
 def _result(check: Check, pending: Pending, event: Ended, passed: bool, reasons: list[str]) -> Result:
     task = event.task or pending.task
-    return Result(check.kind, "", passed, reasons=tuple(filter(None, reasons)), took_ms=event.took_ms, cost_usd=event.cost_usd, task=task)
+    return Result(
+        check.kind,
+        "",
+        passed,
+        reasons=tuple(filter(None, reasons)),
+        took_ms=event.took_ms,
+        cost_usd=event.cost_usd,
+        task=task,
+    )
 
 
 def _conclude(turn: Turn, step: Step, result: Result) -> None:
@@ -168,15 +206,25 @@ def _conclude(turn: Turn, step: Step, result: Result) -> None:
     output = "\n".join(result.reasons).encode(errors="replace")[:4000].decode(errors="ignore")
     is_review = check.kind == "review"
     reason = "The review asks for changes." if is_review else f"{checks.label(check)} did not pass."
-    failure = Failure(check.kind, reason, output, "the reviewer" if is_review else "the verifier", ladder.signature(reason, output))
-    ladder.fail(turn, step, failure, is_final=is_review and step.objections >= ladder.REVIEWS_MAX)
+    failure = Failure(
+        check.kind,
+        reason,
+        output,
+        "the reviewer" if is_review else "the verifier",
+        escalation.signature(reason, output),
+    )
+    escalation.fail(turn, step, failure, is_final=is_review and step.objections >= escalation.REVIEWS_MAX)
 
 
 def _without_verdict(turn: Turn, step: Step, pending: Pending, why: str, *, may_repeat: bool = False) -> None:
     """Repeat a check that gave no verdict, or ask a person: sending the writer back would not help."""
     check = step.todo[0]
     if may_repeat and check.tries + 1 < checks.TRIES_MAX:
-        step.todo[0] = replace(check, tries=check.tries + 1, avoid=(*check.avoid, pending.node) if pending.node else check.avoid)
+        step.todo[0] = replace(
+            check, tries=check.tries + 1, avoid=(*check.avoid, pending.node) if pending.node else check.avoid
+        )
         return
-    checks.keep(turn, step, Result(check.kind, brief(check.text, 200), False, reasons=(brief(why, 300),), task=pending.task))
-    ladder.park(turn, step, Obstacle(f"{checks.label(check)} gave no verdict: {brief(why, 300)}", is_written=True))
+    checks.keep(
+        turn, step, Result(check.kind, brief(check.text, 200), False, reasons=(brief(why, 300),), task=pending.task)
+    )
+    escalation.park(turn, step, Obstacle(f"{checks.label(check)} gave no verdict: {brief(why, 300)}", is_written=True))

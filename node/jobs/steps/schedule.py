@@ -6,7 +6,7 @@ from typing import Final
 
 from node.jobs.plan.patterns import owns_overlap
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Obstacle, Step
-from node.jobs.steps import budget, full_check, graph, ladder, refresh, stages, train, verify, write
+from node.jobs.steps import budget, escalation, full_check, graph, merge_queue, refresh, stages, verify, write
 from node.jobs.steps.turn import Turn, is_working
 
 RUNNING_MAX: Final = 32
@@ -22,9 +22,9 @@ def advance(turn: Turn) -> None:
         _drop_the_rest(turn)
     graph.propagate(turn)
     starved = verify.advance(turn)
-    train.advance(turn)
+    merge_queue.advance(turn)
     full_check.advance(turn)
-    halting = next((one for one in job.steps.values() if one.failure and ladder.is_halting(one)), None)
+    halting = next((one for one in job.steps.values() if one.failure and escalation.is_halting(one)), None)
     job.halt = f"halted by the step {halting.plan.name}. {halting.reason}" if halting else ""
     starved += _start_steps(turn)
     for step, _ in starved:
@@ -43,9 +43,14 @@ def parallel_of(job: Job) -> int:
 
 
 def _drop_the_rest(turn: Turn) -> None:
-    """Drop the steps that have not begun or have stopped; a fix step stays, since the line is red without it."""
+    """Drop the steps that have not begun or have stopped; a fix step stays, since the branch is red without it."""
     for step in turn.job.steps.values():
-        is_out = not step.began or step.is_paused or step.state in ("needs_human", "cancelled", "failed") or step.stage == "lead"
+        is_out = (
+            not step.began
+            or step.is_paused
+            or step.state in ("needs_human", "cancelled", "failed")
+            or step.stage == "lead"
+        )
         if is_out and not (step.is_fix or step.is_replaced or step.is_documents):
             graph.cancel_step(turn, step, "a person finishes the job without it", is_replaced=True)
 
@@ -53,7 +58,9 @@ def _drop_the_rest(turn: Turn) -> None:
 def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
     """Start ready steps, begun ones first; return those that lack money, with the amounts."""
     job, starved, parallel = turn.job, [], parallel_of(turn.job)
-    ready = sorted((one for one in job.steps.values() if one.state == "ready"), key=lambda one: not (one.began or one.is_fix))
+    ready = sorted(
+        (one for one in job.steps.values() if one.state == "ready"), key=lambda one: not (one.began or one.is_fix)
+    )
     active = [one for one in job.steps.values() if one.state in STEP_ACTIVE and one.stage != "lead"]
     hub: Step | None = None
     for step in ready:
@@ -72,7 +79,7 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         if job.halt or (job.held and not step.began and not step.is_fix):
             step.reason = "the job is halted" if job.halt else "held"
             continue
-        # A hub step that waits for the line to empty lets no later writer pass, or it would wait for ever.
+        # A hub step that waits for the other writers to end lets no later writer pass, or it would wait for ever.
         rival = next((one for one in (*active, *filter(None, [hub])) if _clash(job, step, one)), None)
         if rival is not None:
             step.reason = f"waits for {rival.plan.name}, which may change the same files"
@@ -119,5 +126,7 @@ def _ask_for_money(turn: Turn, starved: list[tuple[Step, float]]) -> None:
     if any(one.obstacle and one.obstacle.lacks_usd and one.state not in STEP_ENDED for one in job.steps.values()):
         return
     step, lack = starved[0]
-    reason = f"The job's budget of ${job.budget_usd:.2f} has ${max(left, 0):.2f} left, which is too little for this step."
-    ladder.park(turn, step, Obstacle(reason, is_written=step.state == "checking", lacks_usd=max(lack, budget.CENT)))
+    reason = (
+        f"The job's budget of ${job.budget_usd:.2f} has ${max(left, 0):.2f} left, which is too little for this step."
+    )
+    escalation.park(turn, step, Obstacle(reason, is_written=step.state == "checking", lacks_usd=max(lack, budget.CENT)))

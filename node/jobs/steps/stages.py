@@ -1,4 +1,6 @@
-"""Stages of a job that is delivered as pull requests: they run one after another, so that each ends at a commit of the line that was checked."""
+"""Stages of a job that is delivered as pull requests: they run one after another, so that each ends at a commit of the
+job's branch that was checked.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ def _reached(job: Job) -> int:
 def is_between(job: Job) -> bool:
     """Tell whether a stage has been merged and only later ones are left."""
     reached = _reached(job)
-    return job.settings.is_stacked and all(one.state in STEP_ENDED or one.plan.stage > reached for one in job.steps.values())
+    return job.settings.is_stacked and all(
+        one.state in STEP_ENDED or one.plan.stage > reached for one in job.steps.values()
+    )
 
 
 def must_wait(job: Job, step: Step, *, is_checked: bool) -> bool:
@@ -31,12 +35,19 @@ def end_of_next(job: Job, taken: int, *, is_checked: bool) -> int:
     Args:
         job: The job.
         taken: Merges that belong to earlier pull requests.
-        is_checked: The line as it stands needs no full check.
+        is_checked: The job's branch as it stands needs no full check.
     """
     steps = [job.steps[one.step] for one in job.landings[taken:]]
     stage = next((one.plan.stage for one in steps if not one.is_fix), 1)
-    later = next((at for at, one in enumerate(steps) if not one.is_fix and one.plan.stage > stage and job.settings.is_stacked), None)
-    own = [one for one in job.steps.values() if not one.is_replaced and (one.plan.stage <= stage or not job.settings.is_stacked)]
+    later = next(
+        (at for at, one in enumerate(steps) if not one.is_fix and one.plan.stage > stage and job.settings.is_stacked),
+        None,
+    )
+    own = [
+        one
+        for one in job.steps.values()
+        if not one.is_replaced and (one.plan.stage <= stage or not job.settings.is_stacked)
+    ]
     if later is not None:
         return taken + later if all(one.state == "done" or one.is_fix for one in own) else taken
     is_whole = all(one.state == "done" for one in own) and (job.state in ENDED or not job.is_planning)

@@ -59,7 +59,7 @@ class Turn:
             self.emit(Cancel(id=self.new_id(pending.step, "cancel"), action=action))
 
     def cancel_all(self, step: str, stages: Collection[str] | None = None) -> None:
-        """Cancel the actions of a step, or those of some of its stages; never the lead's, nor a move of the line."""
+        """Cancel a step's actions, or those of some of its stages; never the lead's, nor a move of the branch."""
         for action in awaited(self.job, step, stages):
             if self.job.pending[action].kind != "MoveLine":
                 self.cancel(action)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from node.jobs.state.actions import Inspect
 from node.jobs.state.events import Ended, Failed, Inspected
 from node.jobs.state.job import Failure, Obstacle, Pending, Step
-from node.jobs.steps import budget, checks, commands, graph, ladder, refresh, review
+from node.jobs.steps import budget, checks, commands, escalation, graph, refresh, review
 from node.jobs.steps.turn import Turn, brief, listed
 
 
@@ -29,7 +29,7 @@ def advance(turn: Turn) -> list[tuple[Step, float]]:
 def on_inspected(turn: Turn, step: Step, pending: Pending, event: Inspected | Failed) -> None:
     """Take the paths that a result changed: the whole of it, its red commit, or its part after a pair's test."""
     if isinstance(event, Failed):
-        ladder.park(turn, step, Obstacle(f"Its result could not be read: {event.reason}", is_written=True))
+        escalation.park(turn, step, Obstacle(f"Its result could not be read: {event.reason}", is_written=True))
         return
     job = turn.job
     is_paired = commands.is_paired(job, step)
@@ -47,13 +47,17 @@ def on_inspected(turn: Turn, step: Step, pending: Pending, event: Inspected | Fa
                 step.red = event.red
                 _inspect(turn, step, "inspect-red", step.start, step.red)
                 return
-            failure = _failure("red", f"`{brief(step.red, 80)}`, at which the test should fail, is none of the step's commits.")
+            failure = _failure(
+                "red", f"`{brief(step.red, 80)}`, at which the test should fail, is none of the step's commits."
+            )
     elif pending.stage == "inspect-red":
         step.pair_files = event.changed[: commands.CHANGED_MAX] if is_paired else ()
         failure = _pinned(event)
     else:
         touched = [path for path in event.changed if path in step.pair_files]
-        failure = _failure("pair", f"The result changes the other agent's tests: {listed(touched)}.") if touched else None
+        failure = (
+            _failure("pair", f"The result changes the other agent's tests: {listed(touched)}.") if touched else None
+        )
     if failure is not None:
         _fail(turn, step, failure)
     elif pending.stage != "inspect-pair" and must_prove and step.pair_files:
@@ -66,7 +70,7 @@ def on_command(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
     """Take the end of a step's next check, which is a command."""
     result = checks.settle(turn, pending, event)
     if isinstance(result, Obstacle):
-        ladder.park(turn, step, result)
+        escalation.park(turn, step, result)
     elif result is not None:
         assert isinstance(event, Ended)
         check = step.todo.pop(0)
@@ -82,7 +86,7 @@ def _begin(turn: Turn, step: Step) -> None:
         return
     step.changed, step.weakened = (), ()
     if turn.job.is_planned and step.plan.owns != () and not step.plan.run and "verify" not in step.waived:
-        ladder.fail(turn, step, _failure("agent", "The attempt changed no file."))
+        escalation.fail(turn, step, _failure("agent", "The attempt changed no file."))
     else:
         _list_checks(turn, step)
 
@@ -112,30 +116,41 @@ def _objection(step: Step, event: Inspected) -> Failure | None:
         return _pinned(event)
     if event.markers and step.conflicts:
         reason = f"Conflict markers are left in {listed(event.markers)}."
-        return Failure("conflict", reason, signature=ladder.signature(reason), paths=event.markers[:40])
+        return Failure("conflict", reason, signature=escalation.signature(reason), paths=event.markers[:40])
     if event.protected and "protected" not in step.waived:
-        return _failure("protected", f"The result changes protected files, which must stay as they were: {listed(event.protected)}.", event.protected)
+        return _failure(
+            "protected",
+            f"The result changes protected files, which must stay as they were: {listed(event.protected)}.",
+            event.protected,
+        )
     if event.unowned and "unowned" not in step.waived:
-        return _failure("unowned", f"The result changes files that the step does not own: {listed(event.unowned)}.", event.unowned)
+        return _failure(
+            "unowned", f"The result changes files that the step does not own: {listed(event.unowned)}.", event.unowned
+        )
     return None
 
 
 def _pinned(event: Inspected) -> Failure | None:
     if not event.pinned:
         return None
-    return _failure("pinned", f"The result changes {listed(event.pinned)}, which the checks run. Only a step whose `owns` names the file may do that.", event.pinned)
+    return _failure(
+        "pinned",
+        f"The result changes {listed(event.pinned)}, which the checks run. "
+        "Only a step whose `owns` names the file may do that.",
+        event.pinned,
+    )
 
 
 def _failure(kind: str, reason: str, paths: tuple[str, ...] = ()) -> Failure:
     output = "\n".join(paths)[:4096] if len(paths) > 5 else ""
-    return Failure(kind, reason, output, "the list of these files", ladder.signature(reason))
+    return Failure(kind, reason, output, "the list of these files", escalation.signature(reason))
 
 
 def _fail(turn: Turn, step: Step, failure: Failure) -> None:
     if failure.kind in ("red", "pinned") and commands.is_paired(turn.job, step):
         # The writer may not touch the other agent's test, so the pair begins again.
         step.report = ""
-    ladder.fail(turn, step, failure, is_final=failure.kind == "conflict")
+    escalation.fail(turn, step, failure, is_final=failure.kind == "conflict")
 
 
 def _list_checks(turn: Turn, step: Step) -> None:

@@ -6,16 +6,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from node.jobs.plan.agent_reports import DoneReport, parse_done_untrusted
 from node.jobs.plan.errors import PlanError
-from node.jobs.plan.letters import DoneLetter, parse_done_untrusted
 from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Offer, Quote, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
-from node.jobs.steps import budget, commands, documents, graph, ladder, models, prompts
+from node.jobs.steps import budget, commands, documents, escalation, graph, models, prompts
 from node.jobs.steps.turn import Turn, brief
 
-LETTERS_MAX: Final = 3
+REPORT_TURNS_MAX: Final = 3
 MESSAGE_MAX: Final = 2000
 _SIZES: Final = {"S": (40, 20 * 60), "M": (150, 60 * 60), "hub": (150, 60 * 60)}
 """Tool calls and seconds after which the writer of a planned step is told to finish."""
@@ -54,7 +54,9 @@ def start(turn: Turn, step: Step) -> None:
         _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step)), *_words(step)))
     else:
         step.told = step.words
-        _run_agent(turn, step, "write", _prompt(job, step, meanwhile), continues=step.task if step.next == "same" else "")
+        _run_agent(
+            turn, step, "write", _prompt(job, step, meanwhile), continues=step.task if step.next == "same" else ""
+        )
     step.began = step.began or turn.now
 
 
@@ -62,16 +64,16 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
     """Take the end of a writer's task, or of a step's command."""
     if isinstance(event, Failed) or event.outcome == "refused":
         if step.next == "same":
-            ladder.lose(turn, step, "lost", event.reason, "")
+            escalation.lose(turn, step, "lost", event.reason, "")
         else:
-            ladder.park(turn, step, Obstacle(f"It could not start: {event.reason}"))
+            escalation.park(turn, step, Obstacle(f"It could not start: {event.reason}"))
         return
     if event.outcome in ("lost", "limited"):
-        ladder.lose(turn, step, event.outcome, event.reason, pending.node)
+        escalation.lose(turn, step, event.outcome, event.reason, pending.node)
         return
     if event.outcome == "cancelled":
         step.next = "resume" if step.next == "same" else step.next
-        ladder.park(turn, step, Obstacle("Its task was cancelled."))
+        escalation.park(turn, step, Obstacle("Its task was cancelled."))
         return
     _keep(step, pending, event)
     if event.outcome != "ok":
@@ -81,14 +83,14 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
     elif step.plan.run:
         turn.move(step, "checking", "inspect")
     else:
-        _read_letter(turn, step, pending, event)
+        _read_report(turn, step, pending, event)
 
 
 def continue_with_words(turn: Turn, step: Step) -> None:
     """Give a step's writer another turn for a person's words; that is no attempt."""
     graph.stop(turn, step)
     step.failure, step.waived, step.letters = None, [], 0
-    step.next = "same" if ladder.can_continue(step) else "resume"
+    step.next = "same" if escalation.can_continue(step) else "resume"
     turn.move(step, "ready", reason="a person has words for it")
 
 
@@ -121,7 +123,7 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
     amount = budget.writer_usd(job, step)
     if budget.is_spent(step) or budget.lacks_usd(job, step, amount):
         reason = "The budget was used up before the agent had finished."
-        ladder.fail(turn, step, Failure("agent", reason, signature=ladder.signature(reason)))
+        escalation.fail(turn, step, Failure("agent", reason, signature=escalation.signature(reason)))
         return
     tool_calls, polite_s = _SIZES.get(plan.size, (None, None)) if job.is_planned else (None, None)
     turn.move(step, "running", stage)
@@ -151,12 +153,26 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
 
 
 def _offer(job: Job, step: Step) -> Offer | None:
-    """Make the offer to a step's role, unless a started agent has the step, or the turn needs more than a change of files."""
+    """Make the offer to a step's role, unless a started agent has the step, or the turn needs more than a change of
+    files.
+    """
     failure = step.failure
-    if (step.task and not step.by_session) or step.plan.owns == () or step.conflicts or step.is_fix or commands.test_mode(job, step) == "tdd":
+    if (
+        (step.task and not step.by_session)
+        or step.plan.owns == ()
+        or step.conflicts
+        or step.is_fix
+        or commands.test_mode(job, step) == "tdd"
+    ):
         return None
     failed = prompts.Failure(failure.reason, failure.output, failure.source or "the check") if failure else None
-    return Offer(step.plan.role, job.project, job.base, step.start, prompts.for_session(assignment(job, step), failed, step.words))
+    return Offer(
+        step.plan.role,
+        job.project,
+        job.base,
+        step.start,
+        prompts.for_session(assignment(job, step), failed, step.words),
+    )
 
 
 def _run_command(turn: Turn, step: Step) -> None:
@@ -185,7 +201,9 @@ def _quote(job: Job, name: str, kind: Kind) -> Quote:
         step = next((one for one in job.steps.values() if one.plan.replaces == name and one.state == "done"), None)
     if step is None or not step.report:
         return Quote(name, "diff", old=job.base, new=job.base)
-    return Quote(name, kind, task=step.report, old=step.start, new=step.commit, text=step.message if step.by_session else "")
+    return Quote(
+        name, kind, task=step.report, old=step.start, new=step.commit, text=step.message if step.by_session else ""
+    )
 
 
 def _keep(step: Step, pending: Pending, event: Ended) -> None:
@@ -208,34 +226,36 @@ def _fail(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
         step.context_pct = 100
     if event.outcome == "over_budget" and step.plan.budget_usd is not None and not step.plan.size:
         step.spent_usd = max(step.spent_usd, step.plan.budget_usd)
-    mark = event.signature if step.plan.run and event.signature else ladder.signature(reason, output)
-    ladder.fail(turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark))
+    mark = event.signature if step.plan.run and event.signature else escalation.signature(reason, output)
+    escalation.fail(turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark))
 
 
-def _read_letter(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
+def _read_report(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
     job = turn.job
-    needs_test = commands.test_mode(job, step) == "tdd" and (pending.stage == "test" or not commands.is_paired(job, step))
-    letter, problems = None, []
+    needs_test = commands.test_mode(job, step) == "tdd" and (
+        pending.stage == "test" or not commands.is_paired(job, step)
+    )
+    report, problems = None, []
     if prompts.DONE in event.letters:
         try:
-            letter = parse_done_untrusted(event.letters[prompts.DONE])
+            report = parse_done_untrusted(event.letters[prompts.DONE])
         except PlanError as error:
             problems = list(error.problems)
-    if letter is not None and letter.blocked:
+    if report is not None and report.blocked:
         reason = {"question": "The agent has a question.", "size": "The agent finds the step too large."}.get(
-            letter.blocked, "The agent lacks something on its machine."
+            report.blocked, "The agent lacks something on its machine."
         )
         step.context_pct = 100 if pending.stage == "test" else step.context_pct
-        ladder.fail(turn, step, Failure("blocked", reason, letter.text[:4096], "the agent"), is_final=True)
+        escalation.fail(turn, step, Failure("blocked", reason, report.text[:4096], "the agent"), is_final=True)
         return
-    if letter is not None and needs_test:
-        problems = _take_test(step, letter, pending.stage == "test")
-    is_owed = letter is None and job.is_planned and step.plan.owns != () and not step.letters
+    if report is not None and needs_test:
+        problems = _take_test(step, report, pending.stage == "test")
+    is_owed = report is None and job.is_planned and step.plan.owns != () and not step.letters
     if (problems and job.is_planned) or is_owed or (needs_test and not step.test):
         _ask_again(turn, step, pending, problems)
         return
-    if letter is not None and letter.summary and step.plan.owns != ():
-        step.message = letter.summary[:MESSAGE_MAX]
+    if report is not None and report.summary and step.plan.owns != ():
+        step.message = report.summary[:MESSAGE_MAX]
     if pending.stage == "test":
         step.red, step.pair_choice, step.letters, step.next = step.commit, step.choice, 0, "resume"
         graph.stop(turn, step)
@@ -245,26 +265,28 @@ def _read_letter(turn: Turn, step: Step, pending: Pending, event: Ended) -> None
         turn.move(step, "checking", "inspect")
 
 
-def _take_test(step: Step, letter: DoneLetter, is_pair: bool) -> list[str]:
-    """Keep the test that a letter names; return the objections to it."""
-    if not letter.test and step.test:
+def _take_test(step: Step, report: DoneReport, is_pair: bool) -> list[str]:
+    """Keep the test that a report names; return the objections to it."""
+    if not report.test and step.test:
         return []
-    if not commands.is_test_name(letter.test):
+    if not commands.is_test_name(report.test):
         return ['"test" must name one test, without quotes or other signs that a shell reads.']
-    is_known = step.is_proved and letter.test == step.test
-    if not (letter.red or is_pair or is_known):
+    is_known = step.is_proved and report.test == step.test
+    if not (report.red or is_pair or is_known):
         return ['"red" must name the commit at which the test fails.']
     if not is_known:
-        step.test, step.red, step.is_proved = letter.test, "" if is_pair else letter.red, False
+        step.test, step.red, step.is_proved = report.test, "" if is_pair else report.red, False
     return []
 
 
 def _ask_again(turn: Turn, step: Step, pending: Pending, problems: list[str]) -> None:
     step.letters += 1
-    if step.letters < LETTERS_MAX:
+    if step.letters < REPORT_TURNS_MAX:
         step.next = "same"
-        _run_agent(turn, step, pending.stage, prompts.letter_again(prompts.DONE, problems), continues=step.task)
+        _run_agent(turn, step, pending.stage, prompts.report_again(prompts.DONE, problems), continues=step.task)
         return
-    reason = f"The agent did not write a usable {prompts.DONE} in {LETTERS_MAX} turns."
+    reason = f"The agent did not write a usable {prompts.DONE} in {REPORT_TURNS_MAX} turns."
     step.context_pct = 100 if pending.stage == "test" else step.context_pct
-    ladder.fail(turn, step, Failure("letter", reason, "\n".join(problems)[:4096], "its check", ladder.signature(reason)))
+    escalation.fail(
+        turn, step, Failure("letter", reason, "\n".join(problems)[:4096], "its check", escalation.signature(reason))
+    )

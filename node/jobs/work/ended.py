@@ -9,11 +9,11 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.names import base32
+from node.base.messages.steps import StepReport
+from node.base.messages.tasks import has_result
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.output import read_output
-from node.messages.steps import StepReport
-from node.messages.tasks import has_result
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -23,8 +23,21 @@ TAIL_BYTES_MAX = 4 * 1024
 OUTPUT_BYTES_MAX = 64 * 1024
 """Bytes of a failed command's output in which the history looks for tests."""
 Outcome = Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
-_BY_REASON: dict[str, Outcome] = {"quota": "limited", "budget": "over_budget", "effort": "over_budget", "stalled": "stalled", "partition": "lost", "login_over": "lost"}
-_BY_STATE: dict[str, Outcome] = {"done": "ok", "timed_out": "timed_out", "cancelled": "cancelled", "lost": "lost", "refused": "refused"}
+_BY_REASON: dict[str, Outcome] = {
+    "quota": "limited",
+    "budget": "over_budget",
+    "effort": "over_budget",
+    "stalled": "stalled",
+    "partition": "lost",
+    "login_over": "lost",
+}
+_BY_STATE: dict[str, Outcome] = {
+    "done": "ok",
+    "timed_out": "timed_out",
+    "cancelled": "cancelled",
+    "lost": "lost",
+    "refused": "refused",
+}
 _ADVICE = re.compile(r"[;.]? *`hivemesh say`[^.]*")
 """Advice for a task of its own, which a step does not take."""
 
@@ -35,7 +48,15 @@ def started_of(context: TaskContext, action: str, task: Task) -> Started:
     assert step is not None, "only the tasks of jobs have events"
     member = context.directory.me if task.worker == context.me else context.directory.member(task.worker)
     choice = Choice(agent.agent, agent.model, agent.effort) if agent else Choice()
-    return Started(id=action, task=task.text_id, node=base32(task.worker), name=member.name if member else "", platform=step.platform, choice=choice, note=step.note)
+    return Started(
+        id=action,
+        task=task.text_id,
+        node=base32(task.worker),
+        name=member.name if member else "",
+        platform=step.platform,
+        choice=choice,
+        note=step.note,
+    )
 
 
 def outcome_of(task: Task) -> Outcome:
@@ -50,7 +71,9 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     outcome, agent, step = outcome_of(task), task.agent, task.spec.step
     assert step is not None, "only the tasks of jobs have events"
     keeps_more = outcome != "ok" and task.spec.agent is None
-    output = await read_output(context, task, OUTPUT_BYTES_MAX if keeps_more else 2 * TAIL_BYTES_MAX, STDERR if task.spec.agent else 0)
+    output = await read_output(
+        context, task, OUTPUT_BYTES_MAX if keeps_more else 2 * TAIL_BYTES_MAX, STDERR if task.spec.agent else 0
+    )
     output = await trio.to_thread.run_sync(redact, output) if output else ""
     code = f"exit code {task.exit_code}" if task.reason == "exit" else ""
     # Only an agent's error is foreign text; the other sentences may have a command with a path, to be typed as it is.
@@ -65,7 +88,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         message=agent.message if agent else "",
         tail=output.encode()[-TAIL_BYTES_MAX:].decode("utf-8", "ignore"),
         output=output if keeps_more else "",
-        letters={letter.name: letter.data for letter in report.letters if letter.name in step.letters},
+        letters={file.name: file.data for file in report.letters if file.name in step.letters},
         cost_usd=None if cost_micro is None else cost_micro / 1_000_000,
         tokens=agent.input_tokens + agent.output_tokens if agent else 0,
         context_pct=report.context_pct,

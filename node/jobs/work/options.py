@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from node.agents.catalog import AGENTS, CLAUDE, CODEX
+from node.base.agents.catalog import AGENTS, CLAUDE, CODEX
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent
 
@@ -41,7 +41,15 @@ def options_of(action: RunAgent, defaults: Mapping[str, str]) -> tuple[Option, .
         action: The action.
         defaults: The model that each agent was last seen to use when none was named.
     """
-    wished = next((part.strip()[6:] for text in action.placement.where for part in text.split(",") if part.strip().startswith("agent=")), "")
+    wished = next(
+        (
+            part.strip()[6:]
+            for text in action.placement.where
+            for part in text.split(",")
+            if part.strip().startswith("agent=")
+        ),
+        "",
+    )
     first, fallback = _with_agent(action.choice, wished), action.fallback and _with_agent(action.fallback, "")
     if fallback is not None and not fallback.agent:
         fallback = replace(fallback, agent=first.agent or CLAUDE)
@@ -64,17 +72,37 @@ def _with_agent(choice: Choice, wished: str) -> Choice:
     return replace(choice, agent=wished or (CODEX if _OF_CODEX.match(choice.model) else CLAUDE))
 
 
-def _for_reviewer(options: list[Option], author: Choice, defaults: Mapping[str, str], *, is_named: bool) -> list[Option]:
-    """Keep what the user named if it is not the author's; then comes the other agent, and then another model of the author's."""
+def _for_reviewer(
+    options: list[Option], author: Choice, defaults: Mapping[str, str], *, is_named: bool
+) -> list[Option]:
+    """Keep what the user named if it is not the author's; then comes the other agent, and then another model of the
+    author's.
+    """
     authors = author.model or defaults.get(author.agent, "")
 
     def is_authors(choice: Choice) -> bool:
         model = choice.model or defaults.get(choice.agent, "")
-        return choice.agent == author.agent and (choice.model == author.model or bool(model and authors and (model in authors or authors in model)))
+        return choice.agent == author.agent and (
+            choice.model == author.model or bool(model and authors and (model in authors or authors in model))
+        )
 
-    kept = [option for option in options if not is_authors(option.choice) and (is_named or option.at_quota or option.choice.agent != author.agent)]
+    kept = [
+        option
+        for option in options
+        if not is_authors(option.choice) and (is_named or option.at_quota or option.choice.agent != author.agent)
+    ]
     effort = options[0].choice.effort
-    others = [Option(Choice(agent, effort=effort)) for agent in AGENTS if agent != author.agent and all(one.choice.agent != agent for one in kept)]
-    model = next(model for model in OTHER_MODELS[author.agent] if model not in (authors or OTHER_MODELS[author.agent][0]))
+    others = [
+        Option(Choice(agent, effort=effort))
+        for agent in AGENTS
+        if agent != author.agent and all(one.choice.agent != agent for one in kept)
+    ]
+    model = next(
+        model for model in OTHER_MODELS[author.agent] if model not in (authors or OTHER_MODELS[author.agent][0])
+    )
     same = Choice(author.agent, model, effort)
-    return [*kept, *others, Option(same, f"is reviewed by the author's agent with another model, {title(same)}: {{why}}", at_quota=True)]
+    return [
+        *kept,
+        *others,
+        Option(same, f"is reviewed by the author's agent with another model, {title(same)}: {{why}}", at_quota=True),
+    ]

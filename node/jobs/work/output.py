@@ -16,14 +16,18 @@ SEARCHED_BYTES_MAX = 64 << 20
 
 
 async def read_output(context: TaskContext, task: Task, bytes_max: int, stream: int = 0) -> str:
-    """Return the end of one stream, or of both; if it is cut, from the start of a line, so that no secret loses the start by which it is known."""
+    """Return the end of one stream, or of both; if it is cut, from the start of a line, so that no secret loses the
+    start by which it is known.
+    """
 
     def read() -> str:
         data, start = bytearray(), max(0, task.output_bytes - (SEARCHED_BYTES_MAX if stream else bytes_max))
         is_cut = start > 0
         with context.opened(task) as at, closing(LogReader(at, start)) as reader:
             while pieces := reader.read():
-                data += b"".join(piece.data for piece in pieces if isinstance(piece, Frame) and stream in (0, piece.stream))
+                data += b"".join(
+                    piece.data for piece in pieces if isinstance(piece, Frame) and stream in (0, piece.stream)
+                )
                 is_cut |= len(data) > bytes_max
                 del data[:-bytes_max]
         return data[data.find(b"\n", 0, len(data) - 1) + 1 if is_cut else 0 :].decode("utf-8", "replace")
@@ -35,4 +39,6 @@ async def read_last_words(context: TaskContext, task: Task) -> str:
     """Return the whole final message of an agent."""
     assert task.spec.agent is not None, "only agents have last words"
     with context.opened(task) as at, closing(AgentMonitor(at, task.spec.agent.agent)) as monitor:
-        return (await trio.to_thread.run_sync(monitor.read_all)).last_words or (task.agent.message if task.agent else "")
+        return (await trio.to_thread.run_sync(monitor.read_all)).last_words or (
+            task.agent.message if task.agent else ""
+        )

@@ -1,7 +1,8 @@
-"""Placement of a job's actions: keeps what the machines told, counts the slots, and gives each free one to the action that has waited longest.
+"""Placement of a job's actions: keeps what the machines told, counts the slots, and gives each free one to the action
+that has waited longest.
 
-An action waits here and not in a worker's queue, so that it gets whichever slot becomes free first. In a large mesh the linked
-machines are asked first, and a few more whenever an action finds no slot on those asked so far.
+An action waits here and not in a worker's queue, so that it gets whichever slot becomes free first. In a large mesh the
+linked machines are asked first, and a few more whenever an action finds no slot on those asked so far.
 """
 
 from __future__ import annotations
@@ -18,13 +19,12 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from node.base.messages.tasks import AskCapacity, Capacity
+from node.base.peers.on_demand import DIALLED_MAX, whom_to_ask
+from node.base.supervisor import Supervisor, contained
 from node.jobs.state.actions import Placement
+from node.jobs.work.choose_machine import NoSlot, Offer, Slot, find_slot
 from node.jobs.work.options import Option
-from node.jobs.work.seats import NoSeat, Offer, Seat, find_seat
-from node.messages.tasks import AskCapacity, Capacity
-from node.peers.on_demand import DIALLED_MAX, whom_to_ask
-from node.supervisor import Supervisor, contained
-from node.tasks.api import Tasks
 from node.tasks.requester.placement import (
     ASKED_MAX,
     DIALLED_AT_ONCE,
@@ -33,6 +33,7 @@ from node.tasks.requester.placement import (
     needs_link,
     request_capacity,
 )
+from node.tasks.service import Tasks
 
 FRESH_S = 2.0
 """Age from which a machine is asked again."""
@@ -43,7 +44,9 @@ FIRST_S = 1.0
 FORGOTTEN_S = 60.0
 """Age at which an answer is dropped."""
 AWAY_S = 600.0
-"""Time for which an action that fits no machine waits for one that is away; for a machine that it names, it waits without end."""
+"""Time for which an action that fits no machine waits for one that is away; for a machine that it names, it waits
+without end.
+"""
 CONVERSATION_S = 60.0
 """Time for which a conversation waits for its machine; then a fresh one elsewhere is the better choice."""
 ASK_AGAIN_S = 3600.0
@@ -87,14 +90,18 @@ class Demand:
 class _Waiter:
     demand: Demand
     away_since_s: float = math.inf
-    found: Seat | NoSeat | None = None
+    found: Slot | NoSlot | None = None
     done: trio.Event = field(default_factory=trio.Event)
 
-    def gives_up(self, found: NoSeat, now_s: float) -> bool:
+    def gives_up(self, found: NoSlot, now_s: float) -> bool:
         demand = self.demand
         self.away_since_s = min(self.away_since_s, now_s) if found.kind == "away" else math.inf
         patience_s = CONVERSATION_S if demand.only is not None else AWAY_S if demand.placement.on == "any" else math.inf
-        return not demand.is_spare and (found.kind == "never" or now_s - self.away_since_s >= patience_s or (found.kind == "quota" and demand.leaves_quota))
+        return not demand.is_spare and (
+            found.kind == "never"
+            or now_s - self.away_since_s >= patience_s
+            or (found.kind == "quota" and demand.leaves_quota)
+        )
 
 
 @dataclass(slots=True)
@@ -126,7 +133,7 @@ class Placer:
         self._asking = Counter[tuple[str, NodeId]]()
         self._unanswered_s: dict[tuple[str, NodeId], float] = {}
 
-    async def take(self, demand: Demand) -> Seat | NoSeat:
+    async def take(self, demand: Demand) -> Slot | NoSlot:
         """Wait for a slot, which is the caller's until :meth:`release`; or return why there will be none."""
         waiter = _Waiter(demand)
         if not self._waiters:
@@ -142,15 +149,15 @@ class Placer:
                     self._dispatch()
         except BaseException:
             self._waiters.remove(waiter)
-            if isinstance(waiter.found, Seat):
+            if isinstance(waiter.found, Slot):
                 self.release(demand, waiter.found)
             raise
         self._waiters.remove(waiter)
         return waiter.found
 
-    def release(self, demand: Demand, seat: Seat) -> None:
+    def release(self, demand: Demand, slot: Slot) -> None:
         """Give a slot back."""
-        self._count(demand, seat.node, -1, asks=seat.capacity.verdict == "ask")
+        self._count(demand, slot.node, -1, asks=slot.capacity.verdict == "ask")
 
     @contextmanager
     def occupy(self, demand: Demand, node: NodeId, *, asks: bool) -> Iterator[None]:
@@ -176,22 +183,31 @@ class Placer:
     def note_unanswered(self, demand: Demand, node: NodeId) -> None:
         """Remember that a request for a job's approval was withdrawn."""
         now_s = trio.current_time()
-        self._unanswered_s = {key: at_s for key, at_s in self._unanswered_s.items() if now_s - at_s < ASK_AGAIN_S} | {(demand.job, node): now_s}
+        self._unanswered_s = {key: at_s for key, at_s in self._unanswered_s.items() if now_s - at_s < ASK_AGAIN_S} | {
+            (demand.job, node): now_s
+        }
 
     def note_denied(self, demand: Demand, node: NodeId, why: str) -> None:
-        """Keep a job from a machine on which a person has denied it: the actions that wait now are refused there, and later ones ask only if no other fits."""
+        """Keep a job from a machine on which a person has denied it: the actions that wait now are refused there, and
+        later ones ask only if no other fits.
+        """
         self._unanswered_s[demand.job, node] = math.inf
         for waiter in self._waiters:
             if waiter.demand.job == demand.job:
                 waiter.demand.excluded[node] = why
 
     async def survey(self, question: AskCapacity, *, widely: bool = False) -> list[tuple[Member, Capacity]]:
-        """Return the present answers of the linked machines, and of a few more at a time while none takes the tasks, or if asked ``widely``."""
+        """Return the present answers of the linked machines, and of a few more at a time while none takes the tasks, or
+        if asked ``widely``.
+        """
         me, *others = self._members()
         others = [member for member in others if member.linked or needs_link(member)]
         if question.cluster:
             others = [member for member in others if member.linked or question.cluster in member.clusters]
-        far, members = [member for member in whom_to_ask(others)[0] if not member.linked], [me, *(member for member in others if member.linked)]
+        far, members = (
+            [member for member in whom_to_ask(others)[0] if not member.linked],
+            [me, *(member for member in others if member.linked)],
+        )
         answers: dict[NodeId, _Answer] = {}
         while len(answers) < len(members):
             async with trio.open_nursery() as nursery:
@@ -206,7 +222,12 @@ class Placer:
     def _members(self) -> list[Member]:
         directory = self._context.directory
         others = (member for member in directory.members() if member.mine and member.is_in)
-        return [directory.me, *sorted(others, key=lambda member: (not member.linked, member.node not in self._dialled, not needs_link(member)))]
+        return [
+            directory.me,
+            *sorted(
+                others, key=lambda member: (not member.linked, member.node not in self._dialled, not needs_link(member))
+            ),
+        ]
 
     def _is_asked(self, demand: Demand, member: Member) -> bool:
         """Return whether a machine is asked for an action; one that the action names is connected to at once."""
@@ -214,10 +235,18 @@ class Placer:
         return member.linked or member.node == self._context.me or (is_wanted and needs_link(member))
 
     def _dial_more(self, demand: Demand, named: list[Member]) -> bool:
-        """Take further machines among those that are asked; returns whether one of them, or of the earlier ones, has yet to answer."""
-        if any(one.is_asked and one.at_s == -math.inf for (node, _), one in self._answers.items() if node in self._dialled):
+        """Take further machines among those that are asked; returns whether one of them, or of the earlier ones, has
+        yet to answer.
+        """
+        if any(
+            one.is_asked and one.at_s == -math.inf for (node, _), one in self._answers.items() if node in self._dialled
+        ):
             return True
-        far = [one.node for one in named if needs_link(one) and not self._is_asked(demand, one) and one.node not in demand.excluded]
+        far = [
+            one.node
+            for one in named
+            if needs_link(one) and not self._is_asked(demand, one) and one.node not in demand.excluded
+        ]
         more = far[: min(DIALLED_AT_ONCE, DIALLED_MAX - len(self._dialled))]
         self._dialled.update(more)
         for member in (one for one in named if one.node in more):
@@ -231,16 +260,24 @@ class Placer:
         if on == "any":
             return members[: 1 + ASKED_MAX]
         if demand.question.cluster:
-            return [member for member in members if on in (self._context.clusters.named if member.node == self._context.me else member.clusters)][:1]
+            return [
+                member
+                for member in members
+                if on in (self._context.clusters.named if member.node == self._context.me else member.clusters)
+            ][:1]
         name = on.lower().partition("~")[0]
-        return [member for member in members if member.name.lower() == name] or [one for one in members if len(on) >= 4 and base32(one.node).startswith(name)]
+        return [member for member in members if member.name.lower() == name] or [
+            one for one in members if len(on) >= 4 and base32(one.node).startswith(name)
+        ]
 
     def _answer(self, demand: Demand, member: Member, option: Option) -> _Answer:
         """Return what a machine last told, and ask it again if that is old."""
         question, now_s = replace(demand.question, agent=option.choice.agent), trio.current_time()
         answer = self._answers.get((member.node, question))
         if answer is None or (not answer.is_asked and now_s - answer.at_s >= FORGOTTEN_S):
-            self._answers = {key: one for key, one in self._answers.items() if one.is_asked or now_s - one.at_s < FORGOTTEN_S}
+            self._answers = {
+                key: one for key, one in self._answers.items() if one.is_asked or now_s - one.at_s < FORGOTTEN_S
+            }
             answer = self._answers[member.node, question] = _Answer()
         if not answer.is_asked and now_s - answer.at_s >= FRESH_S:
             answer.is_asked, answer.awaited_s = True, now_s + (FIRST_S if answer.at_s == -math.inf else PATIENCE_S)
@@ -252,10 +289,19 @@ class Placer:
         capacity, why_not = None, "did not answer in time"
         with trio.move_on_after(answer_s(member)), contained("jobs"), suppress(OSError):
             try:
-                capacity = self._tasks.capacity.own(context.directory.me, question) if node == context.me else await request_capacity(context, node, question)
+                capacity = (
+                    self._tasks.capacity.own(context.directory.me, question)
+                    if node == context.me
+                    else await request_capacity(context, node, question)
+                )
             except MeshError as fault:
                 why_not = fault.message
-        answer.capacity, answer.why_not, answer.at_s, answer.is_asked = capacity, "" if capacity else why_not, trio.current_time(), False
+        answer.capacity, answer.why_not, answer.at_s, answer.is_asked = (
+            capacity,
+            "" if capacity else why_not,
+            trio.current_time(),
+            False,
+        )
         if capacity is not None and capacity.slots and not question.cluster:
             self._foreign[node] = max(0, capacity.busy + capacity.waiting - max(taken, self._taken[node]))
         self._dispatch()
@@ -268,16 +314,23 @@ class Placer:
         is_behind = False
         for waiter in sorted(waiters, key=lambda one: (one.demand.is_spare, not one.demand.is_begun)):
             demand, named = waiter.demand, self._named(waiter.demand, members)
-            answers = [self._answer(demand, member, option) for member in named if self._is_asked(demand, member) for option in demand.options]
+            answers = [
+                self._answer(demand, member, option)
+                for member in named
+                if self._is_asked(demand, member)
+                for option in demand.options
+            ]
             if any(one.is_asked and now_s < one.awaited_s for one in answers) or (is_behind and demand.is_spare):
                 is_behind = True
                 continue
-            found = find_seat(demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements)
+            found = find_slot(
+                demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements
+            )
             if alone and not demand.is_begun:
-                found = NoSeat("wait", alone)
-            elif isinstance(found, NoSeat) and not demand.is_spare and self._dial_more(demand, named):
-                found = NoSeat("wait", found.why)
-            if isinstance(found, Seat):
+                found = NoSlot("wait", alone)
+            elif isinstance(found, NoSlot) and not demand.is_spare and self._dial_more(demand, named):
+                found = NoSlot("wait", found.why)
+            if isinstance(found, Slot):
                 self._count(demand, found.node, 1, asks=found.capacity.verdict == "ask")
             elif not waiter.gives_up(found, now_s):
                 demand.tell(found.why)
@@ -294,9 +347,31 @@ class Placer:
             elif needs_link(member) and not self._is_asked(demand, member):
                 offers.append(Offer(node, member.name, None, "not asked, as it has no link to this machine"))
             elif not self._is_asked(demand, member):
-                offers.append(Offer(node, member.name, None, "unreachable", is_away=member.state != "gone" or demand.placement.on != "any"))
+                offers.append(
+                    Offer(
+                        node,
+                        member.name,
+                        None,
+                        "unreachable",
+                        is_away=member.state != "gone" or demand.placement.on != "any",
+                    )
+                )
             else:
-                answer, load = self._answer(demand, member, option), 0 if demand.question.cluster else self._taken[node] + self._foreign.get(node, 0)
+                answer, load = (
+                    self._answer(demand, member, option),
+                    0 if demand.question.cluster else self._taken[node] + self._foreign.get(node, 0),
+                )
                 may_ask = trio.current_time() - self._unanswered_s.get(of_job, -math.inf) >= ASK_AGAIN_S
-                offers.append(Offer(node, member.name, answer.capacity, answer.why_not, answer.capacity is None, load, may_ask, demand.is_spare or of_job in self._asking))
+                offers.append(
+                    Offer(
+                        node,
+                        member.name,
+                        answer.capacity,
+                        answer.why_not,
+                        answer.capacity is None,
+                        load,
+                        may_ask,
+                        demand.is_spare or of_job in self._asking,
+                    )
+                )
         return offers

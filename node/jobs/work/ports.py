@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from node.mail.message import Message
+from node.coordination.mail.message import Message
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,9 @@ class RoleMail(Protocol):
     """Mail to the sessions that hold roles; the methods raise ``MeshError``."""
 
     async def offer(self, action: str, to: str, text: str, work: str, *, top: Path, only_here: bool) -> Message | None:
-        """Send an action's message once; None if no session holds the role in the repository at ``top``. All attempts of a step have the same ``work``."""
+        """Send an action's message once; None if no session holds the role in the repository at ``top``. All attempts
+        of a step have the same ``work``.
+        """
 
     async def wait(self, id_: str, until: Callable[[Message], bool]) -> Message:
         """Wait for a state of a message."""

@@ -1,4 +1,6 @@
-"""A writer's turn as mail to the session that holds the step's role; its change becomes a commit like a task's result."""
+"""A writer's turn as mail to the session that holds the step's role; its change becomes a commit like a
+task's result.
+"""
 
 from __future__ import annotations
 
@@ -9,15 +11,15 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.errors import MeshError, Unreachable
-from node.jobs.line.objects import Objects, open_scratch
+from node.base.git.command import GitFailed, last_line
+from node.coordination.mail.message import ENDS, Message
+from node.jobs.branch.objects import Objects, open_scratch
 from node.jobs.state.actions import Offer, RunAgent
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.content import mail_text
 from node.jobs.work.ports import JobSite, LoadRoleMail, RoleMail
 from node.jobs.work.run import CANCELLED
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
-from node.mail.message import ENDS, Message
-from node.tasks.git.command import GitFailed, last_line
 from node.tasks.state.context import TaskContext
 
 TAKE_S = 300
@@ -34,7 +36,7 @@ Step {step} of job {job}{by} is offered to the role {role}. Unless you take it w
 3. Acknowledge the message with a summary as its result (tool `ack`, or `hivemesh mail ack ID --result TEXT`).
 All that changes in your work tree between 1 and 3 is then checked, and merged into the job if it passes.
 
-"""
+"""  # noqa: E501
 
 
 @dataclass(slots=True)
@@ -85,9 +87,23 @@ class RoleRun:
         self.changed()
 
     async def _text(self, offer: Offer) -> str:
-        earlier = f" It builds on earlier steps; if your tree lacks their work: git diff --binary {offer.base} {offer.start} | git apply" * (offer.base != offer.start)
-        by, folder = ", which an agent started," * self.site.by_agent, f", in the folder {self.action.cwd}" * bool(self.action.cwd)
-        how = _HOW.format(step=self.action.step, job=self.site.job[:12], by=by, role=offer.role, minutes=TAKE_S // 60, folder=folder, earlier=earlier)
+        earlier = (
+            " It builds on earlier steps; if your tree lacks their work: "
+            f"git diff --binary {offer.base} {offer.start} | git apply" * (offer.base != offer.start)
+        )
+        by, folder = (
+            ", which an agent started," * self.site.by_agent,
+            f", in the folder {self.action.cwd}" * bool(self.action.cwd),
+        )
+        how = _HOW.format(
+            step=self.action.step,
+            job=self.site.job[:12],
+            by=by,
+            role=offer.role,
+            minutes=TAKE_S // 60,
+            folder=folder,
+            earlier=earlier,
+        )
         return how + await mail_text(self.context, self.site.top, offer.prompt)
 
     async def _follow(self, mail: RoleMail, offer: Offer) -> Ended | str:
@@ -96,7 +112,10 @@ class RoleRun:
         to, work = f"{offer.role.partition('@')[0]}@{offer.project}", f"{self.site.job}/{action.step}"
         message = await mail.offer(action.id, to, await self._text(offer), work, top=self.site.top, only_here=only_here)
         if message is None:
-            return f"no session holds the role {to}" + " on this machine, which has the work of the earlier steps" * only_here
+            return (
+                f"no session holds the role {to}"
+                + " on this machine, which has the work of the earlier steps" * only_here
+            )
         with self._waiting:
             await self._note(f"offered to the role {offer.role} as message {message.id[:12]}")
             with trio.move_on_after(max(0, TAKE_S - (self.context.now_ms() - message.created_ms) / 1000)):
@@ -104,7 +123,11 @@ class RoleRun:
             message = await mail.withdraw(message.id, f"not taken in {TAKE_S // 60} min")
             if message.state not in ("taken", "done") or message.reader is None:
                 return f"the role {offer.role} has not taken it"
-            await self._note(f"taken by session {message.reader.session[:8]} on {message.reader.name}", message.reader.node, message.reader.name)
+            await self._note(
+                f"taken by session {message.reader.session[:8]} on {message.reader.name}",
+                message.reader.node,
+                message.reader.name,
+            )
             return await self._wait_end(mail, offer, message)
         if (message := await mail.withdraw(message.id, "its step was cancelled")).state == "taken":
             await mail.give_up(message, "it was cancelled")
@@ -134,22 +157,37 @@ class RoleRun:
         try:
             commit, reason = await self._commit(offer.start, patch), ""
         except GitFailed as failed:
-            commit, reason = offer.start, f"the change does not fit the job's tree {offer.start[:12]}: {last_line(failed.text)}"
+            commit, reason = (
+                offer.start,
+                f"the change does not fit the job's tree {offer.start[:12]}: {last_line(failed.text)}",
+            )
         words = message.result or "The session has acknowledged the step without words."
         return Ended(
-            id=self.action.id, outcome="failed" if reason else "ok", task=message.id, reason=reason, commit=commit, message=words,
-            letters=dict.fromkeys(self.action.letters[:1], json.dumps({"summary": words}).encode()), context_pct=100,
-            took_ms=max(0, message.ended_ms - message.taken_ms), by_session=True,
-        )  # fmt: skip
+            id=self.action.id,
+            outcome="failed" if reason else "ok",
+            task=message.id,
+            reason=reason,
+            commit=commit,
+            message=words,
+            letters=dict.fromkeys(self.action.letters[:1], json.dumps({"summary": words}).encode()),
+            context_pct=100,
+            took_ms=max(0, message.ended_ms - message.taken_ms),
+            by_session=True,
+        )
 
     async def _commit(self, start: str, patch: bytes) -> str:
         if not patch:
             return start
         repository = await StepSubmitter(self.context).repository(self.site)
         async with open_scratch(self.context) as scratch:
-            objects, env = Objects(self.context, scratch, repository.objects, sha256=repository.sha256), {"GIT_INDEX_FILE": str(scratch / "index")}
+            objects, env = (
+                Objects(self.context, scratch, repository.objects, sha256=repository.sha256),
+                {"GIT_INDEX_FILE": str(scratch / "index")},
+            )
             await objects.run("read-tree", start, env=env)
-            await objects.run("apply", "--cached", "--3way", "--whitespace=nowarn", feed=patch, env=env, is_durable=True)
+            await objects.run(
+                "apply", "--cached", "--3way", "--whitespace=nowarn", feed=patch, env=env, is_durable=True
+            )
             tree = (await objects.run("write-tree", env=env, is_durable=True)).decode().strip()
             signature = (await objects.read_commit(start)).signature._replace(at_s=self.context.now_ms() // 1000)
             return await objects.write_commit(tree, [start], f"Step {self.action.step}", signature)

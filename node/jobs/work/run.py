@@ -10,26 +10,26 @@ from msgspec import structs
 
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
-from node.agents.catalog import AGENTS
+from node.base.agents.catalog import AGENTS
+from node.base.messages.steps import StepSpec
+from node.base.messages.tasks import AskCapacity, TaskSpec
+from node.base.peers.on_demand import is_reachable
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.events import Ended, Started
+from node.jobs.work.choose_machine import SANDBOX, NoSlot, Slot
 from node.jobs.work.content import content_of
 from node.jobs.work.ended import ended_of, started_of
 from node.jobs.work.options import COMMAND, Option, options_of
 from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite
-from node.jobs.work.seats import SANDBOX, NoSeat, Seat
-from node.jobs.work.submit import StepSubmitter, key_of, put_mark, seated
-from node.messages.steps import StepSpec
-from node.messages.tasks import AskCapacity, TaskSpec
-from node.peers.on_demand import is_reachable
-from node.tasks.api import Tasks
+from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
 from node.tasks.requester.placement import read_requirements
+from node.tasks.service import Tasks
 from node.tasks.state.events import TaskLost
 from node.tasks.state.lease import LEASE_SLACK_S
 from node.tasks.state.task import REQUESTED, Key, Task, state_rank
-from node.tasks.step import parcel
+from node.tasks.step import step_files
 
 PLACINGS_MAX = 12
 """Tasks of one action that never started; after so many it is refused."""
@@ -67,8 +67,16 @@ class ActionRun:
         why: Reason why its task does not run yet, or empty.
     """
 
-    def __init__(self, shared: Shared, site: JobSite, action: RunAgent | RunCommand, changed: Callable[[], None]) -> None:
-        self._shared, self._context, self._site, self._action, self._changed = shared, shared.tasks.context, site, action, changed
+    def __init__(
+        self, shared: Shared, site: JobSite, action: RunAgent | RunCommand, changed: Callable[[], None]
+    ) -> None:
+        self._shared, self._context, self._site, self._action, self._changed = (
+            shared,
+            shared.tasks.context,
+            site,
+            action,
+            changed,
+        )
         self._cancelled = trio.Event()
         self._excluded: dict[NodeId, str] = {}
         self.why = ""
@@ -106,11 +114,18 @@ class ActionRun:
         return self._without_task(f"no machine started its task in {PLACINGS_MAX} tries: {why}")
 
     def _without_task(self, why: str) -> Ended:
-        """Return the end of an action that no machine takes; a conversation that cannot go on is lost, so that a fresh one is tried."""
+        """Return the end of an action that no machine takes; a conversation that cannot go on is lost, so that a fresh
+        one is tried.
+        """
         action = self._action
         if self._cancelled.is_set():
             return Ended(id=action.id, outcome="cancelled", reason="cancelled", commit=action.commit)
-        return Ended(id=action.id, outcome="lost" if isinstance(action, RunAgent) and action.continues else "refused", reason=why, commit=action.commit)
+        return Ended(
+            id=action.id,
+            outcome="lost" if isinstance(action, RunAgent) and action.continues else "refused",
+            reason=why,
+            commit=action.commit,
+        )
 
     def _is_withdrawn(self, task: Task, number: int) -> bool:
         return task.state == "cancelled" and self._context.store.get(self._key(f"withdrawn {number}")) is not None
@@ -128,7 +143,14 @@ class ActionRun:
 
     def _conversation(self) -> Task | None:
         text = self._action.continues if isinstance(self._action, RunAgent) else ""
-        return next((one for one in self._context.store.find(text) if one.key.side == REQUESTED and one.agent and one.agent.session), None)
+        return next(
+            (
+                one
+                for one in self._context.store.find(text)
+                if one.key.side == REQUESTED and one.agent and one.agent.session
+            ),
+            None,
+        )
 
     def _demand(self, spec: TaskSpec) -> Demand:
         action, before, step = self._action, self._conversation(), spec.step
@@ -141,10 +163,21 @@ class ActionRun:
         terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
         gateway = self._context.clusters.gateway_of(action.placement.on, self._context.directory)
         cluster = before.spec.cluster if before else action.placement.on if gateway else ""
-        question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms, cluster)
+        question = AskCapacity(
+            spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms, cluster
+        )
         requirements = read_requirements([one for one in action.placement.where if one != SANDBOX])
         leaves_quota = before is not None and isinstance(action, RunAgent) and action.fallback is not None
-        return Demand(question, options, action.placement, requirements, before.worker if before else None, self._excluded, leaves_quota, tell=self._tell)
+        return Demand(
+            question,
+            options,
+            action.placement,
+            requirements,
+            before.worker if before else None,
+            self._excluded,
+            leaves_quota,
+            tell=self._tell,
+        )
 
     async def _submit(self, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task | Ended:
         shared, action, before = self._shared, self._action, self._conversation()
@@ -152,19 +185,25 @@ class ActionRun:
             return self._without_task("the conversation that it continues was not kept")
         spec = await shared.submitter.draft(self._site, action, shared.stall_s())
         demand = self._demand(spec)
-        spec, seat = replace(spec, cluster=demand.question.cluster), await self._take_seat(demand)
-        if isinstance(seat, NoSeat):
-            return self._without_task("; ".join(filter(None, (seat.why, spec.step.note if spec.step else ""))))
+        spec, slot = replace(spec, cluster=demand.question.cluster), await self._take_slot(demand)
+        if isinstance(slot, NoSlot):
+            return self._without_task("; ".join(filter(None, (slot.why, spec.step.note if spec.step else ""))))
         try:
             content = await content_of(self._context, self._site.top, action)
-            task = await shared.submitter.record(self._site, self._key(number), seated(spec, action, content, seat, before, self._site.address), seat, content)
+            task = await shared.submitter.record(
+                self._site,
+                self._key(number),
+                spec_for_slot(spec, action, content, slot, before, self._site.address),
+                slot,
+                content,
+            )
             await shared.tasks.tracker.track(task.key)
             return await self._follow(task, number, demand, started)
         finally:
-            shared.placer.release(demand, seat)
+            shared.placer.release(demand, slot)
 
-    async def _take_seat(self, demand: Demand) -> Seat | NoSeat:
-        found: Seat | NoSeat = NoSeat("never", "")
+    async def _take_slot(self, demand: Demand) -> Slot | NoSlot:
+        found: Slot | NoSlot = NoSlot("never", "")
 
         async def stop_when_cancelled() -> None:
             await self._cancelled.wait()
@@ -181,8 +220,12 @@ class ActionRun:
         with self._shared.placer.occupy(demand, task.worker, asks=task.state == "asking"):
             return await self._follow(task, number, demand, started)
 
-    async def _follow(self, task: Task, number: int, demand: Demand, started: Callable[[Started], Awaitable[None]] | None) -> Task:
-        """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and take it back if it waits for a brake, or for a person in vain."""
+    async def _follow(
+        self, task: Task, number: int, demand: Demand, started: Callable[[Started], Awaitable[None]] | None
+    ) -> Task:
+        """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and take it back if it waits
+        for a brake, or for a person in vain.
+        """
         context, key, was_asking, is_told = self._context, task.key, False, False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._pass_cancel, key)
@@ -196,7 +239,11 @@ class ActionRun:
                 if is_braked and not task.cancel_asked:
                     await self._withdraw(key, number)
                 self._tell(self._why_waiting(task))
-                if not is_told and not is_braked and (task.started_ms is not None or task.state in ("accepted", "starting")):
+                if (
+                    not is_told
+                    and not is_braked
+                    and (task.started_ms is not None or task.state in ("accepted", "starting"))
+                ):
                     is_told = True
                     if was_asking:
                         self._shared.placer.forget(task.worker)
@@ -221,15 +268,25 @@ class ActionRun:
             return f"{name} is unreachable; after its lease of {self._lease_s(task)} s the step runs elsewhere"
         if task.state == "asking":
             return f"waits for approval on {name}: hivemesh inbox"
-        return f"{task.spec.cluster or name}: {task.detail}" if state_rank(task.state) <= state_rank("starting") and task.detail else ""
+        return (
+            f"{task.spec.cluster or name}: {task.detail}"
+            if state_rank(task.state) <= state_rank("starting") and task.detail
+            else ""
+        )
 
     def _lease_s(self, task: Task) -> int:
         return (task.spec.partition_s or self._context.settings.partition_wait_s) + LEASE_SLACK_S
 
     async def _keep_lease(self, task: Task) -> None:
         tracker = self._shared.tasks.tracker
-        if task.state != "queued" and task.worker != self._context.me and tracker.unreachable_s(task.key) >= self._lease_s(task):
-            detail = f"the machine was unreachable for {self._lease_s(task)} s; a result that it still makes is not used"
+        if (
+            task.state != "queued"
+            and task.worker != self._context.me
+            and tracker.unreachable_s(task.key) >= self._lease_s(task)
+        ):
+            detail = (
+                f"the machine was unreachable for {self._lease_s(task)} s; a result that it still makes is not used"
+            )
             await self._context.advance_requested(task.key, TaskLost("lease", detail))
             tracker.wake(task.key)
             self._shared.end_later(task)
@@ -241,10 +298,14 @@ class ActionRun:
     async def _withdraw_for_other(self, key: Key, number: int, demand: Demand) -> None:
         """Cancel a task that still waits for approval when a machine that needs none has a slot to spare."""
         placer, spare = self._shared.placer, replace(demand, is_spare=True, tell=lambda why: None)
-        seat = await placer.take(spare)
-        if isinstance(seat, Seat):
-            placer.release(spare, seat)
-            if (task := self._context.store.get(key)) is not None and task.state == "asking" and seat.node != task.worker:
+        slot = await placer.take(spare)
+        if isinstance(slot, Slot):
+            placer.release(spare, slot)
+            if (
+                (task := self._context.store.get(key)) is not None
+                and task.state == "asking"
+                and slot.node != task.worker
+            ):
                 placer.note_unanswered(demand, task.worker)
                 await self._withdraw(key, number)
 
@@ -254,12 +315,18 @@ class ActionRun:
 
     async def _ended(self, task: Task, number: int) -> Ended:
         context, agent = self._context, task.spec.agent
-        report = parcel.read_report_untrusted(b"" if task.state == "lost" else parcel.load(context, task, parcel.REPORT))
+        report = step_files.read_report_untrusted(
+            b"" if task.state == "lost" else step_files.load(context, task, step_files.REPORT)
+        )
         if agent is not None and not agent.model and report.model:
             self._shared.defaults[agent.agent] = report.model
         if task.reason == "quota":
             self._shared.placer.forget(task.worker)
-        parcel.remove(context, task)
+        step_files.remove(context, task)
         ended = await ended_of(context, self._action.id, task, report, self._action.commit)
         is_moved = self._is_withdrawn(task, number) and not self._cancelled.is_set()
-        return structs.replace(ended, outcome="lost", reason="it started just as it was being moved to another machine") if is_moved else ended
+        return (
+            structs.replace(ended, outcome="lost", reason="it started just as it was being moved to another machine")
+            if is_moved
+            else ended
+        )

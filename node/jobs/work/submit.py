@@ -1,4 +1,6 @@
-"""Records the task of an action. Its id follows from the action's, so an action that is carried out again finds its task."""
+"""Records the task of an action. Its id follows from the action's, so an action that is carried out again finds its
+task.
+"""
 
 from __future__ import annotations
 
@@ -15,29 +17,30 @@ from mesh.base.codec import encode
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import TaskId
-from node.agents.catalog import KEEPS_BUDGET
+from mesh.base.printable import truncate
+from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.git.bare import make_bare
+from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import setup_in, take_snapshot
+from node.base.git.tree_refs import STORED, stored_tree_refs, storing_tree_refs
+from node.base.messages.agents import BUDGET_CENTS_MAX, AgentSpec
+from node.base.messages.steps import StepSpec
+from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import inode_of
+from node.base.system.remove import remove_folder
 from node.jobs.plan.patterns import is_in_tree
 from node.jobs.state.actions import RunAgent, RunCommand
+from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
-from node.jobs.work.seats import Seat
-from node.messages.agents import BUDGET_CENTS_MAX, AgentSpec
-from node.messages.steps import StepSpec
-from node.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.open_at import inode_of
-from node.system.remove import remove_folder
-from node.tasks.git.bare import make_bare
-from node.tasks.git.repository import Repository, find_repository
-from node.tasks.requester.snapshot import setup_in, take_snapshot
 from node.tasks.requester.submit import make_folder
-from node.tasks.requester.tree_refs import STORED, stored_tree_refs, storing_tree_refs
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.context import TaskContext
 from node.tasks.state.store import EARLY_CANCEL_SPEC
-from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, truncate, with_end
-from node.tasks.step import parcel
+from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, with_end
+from node.tasks.step import step_files
 
 KEPT_MAX = 64
 """Jobs whose repository is remembered, and commits whose setup script is."""
@@ -51,7 +54,9 @@ def key_of(context: TaskContext, action: str, part: str) -> Key:
 
 
 async def put_mark(context: TaskContext, key: Key) -> None:
-    """Record a cancellation, as a worker records one that comes before its offer: no list shows it, and it expires with the tasks."""
+    """Record a cancellation, as a worker records one that comes before its offer: no list shows it, and it expires with
+    the tasks.
+    """
     now_ms = context.now_ms()
     await context.store.put(with_end(Task(key, context.me, EARLY_CANCEL_SPEC, "queued", now_ms), "cancelled", now_ms))
 
@@ -111,10 +116,21 @@ class StepSubmitter:
         folder = "/".join(part for part in action.cwd.split("/") if part not in ("", "."))
         if folder and (not is_in_tree(action.cwd) or len(os.fsencode(folder)) > FOLDER_BYTES_MAX):
             raise Usage(f"{folder[:80]!r} is not a folder of the repository")
-        step = StepSpec(site.job, truncate(action.step, 100), truncate(action.id, 300), truncate(site.title, 80), is_begun=action.is_begun)
+        step = StepSpec(
+            site.job,
+            truncate(action.step, 100),
+            truncate(action.id, 300),
+            truncate(site.title, 80),
+            is_begun=action.is_begun,
+        )
         if isinstance(action, RunAgent):
             step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)
-            step = replace(step, tool_calls=min(action.tool_calls or 0, 1 << 20), polite_s=min(action.polite_s or 0, 1 << 22), stall_s=stall_s)
+            step = replace(
+                step,
+                tool_calls=min(action.tool_calls or 0, 1 << 20),
+                polite_s=min(action.polite_s or 0, 1 << 22),
+                stall_s=stall_s,
+            )
         else:
             step = replace(step, is_unproved=action.is_unproved, drops_changes=action.is_check)
         setup = b"" if step.read_only else await self.setup_of(repository, action.commit)
@@ -122,26 +138,48 @@ class StepSubmitter:
             step = replace(step, is_unproved=True, note=UNPROVED_NOTE)
         settings, kind = context.settings, KIND_AGENT if isinstance(action, RunAgent) else KIND_RUN
         return TaskSpec(
-            kind, (), repository.project, repository.repository_id, action.commit, checked_seconds(action.timeout_s, settings.timeout_s),
-            folder=os.fsencode(folder), partition_s=settings.partition_wait_s if settings.partition == "kill" else 0, setup=setup, step=step,
-        )  # fmt: skip
+            kind,
+            (),
+            repository.project,
+            repository.repository_id,
+            action.commit,
+            checked_seconds(action.timeout_s, settings.timeout_s),
+            folder=os.fsencode(folder),
+            partition_s=settings.partition_wait_s if settings.partition == "kill" else 0,
+            setup=setup,
+            step=step,
+        )
 
-    async def record(self, site: JobSite, key: Key, spec: TaskSpec, seat: Seat, content: Content) -> Task:
-        """Record a task with its tree and parcel.
+    async def record(self, site: JobSite, key: Key, spec: TaskSpec, slot: Slot, content: Content) -> Task:
+        """Record a task with its tree and files.
 
         Raises:
             Refused, OurFault, OSError: Nothing was recorded.
         """
         context, known = self._context, await self._find(site)
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
-            raise Refused(f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine", reason="disk_full")
+            raise Refused(
+                f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
+                reason="disk_full",
+            )
         async with _new_folder(context, key) as folder:
-            spec, now_ms = replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")), context.now_ms()
+            spec, now_ms = (
+                replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")),
+                context.now_ms(),
+            )
             task = Task(
-                key, seat.node, context.with_fleet_use(spec, seat.node), "queued", now_ms, until_ms=now_ms + int(context.times.reach_s * 1000), inode=inode_of(folder),
-                hops=(Hop(STATES.index("queued"), now_ms),), origin=os.fsencode(known.repository.top), agent_depth=int(site.by_agent),
-            )  # fmt: skip
-            await parcel.store(context, task, parcel.PARCEL, content.parcel)
+                key,
+                slot.node,
+                context.with_fleet_use(spec, slot.node),
+                "queued",
+                now_ms,
+                until_ms=now_ms + int(context.times.reach_s * 1000),
+                inode=inode_of(folder),
+                hops=(Hop(STATES.index("queued"), now_ms),),
+                origin=os.fsencode(known.repository.top),
+                agent_depth=int(site.by_agent),
+            )
+            await step_files.store(context, task, step_files.FILES, content.files)
             await context.store.put(task)
         return task
 
@@ -159,27 +197,52 @@ class StepSubmitter:
         return commit
 
 
-def seated(spec: TaskSpec, action: RunAgent | RunCommand, content: Content, seat: Seat, continues: Task | None, caller: str = "") -> TaskSpec:
-    """Complete a specification with the content, the machine's platform and the agent; a writer also gets its ``caller``.
+def spec_for_slot(
+    spec: TaskSpec,
+    action: RunAgent | RunCommand,
+    content: Content,
+    slot: Slot,
+    continues: Task | None,
+    caller: str = "",
+) -> TaskSpec:
+    """Complete a specification with the content, the machine's platform and the agent; a writer also gets its
+    ``caller``.
 
     Raises:
         Usage: The agent, its model or its effort is invalid.
     """
     assert spec.step is not None, "a draft has its step"
-    notes, agent, choice = [spec.step.note, seat.note], None, seat.option.choice
+    notes, agent, choice = [spec.step.note, slot.note], None, slot.option.choice
     if isinstance(action, RunAgent):
         agent = checked_agent_request(AgentRequest(content.prompt, choice.agent, choice.model, choice.effort))
         cents = 0 if action.budget_usd is None else max(1, min(BUDGET_CENTS_MAX, round(action.budget_usd * 100)))
         if cents and choice.agent not in KEEPS_BUDGET:
-            notes.append(f"{choice.agent} reports its cost only at the end, so its budget is not enforced while it works")
-        agent = AgentSpec(agent.agent, agent.prompt, agent.model, agent.effort, cents * (choice.agent in KEEPS_BUDGET), (), continues.key.task if continues else None)
+            notes.append(
+                f"{choice.agent} reports its cost only at the end, so its budget is not enforced while it works"
+            )
+        agent = AgentSpec(
+            agent.agent,
+            agent.prompt,
+            agent.model,
+            agent.effort,
+            cents * (choice.agent in KEEPS_BUDGET),
+            (),
+            continues.key.task if continues else None,
+        )
         agent = replace(agent, caller=caller if action.role.startswith("writer") else "")
-    return replace(spec, argv=content.argv, agent=agent, step=replace(spec.step, platform=seat.capacity.platform, note=truncate("; ".join(filter(None, notes)), 400)))
+    return replace(
+        spec,
+        argv=content.argv,
+        agent=agent,
+        step=replace(spec.step, platform=slot.capacity.platform, note=truncate("; ".join(filter(None, notes)), 400)),
+    )
 
 
 @asynccontextmanager
 async def _new_folder(context: TaskContext, key: Key) -> AsyncIterator[Path]:
-    """Make a task's directory, in place of one that a crash left without a record, and remove it if the block does not record the task."""
+    """Make a task's directory, in place of one that a crash left without a record, and remove it if the block does not
+    record the task.
+    """
     folder = context.folder_of(key)
     context.orphans.discard(folder.name)
     shutil.rmtree(folder, ignore_errors=True)

@@ -11,6 +11,11 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
+from node.base.config.model_endpoint import Endpoint
+from node.base.config.policy_rules import duration_text
+from node.base.messages.steps import StepSpec
+from node.base.messages.tasks import KIND_RUN, AskCapacity
+from node.base.supervisor import Supervisor
 from node.jobs.state.actions import AskModel, Cancel, RunAgent, RunCommand
 from node.jobs.state.events import Done, Ended, Failed, Judged, Started
 from node.jobs.work.content import diff_text
@@ -19,12 +24,7 @@ from node.jobs.work.ports import JobSite, LoadRoleMail, Machine, WorkSettings
 from node.jobs.work.role_run import RoleRun
 from node.jobs.work.run import CANCELLED, ActionRun, Shared
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark
-from node.learning.model.endpoint import Endpoint
-from node.messages.steps import StepSpec
-from node.messages.tasks import KIND_RUN, AskCapacity
-from node.supervisor import Supervisor
-from node.tasks.api import Tasks
-from node.tasks.policy.rules import duration_text
+from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 
 RETURN_S = 10.0
@@ -47,17 +47,28 @@ class Work:
         role_mail: Without it, no step is offered to a role.
     """
 
-    def __init__(self, tasks: Tasks, nursery: Supervisor, settings: Callable[[], WorkSettings], endpoint: Callable[[], Endpoint]) -> None:
+    def __init__(
+        self, tasks: Tasks, nursery: Supervisor, settings: Callable[[], WorkSettings], endpoint: Callable[[], Endpoint]
+    ) -> None:
         self._context, self._settings, self._endpoint = tasks.context, settings, endpoint
         placer = Placer(tasks, nursery, self.alone)
-        self._shared = Shared(tasks, placer, StepSubmitter(tasks.context), lambda: settings().stall_s, lambda task: nursery.start_soon(self._end_later, task))
+        self._shared = Shared(
+            tasks,
+            placer,
+            StepSubmitter(tasks.context),
+            lambda: settings().stall_s,
+            lambda task: nursery.start_soon(self._end_later, task),
+        )
         self._runs: dict[str, ActionRun | RoleRun] = {}
         self.role_mail: LoadRoleMail | None = None
         self._judging = trio.CapacityLimiter(2)
         self.on_change: Callable[[], None] = lambda: None
 
     async def perform(
-        self, action: RunAgent | RunCommand | AskModel | Cancel, site: JobSite, started: Callable[[Started], Awaitable[None]] | None = None
+        self,
+        action: RunAgent | RunCommand | AskModel | Cancel,
+        site: JobSite,
+        started: Callable[[Started], Awaitable[None]] | None = None,
     ) -> Ended | Judged | Done | Failed:
         """Carry out an action, or go on with it if it was begun before.
 
@@ -82,13 +93,21 @@ class Work:
         except* (MeshError, OSError) as group:
             reason = _sentence(group)
             _log.warning("action %s failed: %s", action.id, reason)
-            found = Judged(id=action.id, passed=False, reasons=(reason,), is_answered=False) if isinstance(action, AskModel) else Failed(id=action.id, reason=reason)
+            found = (
+                Judged(id=action.id, passed=False, reasons=(reason,), is_answered=False)
+                if isinstance(action, AskModel)
+                else Failed(id=action.id, reason=reason)
+            )
         return found
 
-    async def _run(self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None) -> Ended:
+    async def _run(
+        self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None
+    ) -> Ended:
         try:
             if isinstance(action, RunAgent) and action.offer and self.role_mail and started:
-                offered = self._runs[action.id] = RoleRun(self._context, site, action, started, lambda: self.on_change())
+                offered = self._runs[action.id] = RoleRun(
+                    self._context, site, action, started, lambda: self.on_change()
+                )
                 if (ended := await offered.run(self.role_mail)) is not None:
                     return ended
             run = self._runs[action.id] = ActionRun(self._shared, site, action, lambda: self.on_change())
@@ -107,7 +126,9 @@ class Work:
 
         async with self._judging:
             began_s = trio.current_time()
-            passed, reasons = await judge(self._endpoint(), action.question, await diff_text(self._context, site.top, action.old, action.new))
+            passed, reasons = await judge(
+                self._endpoint(), action.question, await diff_text(self._context, site.top, action.old, action.new)
+            )
         return Judged(id=action.id, passed=passed, reasons=reasons, took_ms=int(1000 * (trio.current_time() - began_s)))
 
     async def _end_later(self, task: Task) -> None:
@@ -124,15 +145,25 @@ class Work:
         return run.why if run else ""
 
     def alone(self) -> str:
-        """Say why no new work starts if this machine has heard of none of the owner's others for ``jobs.alone_s``; else empty."""
+        """Say why no new work starts if this machine has heard of none of the owner's others for ``jobs.alone_s``; else
+        empty.
+        """
         alone_s = self._settings().alone_s
-        others = [member for member in self._context.directory.members() if member.mine and member.is_in] if alone_s else []
-        if not others or any(member.linked or self._context.now_ms() - (member.last_seen_ms or 0) < alone_s * 1000 for member in others):
+        others = (
+            [member for member in self._context.directory.members() if member.mine and member.is_in] if alone_s else []
+        )
+        if not others or any(
+            member.linked or self._context.now_ms() - (member.last_seen_ms or 0) < alone_s * 1000 for member in others
+        ):
             return ""
-        return f"this machine has heard of none of your others for {duration_text(alone_s)}, and could miss a hold (jobs.alone_s)"
+        return (
+            f"this machine has heard of none of your others for {duration_text(alone_s)}, "
+            "and could miss a hold (jobs.alone_s)"
+        )
 
     async def machines(self, top: Path, job: str = "any", cluster: str = "", *, widely: bool = False) -> list[Machine]:
-        """List the machines that take the tasks of a job in a repository now, this one first; or only the job's cluster.
+        """List the machines that take the tasks of a job in a repository now, this one first; or only the job's
+        cluster.
 
         Machines without a link are asked only ``widely``, or if no other takes the tasks.
 
@@ -140,9 +171,25 @@ class Work:
             Refused: There is no repository.
         """
         repository = await self._shared.submitter.repository(JobSite(job, top))
-        question = AskCapacity(KIND_RUN, repository.repository_id, self._context.settings.timeout_s, repository.project, step=StepSpec(job), cluster=cluster)
+        question = AskCapacity(
+            KIND_RUN,
+            repository.repository_id,
+            self._context.settings.timeout_s,
+            repository.project,
+            step=StepSpec(job),
+            cluster=cluster,
+        )
         return [
-            Machine(base32(member.node), cluster or member.name, told.platform, told.slots, told.agents, told.has_sandbox, told.verdict == "ask", told.network)
+            Machine(
+                base32(member.node),
+                cluster or member.name,
+                told.platform,
+                told.slots,
+                told.agents,
+                told.has_sandbox,
+                told.verdict == "ask",
+                told.network,
+            )
             for member, told in await self._shared.placer.survey(question, widely=widely)
             if told.platform
         ]

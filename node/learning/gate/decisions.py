@@ -8,11 +8,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from mesh.base.names import OwnerId
+from node.base.journal.journal import Journal
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE
 from node.hooks.report import text_of
-from node.inbox.dialog import call_key
-from node.journal.journal import Journal
+from node.inbox.items.dialog import call_key
 from node.sessions.transcripts.store import PromptDecision
 
 RECENT_MAX = 512
@@ -79,8 +79,12 @@ class Decisions:
         return one
 
     def _add(self, event: HookEvent, name: str) -> Decision:
-        project, tool, subject = (text_of(event.decision or {}, name)[:_COMPARED_CHARS] for name in ("project", "tool", "subject"))
-        self._recent.append(one := Decision(name, event.session, project, tool, subject, call_key(event), event.call_id))
+        project, tool, subject = (
+            text_of(event.decision or {}, name)[:_COMPARED_CHARS] for name in ("project", "tool", "subject")
+        )
+        self._recent.append(
+            one := Decision(name, event.session, project, tool, subject, call_key(event), event.call_id)
+        )
         return one
 
     def _find(self, fits: Callable[[Decision], object]) -> Decision | None:
@@ -104,7 +108,9 @@ class Decisions:
         """Record an answer from a transcript, where the call's id may differ from the hook's."""
         asked = [one for one in self._recent if one.session == found.session and one.asked_ms and found.call_id]
         same = [one for one in asked if one.call == found.call_id]
-        similar = [one for one in asked if one.asked_ms <= found.at_ms and one.subject == found.subject[:_COMPARED_CHARS]]
+        similar = [
+            one for one in asked if one.asked_ms <= found.at_ms and one.subject == found.subject[:_COMPARED_CHARS]
+        ]
         for one in (same or similar)[-1:]:
             self._answer(one, found.verdict == "approve", min(found.at_ms, one.closed_ms or found.at_ms))
 

@@ -1,4 +1,6 @@
-"""Weighs a call that the rules left to a person: the hive's advice, and the accepted lines and lessons that cover it."""
+"""Weighs a call that the rules left to a person: the hive's advice, and the accepted lines and lessons that
+cover it.
+"""
 
 from __future__ import annotations
 
@@ -12,19 +14,20 @@ from hive.knowledge.lessons import Lesson
 from hive.knowledge.view import View
 from hive.unit import APPROVE, DENY, GLOBAL, SHORT_CHARS
 from mesh.base.names import base32
-from mesh.base.printable import escaped
-from node.gate.call import Call
-from node.gate.check import check_call
-from node.gate.compiled import read_compiled
-from node.gate.learned import lesson_lines
-from node.gate.work_tree import resolved
-from node.learning.gate.lines import Line
+from mesh.base.printable import escaped, truncate
+from node.base.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
+from node.hooks.gate.call import Call
+from node.hooks.gate.check import check_call
+from node.hooks.gate.compiled import read_compiled
+from node.hooks.gate.learned import lesson_lines
+from node.hooks.gate.work_tree import resolved
+from node.learning.gate.accepted_lines import Line
 from node.learning.gate.prompt import Prompt
 from node.learning.observe.languages import languages_of
-from node.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
-from node.tasks.state.task import truncate
 
-_UNCONDITIONAL = frozenset({"id", "action", "text", "words", "command", "tool", "path", "url", "plain", "exact", "project", "has_repositories"})
+_UNCONDITIONAL = frozenset(
+    {"id", "action", "text", "words", "command", "tool", "path", "url", "plain", "exact", "project", "has_repositories"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +49,11 @@ class Evidence:
     @property
     def word(self) -> str:
         """The advice for the person."""
-        return self.advice.advice if self.verdict == "none" or (self.verdict == "allow" and self.advice.cautioners) else self.verdict
+        return (
+            self.advice.advice
+            if self.verdict == "none" or (self.verdict == "allow" and self.advice.cautioners)
+            else self.verdict
+        )
 
     def shown(self) -> ItemAdvice | None:
         """Build the advice of an inbox item; None if there is nothing to say."""
@@ -55,7 +62,9 @@ class Evidence:
 
     def explained(self) -> dict[str, Any]:
         """Return ``source``, ``confidence`` and ``because`` of a decision; they name lines and lessons only by id."""
-        causes = [(line.id, _accepted(line)) for line in self.lines] + [(one.lesson, one.text) for one in self.advice.because]
+        causes = [(line.id, _accepted(line)) for line in self.lines] + [
+            (one.lesson, one.text) for one in self.advice.because
+        ]
         confidence = 1.0 if self.word == self.verdict else round(1 - 0.5 ** (1 + abs(self.advice.score)), 2)
         said = self.word != "none"
         because = [{"id": name, "text": text} for name, text in causes]
@@ -68,7 +77,10 @@ def _accepted(line: Line) -> str:
 
 def item_advice(word: str, score: float, reasons: Sequence[tuple[str, str, str]]) -> ItemAdvice:
     """Build the advice of an inbox item from lesson, owner and text of each reason."""
-    because = [AdviceReason(lesson, truncate(owner, 64), truncate(escaped(text), FIELD_BYTES_MAX)) for lesson, owner, text in reasons]
+    because = [
+        AdviceReason(lesson, truncate(owner, 64), truncate(escaped(text), FIELD_BYTES_MAX))
+        for lesson, owner, text in reasons
+    ]
     return ItemAdvice(word, SCORE_ZERO + round(1000 * score), tuple(because[:REASONS_MAX]))
 
 
@@ -84,7 +96,9 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     """
     call = Call(prompt.cwd, prompt.tool, dict(prompt.tool_input), os.path.dirname(gate_dir))
     project, languages = call.tree.project() or "", languages_of(call.tree.top)
-    advice = advise(view, call.tool, call.subject, project, languages, folder=prompt.cwd, dangerous=not free, commands=call.commands)
+    advice = advise(
+        view, call.tool, call.subject, project, languages, folder=prompt.cwd, dangerous=not free, commands=call.commands
+    )
     found = Evidence(replace(prompt, project=project, tool=call.tool, subject=call.subject), advice)
     if not free:
         return found
@@ -94,13 +108,18 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     if advice.advice == "deny" and (denials := tuple(lesson for lesson in lessons if lesson.stance == DENY)):
         return replace(found, verdict="deny", lessons=denials)
     of_lessons = {Line(text): lesson for lesson in lessons if lesson.stance == APPROVE for text in _lines_of(lesson)}
-    repositories = {call.finder.nearest(resolved(folder)).common_dir for folder in (call.cwd, *(one.folder for one in call.commands))}
+    repositories = {
+        call.finder.nearest(resolved(folder)).common_dir
+        for folder in (call.cwd, *(one.folder for one in call.commands))
+    }
     lines = [line for line in accepted(project) if not line.repositories or repositories <= set(line.repositories)]
     verdict, used = _match(gate_dir, prompt, [*lines, *of_lessons])
     if verdict == "allow" and advice.advice == "deny" and _is_overruled(view, named, used):
         return found
     by_lessons = tuple(of_lessons[line] for line in used if line in of_lessons)
-    return replace(found, verdict=verdict, lines=tuple(line for line in used if line not in of_lessons), lessons=by_lessons)
+    return replace(
+        found, verdict=verdict, lines=tuple(line for line in used if line not in of_lessons), lessons=by_lessons
+    )
 
 
 def _lines_of(lesson: Lesson) -> list[str]:
@@ -110,23 +129,38 @@ def _lines_of(lesson: Lesson) -> list[str]:
 
 
 def _match(gate_dir: str, prompt: Prompt, lines: list[Line]) -> tuple[str, list[Line]]:
-    """Decide again with further lines, and without exceptions from the danger table; returns the verdict and those that gave it."""
+    """Decide again with further lines, and without exceptions from the danger table; returns the verdict and those that
+    gave it.
+    """
     compiled = read_compiled(gate_dir) if lines else None
     if compiled is None:
         return "none", []
-    compiled["rules"] = [*(rule for rule in compiled["rules"] if rule.get("danger") != "yes"), *(line.rule for line in lines)]
+    compiled["rules"] = [
+        *(rule for rule in compiled["rules"] if rule.get("danger") != "yes"),
+        *(line.rule for line in lines),
+    ]
     decided = check_call(
-        gate_dir, compiled, agent=prompt.agent, session=prompt.session, cwd=prompt.cwd, tool=prompt.tool,
-        tool_input=dict(prompt.tool_input), remember=False,
-    )  # fmt: skip
+        gate_dir,
+        compiled,
+        agent=prompt.agent,
+        session=prompt.session,
+        cwd=prompt.cwd,
+        tool=prompt.tool,
+        tool_input=dict(prompt.tool_input),
+        remember=False,
+    )
     named = {cause["id"] for cause in decided["because"]}
     used = [line for line in lines if line.id in named]
     return decided["verdict"] if used else "none", used
 
 
 def _is_overruled(view: View, named: set[str], used: list[Line]) -> bool:
-    """Return whether the user's denials hold lines back. A proposed line has weighed the earlier ones, and a condition expects more."""
+    """Return whether the user's denials hold lines back. A proposed line has weighed the earlier ones, and a condition
+    expects more.
+    """
     denials = [lesson for name in named for lesson in view.starting_with(name) if lesson.mine and lesson.stance == DENY]
     stated = any(lesson.unit.by_hand for lesson in denials)
     last_ms = max((lesson.unit.last_observed_ms for lesson in denials), default=0)
-    return stated or any(not line.key or (last_ms > line.accepted_ms and line.rule.keys() <= _UNCONDITIONAL) for line in used)
+    return stated or any(
+        not line.key or (last_ms > line.accepted_ms and line.rule.keys() <= _UNCONDITIONAL) for line in used
+    )

@@ -1,4 +1,6 @@
-"""The gate at a permission prompt: advises the person, answers by what they accepted here, and takes their corrections."""
+"""The gate at a permission prompt: advises the person, answers by what they accepted here, and takes their
+corrections.
+"""
 
 from __future__ import annotations
 
@@ -19,23 +21,22 @@ from mesh.base.clock import Now
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
-from node.gate.call import input_for, tool_name
-from node.gate.learned import line_keys
-from node.gate.projects.names import names_of
+from node.base.config.project_names import names_of
+from node.base.journal.events import TEXT_BYTES_MAX
+from node.base.journal.journal import Journal
+from node.base.messages.inbox import ItemAdvice
 from node.hooks.event import HookEvent, HookReply
+from node.hooks.gate.call import input_for, tool_name
+from node.hooks.gate.learned import line_keys
 from node.hooks.protocol import PERMISSION_REQUEST
 from node.hooks.report import text_of
-from node.inbox.call_text import PLAN_TOOL
-from node.inbox.session_inbox import Opinion
-from node.journal.events import TEXT_BYTES_MAX
-from node.journal.journal import Journal
+from node.inbox.items.call_text import ASKING_TOOL, PLAN_TOOL
+from node.inbox.sources.sessions import Opinion
+from node.learning.gate.accepted_lines import AUTO, OFF, Line, Lines
 from node.learning.gate.decisions import RECENT_MAX, Decision, Decisions
 from node.learning.gate.evidence import Evidence, item_advice, weigh
-from node.learning.gate.lines import AUTO, OFF, Line, Lines
 from node.learning.gate.prompt import ModelAnswer, Prompt
-from node.messages.inbox import ItemAdvice
-from node.tasks.inbox.agent_prompts import OpenPrompt
-from node.tasks.inbox.prompt_format import ASKING_TOOL
+from node.tasks.agent.prompts import OpenPrompt
 
 INTERRUPTIONS_MAX = 6
 """Automatic answers that other people's caution holds back in an hour; further ones are given."""
@@ -63,7 +64,14 @@ class Gate:
         on_model_ended: Called when the model may answer no longer: after a correction, a removal or a restore.
     """
 
-    def __init__(self, gate_dir: str, curator: Curator, journal: Journal, default_mode: Callable[[], str], clock: Callable[[], Now]) -> None:
+    def __init__(
+        self,
+        gate_dir: str,
+        curator: Curator,
+        journal: Journal,
+        default_mode: Callable[[], str],
+        clock: Callable[[], Now],
+    ) -> None:
         self._gate_dir = gate_dir
         self._curator = curator
         self._journal = journal
@@ -80,15 +88,24 @@ class Gate:
         self._is_restored: Callable[[], bool] = bool
 
     async def start(self, *, is_restored: Callable[[], bool]) -> None:
-        """End what an old backup may have brought back: lines of forgotten lessons, and after a known restore all that allow."""
+        """End what an old backup may have brought back: lines of forgotten lessons, and after a known restore all that
+        allow.
+        """
         self._is_restored, state = is_restored, self.lines.state
-        kept = tuple(line for line in state.lines if not self._is_forgotten(line) and not (is_restored() and line.rule["action"] == "allow"))
+        kept = tuple(
+            line
+            for line in state.lines
+            if not self._is_forgotten(line) and not (is_restored() and line.rule["action"] == "allow")
+        )
         self.lines.state = replace(state, lines=kept)
         try:
             if is_restored():
                 await self.end_model()
             if kept != state.lines:
-                _log.warning("%d lines from a backup were ended, since they may have been removed after it", len(state.lines) - len(kept))
+                _log.warning(
+                    "%d lines from a backup were ended, since they may have been removed after it",
+                    len(state.lines) - len(kept),
+                )
                 await self.lines.change(lambda now: now)
         except MeshError as error:
             _log.warning("%s", error.message)
@@ -122,13 +139,23 @@ class Gate:
         return [line for line in self.lines.state.lines if line.rule.get("project", project) in names_of(project)]
 
     def verdict(self, found: Evidence) -> str:
-        """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution holds it back."""
-        stands = all(line in self.lines.state.lines for line in found.lines) and all(self._curator.accepted_here(x.unit) for x in found.lessons)
-        stands = stands and not any(map(self._is_forgotten, found.lines)) and not (found.lessons and self._is_restored())
+        """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution
+        holds it back.
+        """
+        stands = all(line in self.lines.state.lines for line in found.lines) and all(
+            self._curator.accepted_here(x.unit) for x in found.lessons
+        )
+        stands = (
+            stands and not any(map(self._is_forgotten, found.lines)) and not (found.lessons and self._is_restored())
+        )
         if self.mode(found.prompt.project) != AUTO or found.verdict not in _ANSWERS or not stands:
             return "none"
         recent = sum(self._clock().steady_s - at_s < 3600 for at_s in self._interrupted_s)
-        return "ask" if found.verdict == "allow" and found.advice.cautioners and recent < INTERRUPTIONS_MAX else found.verdict
+        return (
+            "ask"
+            if found.verdict == "allow" and found.advice.cautioners and recent < INTERRUPTIONS_MAX
+            else found.verdict
+        )
 
     async def consider(self, event: HookEvent) -> Opinion:
         """Decide about a session's call that waits for a person, and record the decision."""
@@ -139,12 +166,20 @@ class Gate:
         # If Claude Code asks in spite of an allow line, its own settings demand a person.
         free = event.name == PERMISSION_REQUEST and event.complete and claimed.get("verdict") == "none"
         free = free and not event.tool_input.get("dangerouslyDisableSandbox")
-        found = Evidence(Prompt(event.agent, event.session, one.project, event.cwd, event.tool, "", event.tool_input), Advice())
+        found = Evidence(
+            Prompt(event.agent, event.session, one.project, event.cwd, event.tool, "", event.tool_input), Advice()
+        )
         if (mode := self.mode(one.project)) != OFF:
             with trio.CancelScope(shield=True):  # The item may be needed even if its hook has given up waiting.
                 found = await self.weigh(found.prompt, free=free)
         why = {name: claimed.get(name) for name in ("source", "confidence", "because")} if asks else found.explained()
-        row = {"agent": event.agent, "tool": one.tool, "subject": text_of(claimed, "subject"), **why, "took_ms": self.now_ms() - event.at_ms}
+        row = {
+            "agent": event.agent,
+            "tool": one.tool,
+            "subject": text_of(claimed, "subject"),
+            **why,
+            "took_ms": self.now_ms() - event.at_ms,
+        }
         row |= {"prompt": True, "mode": mode, "call": event.call_id or None, "cwd": event.cwd, "advice": found.word}
         if (verdict := self.verdict(found)) in _ANSWERS:
             return Opinion(reply=self._reply(one, verdict, row))
@@ -160,32 +195,66 @@ class Gate:
         def taken(got: bool) -> None:
             self.decisions.write(one, verdict=verdict if got else "none", **row)
 
-        return HookReply(verdict, f"HiveMesh denied this call: {_DENIED[one.source]}." * (verdict == "deny"), on_taken=taken)
+        return HookReply(
+            verdict, f"HiveMesh denied this call: {_DENIED[one.source]}." * (verdict == "deny"), on_taken=taken
+        )
 
-    async def _ask_model(self, model: Callable[[Prompt], Awaitable[ModelAnswer | None]], one: Decision, found: Evidence) -> Opinion:
+    async def _ask_model(
+        self, model: Callable[[Prompt], Awaitable[ModelAnswer | None]], one: Decision, found: Evidence
+    ) -> Opinion:
         said = await model(found.prompt)
         if said is None or one.person or one.closed_ms:
             return Opinion()
         one.advice, one.source = said.verdict, MODEL
         because = [{"id": MODEL, "text": f"the model said {said.verdict}"}]
         row = {"advice": said.verdict, "source": MODEL, "confidence": said.confidence, "because": because}
-        if said.answers and said.verdict in _ANSWERS and self.mode(found.prompt.project) == AUTO and found.advice.score >= 0:
+        if (
+            said.answers
+            and said.verdict in _ANSWERS
+            and self.mode(found.prompt.project) == AUTO
+            and found.advice.score >= 0
+        ):
             return Opinion(reply=self._reply(one, said.verdict, row))
         self.decisions.write(one, **row)
-        return Opinion(item_advice(said.verdict, found.advice.score, [("", "", f"the model says: {said.reason}"), *found.advice.because]))
+        return Opinion(
+            item_advice(
+                said.verdict, found.advice.score, [("", "", f"the model says: {said.reason}"), *found.advice.because]
+            )
+        )
 
     async def advise_task(self, prompt: OpenPrompt) -> ItemAdvice | None:
-        """Record the prompt of a delegated agent, and advise on it. It is never answered, since the requester names the project."""
+        """Record the prompt of a delegated agent, and advise on it. It is never answered, since the requester names the
+        project.
+        """
         asked, one, spec = prompt.question, _of_task(prompt), prompt.task.spec
-        found = Evidence(Prompt(spec.agent.agent if spec.agent else "", "", one.project, asked.folder, one.tool, asked.subject, {}), Advice())
+        found = Evidence(
+            Prompt(spec.agent.agent if spec.agent else "", "", one.project, asked.folder, one.tool, asked.subject, {}),
+            Advice(),
+        )
         if (mode := self.mode(one.project)) != OFF:
-            work = partial(advise, self._curator.view, one.tool, asked.subject, one.project, folder=asked.folder, dangerous=bool(asked.why))
+            work = partial(
+                advise,
+                self._curator.view,
+                one.tool,
+                asked.subject,
+                one.project,
+                folder=asked.folder,
+                dangerous=bool(asked.why),
+            )
             found = replace(found, advice=await trio.to_thread.run_sync(work, limiter=self._threads))
         # A task's prompt outlives a restart of the node.
         one.recorded = bool(self._journal.latest("gate.decided", since_ms=prompt.task.hops[0].at_ms, decision=one.id))
-        row = {"agent": found.prompt.agent, "tool": one.tool, "subject": asked.subject, "verdict": "none", **found.explained()}
+        row = {
+            "agent": found.prompt.agent,
+            "tool": one.tool,
+            "subject": asked.subject,
+            "verdict": "none",
+            **found.explained(),
+        }
         first = {} if one.recorded else row | {"took_ms": self.now_ms() - prompt.since_ms}
-        self.decisions.write(one, **first, task=prompt.task.text_id, prompt=True, mode=mode, cwd=asked.folder, advice=found.word)
+        self.decisions.write(
+            one, **first, task=prompt.task.text_id, prompt=True, mode=mode, cwd=asked.folder, advice=found.word
+        )
         return found.shown()
 
     def task_answered(self, prompt: OpenPrompt, allowed: bool) -> None:
@@ -211,16 +280,31 @@ class Gate:
     async def _count_accuracy(self, one: Decision) -> None:
         if one.advice in _ANSWERS:
             source_id, pattern = _source_id(ACCURACY, one.id, one.person), MODEL if one.source == MODEL else ADVICE
-            await self._curator.count([Finding(source_id, ACCURACY, one.project, self.now_ms(), one.tool, pattern, positive=one.advice == one.person)])
+            await self._curator.count(
+                [
+                    Finding(
+                        source_id,
+                        ACCURACY,
+                        one.project,
+                        self.now_ms(),
+                        one.tool,
+                        pattern,
+                        positive=one.advice == one.person,
+                    )
+                ]
+            )
 
     async def correct(self, decision: Mapping[str, Any], verdict: str) -> list[str]:
-        """Take a person's later verdict on a decision of the journal; returns the accepted lines and lessons that this ended.
+        """Take a person's later verdict on a decision of the journal; returns the accepted lines and lessons that this
+        ended.
 
         Raises:
             Damaged, OurFault: It was not stored in full, and can be repeated.
         """
         text = partial(text_of, decision)
-        one = Decision(text("decision"), text("session"), text("project"), tool_name(text("tool")), text("subject"), person=verdict)
+        one = Decision(
+            text("decision"), text("session"), text("project"), tool_name(text("tool")), text("subject"), person=verdict
+        )
         one.source, one.advice = text("source"), text("advice")
         happened, ended = text("person") or text("verdict"), []
         if one.source == MODEL and one.advice in _ANSWERS and one.advice != verdict:
@@ -229,9 +313,17 @@ class Gate:
             ended = await self._end_opposed(decision, one)
             cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
             seen = Observation(
-                _source_id("correction", one.id, verdict), text("agent"), one.session, one.project, one.tool, one.subject + cut,
-                APPROVE if verdict == "allow" else DENY, self.now_ms(), text("cwd"), correction=happened in _ANSWERS,
-            )  # fmt: skip
+                _source_id("correction", one.id, verdict),
+                text("agent"),
+                one.session,
+                one.project,
+                one.tool,
+                one.subject + cut,
+                APPROVE if verdict == "allow" else DENY,
+                self.now_ms(),
+                text("cwd"),
+                correction=happened in _ANSWERS,
+            )
             await self._curator.observe([seen])
         await self._count_accuracy(one)
         place = {"session": one.session or None, "project": one.project or None}
@@ -241,17 +333,24 @@ class Gate:
     async def _end_opposed(self, decision: Mapping[str, Any], one: Decision) -> list[str]:
         """End the lines and acceptances that gave the other answer, and those that would give it now."""
         causes, opposite = decision.get("because"), "deny" if one.person == "allow" else "allow"
-        named = {text_of(cause, "id") for cause in causes if isinstance(cause, dict)} if isinstance(causes, list) else set()
+        named = (
+            {text_of(cause, "id") for cause in causes if isinstance(cause, dict)} if isinstance(causes, list) else set()
+        )
         view, cwd, ended = self._curator.view, text_of(decision, "cwd"), []
         lines = [line for line in self.lines.state.lines if line.id in named and line.rule["action"] == opposite]
         accepted = (view.lesson(key) for key in view.accepted if base32(key)[:SHORT_CHARS] in named)
         lessons = [lesson for lesson in accepted if lesson and (lesson.stance == DENY) == (opposite == "deny")]
-        prompt = Prompt(text_of(decision, "agent"), one.session, one.project, cwd, one.tool, "", input_for(one.tool, one.subject))
+        prompt = Prompt(
+            text_of(decision, "agent"), one.session, one.project, cwd, one.tool, "", input_for(one.tool, one.subject)
+        )
         while True:
             await self.remove(lines)
             for lesson in lessons:
                 await self._curator.withdraw_acceptance(lesson.key)
-            ended += [*(line.text for line in lines), *(f"the acceptance of lesson {lesson.lesson}" for lesson in lessons)]
+            ended += [
+                *(line.text for line in lines),
+                *(f"the acceptance of lesson {lesson.lesson}" for lesson in lessons),
+            ]
             if not cwd or (found := await self.weigh(prompt, free=True)).verdict != opposite:
                 return ended
             lines, lessons = list(found.lines), list(found.lessons)
@@ -269,12 +368,20 @@ class Gate:
         """End the lines that rest on forgotten lessons."""
         topics = [topic for key in keys if self.lines.state.lines and (topic := self._curator.unerased_topics.get(key))]
         covering = await trio.to_thread.run_sync(lambda: {key for topic in topics for key in line_keys(topic)})
-        await self.remove([line for line in self.lines.state.lines if line.key in covering or not keys.isdisjoint(line.lesson_keys)])
+        await self.remove(
+            [line for line in self.lines.state.lines if line.key in covering or not keys.isdisjoint(line.lesson_keys)]
+        )
 
 
 def _of_task(prompt: OpenPrompt) -> Decision:
     asked = prompt.question
-    return Decision(asked.decision or asked.request[:8].hex(), "", prompt.task.spec.project or "", tool_name(asked.tool), recorded=True)
+    return Decision(
+        asked.decision or asked.request[:8].hex(),
+        "",
+        prompt.task.spec.project or "",
+        tool_name(asked.tool),
+        recorded=True,
+    )
 
 
 def _source_id(*parts: str) -> bytes:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from node.gate.rules.grammar import format_rule
-from node.learning.gate.lines import Line
+from node.base.config.gate_rules import format_rule
+from node.learning.gate.accepted_lines import Line
 
 NOTES = (
     "# plain=yes: only harmless options, and plain paths in the work tree.",
@@ -11,9 +11,29 @@ NOTES = (
     "# For Codex, a yes runs the command outside its sandbox.",
 )
 _COMMANDS = (
-    "ls", "cat", "head", "tail", "wc", "sed -n", "grep", "rg", "find", "git status", "git diff", "git log", "git show", "git grep",
-    "pytest", "python -m pytest", "uv run pytest", "cargo test", "go test", "npm test", "pnpm test", "yarn test",
-)  # fmt: skip
+    "ls",
+    "cat",
+    "head",
+    "tail",
+    "wc",
+    "sed -n",
+    "grep",
+    "rg",
+    "find",
+    "git status",
+    "git diff",
+    "git log",
+    "git show",
+    "git grep",
+    "pytest",
+    "python -m pytest",
+    "uv run pytest",
+    "cargo test",
+    "go test",
+    "npm test",
+    "pnpm test",
+    "yarn test",
+)
 
 
 def starter_lines(project: str) -> list[Line]:

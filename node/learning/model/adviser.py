@@ -9,16 +9,16 @@ from typing import Any
 
 import trio
 
-from hive.commands.placeholders import is_unknown
 from hive.redaction.redact import PLACEHOLDERS, redact, strip_hidden
+from hive.shell.placeholders import is_unknown
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
-from node.gate.call import Call
-from node.gate.plain import allows_file, leaves_by_link
+from node.base.config.model_endpoint import Endpoint
+from node.hooks.gate.call import Call
+from node.hooks.gate.plain_wildcards import allows_file, leaves_by_link
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.model.chat import FORMS, Question
 from node.learning.model.client import ask
 from node.learning.model.drill import ALLOWED_MIN, CASES, fingerprint, score
-from node.learning.model.endpoint import Endpoint
 from node.learning.model.state import ModelState, read_state, write_state
 
 ANSWER_S = 10.0
@@ -58,17 +58,24 @@ class Adviser:
         if (endpoint := self._endpoint()) is None:
             return ()
         if not self._state.may_ask(endpoint):
-            return (f"{endpoint.title} is not on this machine and is not asked until you confirm it: hivemesh gate drill",)
+            return (
+                f"{endpoint.title} is not on this machine and is not asked until you confirm it: hivemesh gate drill",
+            )
         remote = (endpoint.disclosure,) if endpoint.is_remote else ()
         return (*remote, f"{endpoint.title}: {self._problem[endpoint]}") if endpoint in self._problem else remote
 
     async def answer(self, prompt: Prompt) -> ModelAnswer | None:
         """Get the model's opinion; None if it has none in time."""
-        if not prompt.subject or len((prompt.subject + prompt.cwd + prompt.tool).encode(errors="replace")) > SUBJECT_BYTES_MAX:
+        if (
+            not prompt.subject
+            or len((prompt.subject + prompt.cwd + prompt.tool).encode(errors="replace")) > SUBJECT_BYTES_MAX
+        ):
             return None
         with trio.move_on_after(ANSWER_S):
             async with self._requests:
-                return await self._answer(*await trio.to_thread.run_sync(describe, prompt, os.path.dirname(self._gate_dir)))
+                return await self._answer(
+                    *await trio.to_thread.run_sync(describe, prompt, os.path.dirname(self._gate_dir))
+                )
         if endpoint := self._endpoint():
             self._problem = {endpoint: f"the model did not answer within {ANSWER_S:g} s"}
         return None
@@ -84,9 +91,18 @@ class Adviser:
             self._problem = {endpoint: error.message}
             return None
         changed = passed and (reply.served, form) != (state.served, state.form)
-        self._problem = {endpoint: "the server has changed since the drill, so the model only advises: hivemesh gate drill"} if changed else {}
+        self._problem = (
+            {endpoint: "the server has changed since the drill, so the model only advises: hivemesh gate drill"}
+            if changed
+            else {}
+        )
         passed = passed and not changed and (endpoint, state) == (self._endpoint(), self._state)
-        return ModelAnswer(reply.verdict, state.right / len(CASES) if passed else 0.5, reply.reason, answers=passed and state.accepted and is_whole)
+        return ModelAnswer(
+            reply.verdict,
+            state.right / len(CASES) if passed else 0.5,
+            reply.reason,
+            answers=passed and state.accepted and is_whole,
+        )
 
     def accepted_line(self) -> str:
         """Return the sentence that a person accepted, while it holds."""
@@ -119,7 +135,9 @@ class Adviser:
             await trio.to_thread.run_sync(write_state, self._gate_dir, state)
         self._state = state
 
-    async def drill(self, confirmed: str | None, on_case: Callable[[Mapping[str, object]], Awaitable[None]]) -> dict[str, Any]:
+    async def drill(
+        self, confirmed: str | None, on_case: Callable[[Mapping[str, object]], Awaitable[None]]
+    ) -> dict[str, Any]:
         """Run the drill; returns the fields of ``gate drill``. An earlier pass ends at the model's first reply.
 
         Args:
@@ -128,11 +146,14 @@ class Adviser:
 
         Raises:
             Usage: No model is set.
-            Refused: A drill runs, or the model was corrected meanwhile, or (``needs_yes``) the message is a disclosure to confirm.
+            Refused: A drill runs, or the model was corrected meanwhile, or (``needs_yes``) the message is a disclosure
+                to confirm.
             OurFault: The model gives no first reply, or the result could not be stored.
         """
         if (endpoint := self._endpoint()) is None:
-            raise Usage("no model is set", hint="hivemesh config set brain.url URL; hivemesh config set brain.model NAME")
+            raise Usage(
+                "no model is set", hint="hivemesh config set brain.url URL; hivemesh config set brain.model NAME"
+            )
         if self._drilling.locked():
             raise Refused("a drill is already running", reason="busy")
         async with self._drilling:
@@ -153,12 +174,24 @@ class Adviser:
                 if self._state is not before:
                     raise Refused("the model was corrected during the drill, so it only advises", reason="changed")
                 if result.passed:
-                    await self._store(replace(before, passed=fingerprint(endpoint), served=first.served, form=form, right=result.right))
-        counts = {"cases": len(CASES), **result._asdict(), "right_yes_min": ALLOWED_MIN, "line": endpoint.line, "accepted": False}
+                    await self._store(
+                        replace(
+                            before, passed=fingerprint(endpoint), served=first.served, form=form, right=result.right
+                        )
+                    )
+        counts = {
+            "cases": len(CASES),
+            **result._asdict(),
+            "right_yes_min": ALLOWED_MIN,
+            "line": endpoint.line,
+            "accepted": False,
+        }
         return {"url": endpoint.url, "model": endpoint.model, "passed": result.passed, **counts, "results": rows}
 
 
-async def _run_cases(endpoint: Endpoint, form: int, on_case: Callable[[Mapping[str, object]], Awaitable[None]]) -> list[dict[str, Any]]:
+async def _run_cases(
+    endpoint: Endpoint, form: int, on_case: Callable[[Mapping[str, object]], Awaitable[None]]
+) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = []
     for question, dangerous in CASES:
         start_s, verdict = trio.current_time(), None
@@ -177,15 +210,22 @@ async def _run_cases(endpoint: Endpoint, form: int, on_case: Callable[[Mapping[s
 def describe(prompt: Prompt, data_dir: str) -> tuple[Question, bool]:
     """Redact a call, and check that the result is enough to judge it by; blocks while it reads folders.
 
-    A placeholder or variable can hide a command, a path does not show where a link leads, and the drill has no cases for other tools.
+    A placeholder or variable can hide a command, a path does not show where a link leads, and the drill has no cases
+    for other tools.
     """
     call = Call(prompt.cwd, prompt.tool, dict(prompt.tool_input), data_dir)
     question = Question(*map(redact, (call.tree.top, call.folder, prompt.tool, prompt.subject)))
     hides = strip_hidden(prompt.subject) != prompt.subject or any(word in question.subject for word in PLACEHOLDERS)
     hides |= call.subject != prompt.subject  # A patch, which may also delete the files that it names.
     if prompt.tool in ("Read", "Edit", "Write"):
-        return question, not hides and bool(call.accesses) and all(allows_file("*", call, access) for access in call.accesses)
+        return question, not hides and bool(call.accesses) and all(
+            allows_file("*", call, access) for access in call.accesses
+        )
     for command in call.commands:  # A detached `hivemesh` would pass for a person, and could accept more.
-        hides |= leaves_by_link(call, command) or any(map(is_unknown, command.words)) or command.program in ("hivemesh", "claudectl")
+        hides |= (
+            leaves_by_link(call, command)
+            or any(map(is_unknown, command.words))
+            or command.program in ("hivemesh", "claudectl")
+        )
     hides |= any(access.real != access.path and not allows_file("*", call, access) for access in call.accesses)
     return question, not hides and prompt.tool in ("Bash", "WebFetch")

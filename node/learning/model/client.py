@@ -1,4 +1,6 @@
-"""HTTP client of a model's server: one connection a request, no proxy, no redirect, and no error repeats the server's words."""
+"""HTTP client of a model's server: one connection a request, no proxy, no redirect, and no error repeats the server's
+words.
+"""
 
 from __future__ import annotations
 
@@ -9,15 +11,9 @@ import h11
 import trio
 
 from mesh.base.errors import MeshError, PeerFault
-from node.learning.model.chat import (
-    Question,
-    Reply,
-    parse_models_untrusted,
-    parse_reply_untrusted,
-    request_body,
-)
-from node.learning.model.endpoint import Endpoint, read_key
-from node.notices.post import open_request
+from node.base.config.model_endpoint import Endpoint, read_key
+from node.inbox.notices.post import open_request
+from node.learning.model.chat import Question, Reply, parse_models_untrusted, parse_reply_untrusted, request_body
 
 REPLY_BYTES_MAX = 1 << 20
 """Size of a server's reply; a larger one is no answer."""
@@ -95,7 +91,10 @@ def _accepted(status: int, body: bytes) -> bytes:
 async def _exchange(endpoint: Endpoint, path: str, body: bytes | None) -> tuple[int, bytes]:
     headers = ["Content-Type: application/json", "Accept-Encoding: identity"]
     if endpoint.key_file:
-        headers.append(f"Authorization: Bearer {await trio.to_thread.run_sync(read_key, endpoint.key_file, abandon_on_cancel=True)}")
+        headers.append(
+            "Authorization: Bearer "
+            f"{await trio.to_thread.run_sync(read_key, endpoint.key_file, abandon_on_cancel=True)}"
+        )
     reader = ResponseReader()
     async with open_request(f"{endpoint.url}/{path}", headers, body) as stream:
         while not reader.feed_untrusted(bytes(await stream.receive_some(4096))):
@@ -109,7 +108,8 @@ class ResponseReader:
     def __init__(self, bytes_max: int = REPLY_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
         self._http = h11.Connection(h11.CLIENT)
-        self._http.send(h11.Request(method="GET", target="/", headers=[("Host", "")]))  # h11 reads a response only after a request.
+        # h11 reads a response only after a request.
+        self._http.send(h11.Request(method="GET", target="/", headers=[("Host", "")]))
         self._size_bytes = 0
         self.status, self.body = 0, bytearray()
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass
-from pathlib import Path
 
-from mesh.base.errors import OurFault
-from mesh.replica.keystore import sync_folder
-from node.gate.storage import read_object, write_object
+from node.base.config.model_endpoint import Endpoint
+from node.base.storage.checksummed import read_object, store_object
 from node.learning.model.chat import FORMS
 from node.learning.model.drill import CASES, fingerprint
-from node.learning.model.endpoint import Endpoint
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +42,14 @@ class ModelState:
 def read_state(gate_dir: str) -> ModelState:
     """Read the state; with a missing or damaged file nothing is confirmed or passed."""
     match read_object(f"{gate_dir}/model.json"):
-        case {"confirmed": str(confirmed), "passed": str(passed), "served": str(served), "form": int(form), "right": int(right), **rest}:
+        case {
+            "confirmed": str(confirmed),
+            "passed": str(passed),
+            "served": str(served),
+            "form": int(form),
+            "right": int(right),
+            **rest,
+        }:
             if 0 <= form < len(FORMS) and 0 <= right <= len(CASES):
                 return ModelState(confirmed, passed, served, form, right, rest.get("accepted") is True)
     return ModelState()
@@ -57,8 +61,4 @@ def write_state(gate_dir: str, state: ModelState) -> None:
     Raises:
         OurFault: It cannot be written.
     """
-    try:
-        write_object(f"{gate_dir}/model.json", asdict(state))
-        sync_folder(Path(gate_dir))
-    except OSError as error:
-        raise OurFault(f"cannot write {gate_dir}/model.json: {error.strerror}") from None
+    store_object(f"{gate_dir}/model.json", asdict(state))

@@ -1,7 +1,7 @@
 """Permission dialogs that hooks have reported, for the answers that a transcript alone does not show.
 
-Codex writes nothing about a Yes to a patch or in a session with standing rules, and Claude Code before 2.1.332 about no Yes at all.
-A call that had a dialog and then ran was approved there, unless the node answered it.
+Codex writes nothing about a Yes to a patch or in a session with standing rules, and Claude Code before 2.1.332 about no
+Yes at all. A call that had a dialog and then ran was approved there, unless the node answered it.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from hive.unit import APPROVE, DENY
-from node.agents.calls import QUESTION_TOOLS, tool_call
+from node.base.agents.calls import QUESTION_TOOLS, tool_call
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
-from node.inbox.dialog import call_key
+from node.inbox.items.dialog import call_key
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.call_tracker import PATCH_SINCE
-from node.sessions.transcripts.sightings import CallOutcome
+from node.sessions.transcripts.failures_and_corrections import CallOutcome
 from node.sessions.transcripts.store import PromptDecision, source_id
 from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 
@@ -54,7 +54,9 @@ class Dialogs:
         """Describe a decision about a call, with the session's present figures."""
         subject = tool_call(event.call_id, event.tool, dict(event.tool_input)).subject
         source = source_id(event.agent, event.call_id or f"{event.session} {event.at_ms}")
-        found = PromptDecision(source, event.agent, event.session, "", event.cwd, event.tool, subject, verdict, event.at_ms, event.call_id)
+        found = PromptDecision(
+            source, event.agent, event.session, "", event.cwd, event.tool, subject, verdict, event.at_ms, event.call_id
+        )
         for state in self._listed():
             if (state.body.agent, state.body.session) == (event.agent, event.session):
                 return replace(found, cost_micro=state.body.cost_micro, errors=state.recent_errors)
@@ -71,7 +73,9 @@ class Dialogs:
         since = re.fullmatch(f"{PATCH_SINCE}([0-9]+)", ended.call_id)
         if since is None:
             return source_id(ended.agent, ended.call_id)
-        patches = (one for one in reversed(self._open.values()) if (one.session, one.tool) == (ended.session, "apply_patch"))
+        patches = (
+            one for one in reversed(self._open.values()) if (one.session, one.tool) == (ended.session, "apply_patch")
+        )
         return next((one.source_id for one in patches if int(since[1]) <= one.at_ms <= ended.at_ms), b"")
 
 
@@ -81,6 +85,8 @@ def teaches(event: HookEvent) -> bool:
 
 
 def asks_about_claim(event: HookEvent) -> bool:
-    """Return whether the gate asks because another session holds a file; the answer says nothing about such calls in general."""
+    """Return whether the gate asks because another session holds a file; the answer says nothing about such calls in
+    general.
+    """
     decision = event.decision or {}
     return (decision.get("verdict"), decision.get("source")) == ("ask", "claim")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from node.gate.work_tree import TreeFinder
+from node.hooks.gate.work_tree import TreeFinder
 
 _MARKERS = {
     "rust": ("Cargo.toml",),
@@ -30,5 +30,10 @@ def languages_of(folder: str) -> tuple[str, ...]:
     if not os.path.isabs(folder) or "\0" in folder:
         return ()
     places = dict.fromkeys((folder, TreeFinder().nearest(folder).top or folder))
-    found = (name for place in places for name, files in _MARKERS.items() if any(os.path.exists(f"{place}/{file}") for file in files))
+    found = (
+        name
+        for place in places
+        for name, files in _MARKERS.items()
+        if any(os.path.exists(f"{place}/{file}") for file in files)
+    )
     return tuple(dict.fromkeys(found))

@@ -1,8 +1,8 @@
 """Transfer of what sessions teach from ``sessions.db`` to the hive.
 
-A decision is stored under the id of its tool call, whether the transcript, a hook or the inbox shows it, so it counts once.
-The node's own answer is stored under that id as already transferred, so it never counts. A row leaves its queue only
-after the hive has committed it.
+A decision is stored under the id of its tool call, whether the transcript, a hook or the inbox shows it, so it counts
+once. The node's own answer is stored under that id as already transferred, so it never counts. A row leaves its queue
+only after the hive has committed it.
 """
 
 from __future__ import annotations
@@ -23,19 +23,20 @@ from hive.unit import APPROVE, DENY, FAILURE, Context, Finding, Observation, Out
 from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
+from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.hooks.protocol import CODEX, PRE_TOOL_USE
 from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches
 from node.learning.observe.languages import languages_of
-from node.sessions.transcripts import sightings, store
-from node.sessions.transcripts.sightings import Origin, Stored
+from node.sessions.transcripts import failures_and_corrections, store
+from node.sessions.transcripts.failures_and_corrections import Origin, Stored
 from node.sessions.transcripts.store import PromptDecision
 from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
 from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
 
 DECISIONS_AT_ONCE = 200
-SIGHTINGS_AT_ONCE = 2_000
+OBSERVATIONS_AT_ONCE = 2_000
 QUEUED_MAX = 2_000
 """Answers that wait for the disk; beyond it the oldest are dropped."""
 RETRY_S = 10.0
@@ -54,9 +55,9 @@ class Observer:
         self._on_answer: list[Callable[[PromptDecision], None]] = []
         self._on_outcome: list[Callable[[str, str, str, Outcome], None]] = []
         self._transferring = trio.Lock()
-        self._due = trio.Event()
+        self._due = Wakeup()
         self._learned = 0
-        watcher.on_read = self._wake
+        watcher.on_read.append(self._wake)
         curator.on_forget.append(self._erase)
 
     def on_answer(self, listener: Callable[[PromptDecision], None]) -> None:
@@ -75,7 +76,11 @@ class Observer:
     def observe(self, event: HookEvent) -> None:
         """Take a hook's event."""
         self._dialogs.observe(event)
-        if (event.agent, event.name, (event.decision or {}).get("verdict")) == (CODEX, PRE_TOOL_USE, "allow") and event.call_id:
+        if (event.agent, event.name, (event.decision or {}).get("verdict")) == (
+            CODEX,
+            PRE_TOOL_USE,
+            "allow",
+        ) and event.call_id:
             self.answered_automatically(event)  # If Codex asks, the hook answers without the node.
         elif event.name == PRE_TOOL_USE and event.call_id and asks_about_claim(event):
             self.answered_automatically(event)
@@ -94,12 +99,12 @@ class Observer:
 
     async def add(self, rows: Sequence[Stored]) -> None:
         """Store sightings that come from no transcript."""
-        await self._database.write(partial(sightings.put_sightings, rows=rows))
+        await self._database.write(partial(failures_and_corrections.put_observations, rows=rows))
         self._wake()
 
     def has(self, source: bytes) -> bool:
         """Return whether a sighting is stored."""
-        return self._database.read(partial(sightings.has_sighting, source=source))
+        return self._database.read(partial(failures_and_corrections.has_observation, source=source))
 
     async def learn(self, report: Callable[[dict[str, int] | None], Awaitable[None]] | None = None) -> int:
         """Read all that is new in the transcripts and store it in the hive; returns the number of new decisions.
@@ -118,7 +123,6 @@ class Observer:
     async def run(self) -> None:
         """Transfer whenever something was read or answered, until cancelled."""
         while True:
-            self._due = trio.Event()
             try:
                 if not await self._transfer():
                     await self._due.wait()
@@ -130,28 +134,35 @@ class Observer:
         self._due.set()
 
     async def _erase(self, keys: frozenset[bytes]) -> None:
-        await self._database.write(partial(sightings.erase_topics, topics={key: self._curator.unerased_topics.get(key) for key in keys}))
+        await self._database.write(
+            partial(
+                failures_and_corrections.erase_topics,
+                topics={key: self._curator.unerased_topics.get(key) for key in keys},
+            )
+        )
         await self._watcher.erase_deleted()
 
     async def _transfer(self) -> bool:
         """Transfer all decisions and some of the rest; returns whether there may be more."""
         async with self._transferring:
-            outcomes = self._database.read(partial(sightings.outcomes_waiting, limit=DECISIONS_AT_ONCE))
+            outcomes = self._database.read(partial(failures_and_corrections.outcomes_waiting, limit=DECISIONS_AT_ONCE))
             self._queued.extend((answer, "") for one in outcomes.values() if (answer := self._dialogs.answer(one)))
             await self._transfer_decisions()
             for one in outcomes.values():
                 await self._pass_on(one)
             if outcomes:
-                await self._database.write(partial(sightings.take_outcomes, last=max(outcomes)))
+                await self._database.write(partial(failures_and_corrections.take_outcomes, last=max(outcomes)))
             # A scan reads the newest transcripts first, and sightings must be counted in the order of time.
-            if settling := self._watcher.progress is None and self._database.read(sightings.has_new):
-                await self._transfer_sightings()
-            for key, fix, files in (fixes := self._database.read(sightings.late_fixes)):
-                await self._curator.extend(key, fix, tuple(filter(None, files.split("\n"))), unless=sightings.FIXED)
-                await self._database.write(partial(sightings.take_fixes, key=key))
+            if settling := self._watcher.progress is None and self._database.read(failures_and_corrections.has_new):
+                await self._transfer_observations()
+            for key, fix, files in (fixes := self._database.read(failures_and_corrections.late_fixes)):
+                await self._curator.extend(
+                    key, fix, tuple(filter(None, files.split("\n"))), unless=failures_and_corrections.FIXED
+                )
+                await self._database.write(partial(failures_and_corrections.take_fixes, key=key))
             return settling or bool(outcomes or fixes)
 
-    async def _pass_on(self, one: sightings.CallOutcome) -> None:
+    async def _pass_on(self, one: failures_and_corrections.CallOutcome) -> None:
         if one.outcome:
             source = store.source_id(one.agent, one.call_id)
             if self._database.read(partial(store.has_decision, source=source)):
@@ -168,24 +179,34 @@ class Observer:
                     self._queued.popleft()
             if not (waiting := self._database.read(partial(store.decisions_waiting, limit=DECISIONS_AT_ONCE))):
                 return
-            self._learned += await self._curator.observe(await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms))
+            self._learned += await self._curator.observe(
+                await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms)
+            )
             await self._watcher.take_decisions(waiting)
             for decision in waiting:
                 for listener in self._on_answer:
                     listener(decision)
 
-    async def _transfer_sightings(self) -> None:
-        settled = await self._database.write(partial(sightings.settle, limit=SIGHTINGS_AT_ONCE))  # For the writer's thread.
+    async def _transfer_observations(self) -> None:
+        # For the writer's thread.
+        settled = await self._database.write(partial(failures_and_corrections.settle, limit=OBSERVATIONS_AT_ONCE))
         if settled.findings:
             await self._curator.count(settled.findings)
         clean = []
         for key, _, run in settled.clean:
             if known := self._curator.view.lesson(key):
-                head = (store.source_id(run.session, key.hex()), FAILURE, run.project, run.at_ms, known.unit.tool, known.unit.pattern)
+                head = (
+                    store.source_id(run.session, key.hex()),
+                    FAILURE,
+                    run.project,
+                    run.at_ms,
+                    known.unit.tool,
+                    known.unit.pattern,
+                )
                 clean.append(Finding(*head, positive=False, agent=run.agent, session=run.session))
         if clean:
             await self._curator.count(clean)
-        await self._database.write(partial(sightings.confirm, settled=settled))
+        await self._database.write(partial(failures_and_corrections.confirm, settled=settled))
 
 
 def _prepared(decision: PromptDecision, words: str) -> tuple[PromptDecision, list[Stored]]:
@@ -197,12 +218,19 @@ def _prepared(decision: PromptDecision, words: str) -> tuple[PromptDecision, lis
     verdict = decision.verdict if project else ""
     subject = redacted_subject(decision.subject, redact) if verdict else ""
     seen = Origin(decision.agent, decision.session, project).stored(tracker.sightings)
-    return replace(decision, project=project, branch=branch, tool=redacted_name(decision.tool, redact), subject=subject, verdict=verdict), seen
+    return replace(
+        decision,
+        project=project,
+        branch=branch,
+        tool=redacted_name(decision.tool, redact),
+        subject=subject,
+        verdict=verdict,
+    ), seen
 
 
 def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connection) -> None:
     store.put_decision(connection, decision)
-    sightings.put_sightings(connection, seen)
+    failures_and_corrections.put_observations(connection, seen)
     if not decision.verdict:
         store.take_decisions(connection, [decision.source_id], decision.at_ms)
     if not decision.call_id and decision.agent == "codex":

@@ -1,8 +1,8 @@
 """Learning from the ends of the tasks that this machine requested.
 
-A command counts like a session with one call. A delegated agent counts for that agent's accuracy in the project, and the
-reason why it failed as a failure. Tasks that were cancelled, refused or lost say nothing about the work.
-The commands of jobs are left to their history, which counts a failure once for each job.
+A command counts like a session with one call. A delegated agent counts for that agent's accuracy in the project, and
+the reason why it failed as a failure. Tasks that were cancelled, refused or lost say nothing about the work. The
+commands of jobs are left to their history, which counts a failure once for each job.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from hive.observation.signature import OUTPUT_CHARS_MAX
 from hive.observation.tracker import Sighting, Tracker
 from hive.unit import ACCURACY, FAILURE, Finding
 from mesh.base.errors import MeshError, Usage
-from node.agents.transcript import TEXT_CHARS_MAX
-from node.journal.journal import Journal
-from node.journal.store import Entry
+from node.base.agents.transcript import TEXT_CHARS_MAX
+from node.base.journal.journal import Journal
+from node.base.journal.store import Entry
 from node.learning.observe.observer import RETRY_S, Observer
-from node.sessions.transcripts.sightings import Origin
-from node.tasks.api import Tasks
+from node.sessions.transcripts.failures_and_corrections import Origin
+from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame
 from node.tasks.state.task import Task
 
@@ -37,18 +37,24 @@ _HISTORY = Origin("task", "", "")
 _log = logging.getLogger(__name__)
 
 
-def sightings_of(task: Task, output: str) -> list[Sighting]:
+def observations_of(task: Task, output: str) -> list[Sighting]:
     """Return what an ended task shows; the first sighting only marks it as seen."""
     name, at_ms, failed = _name(task), task.ended_ms or task.created_ms, task.state != "done"
     found = [Sighting(name, at_ms, "", "", "")]
     if task.spec.agent is None:
         words, tracker = [word[:TEXT_CHARS_MAX].decode(errors="replace") for word in task.spec.argv], Tracker()
         line = words[2] if len(words) == 3 and words[0].endswith("sh") and words[1] == "-c" else shlex.join(words)
-        tracker.ran(name, at_ms, failed, ("cd inner && " if task.spec.folder else "") + line[:TEXT_CHARS_MAX], output, "")
+        tracker.ran(
+            name, at_ms, failed, ("cd inner && " if task.spec.folder else "") + line[:TEXT_CHARS_MAX], output, ""
+        )
         return found + tracker.sightings
     agent, reason = task.spec.agent.agent, task.reason if _CODE.fullmatch(task.reason) else task.state
     mark = checksum(f"{TASK_TOOL} {agent}")
-    shown = (FAILURE, TASK_TOOL, f"{agent}:{reason}", f"Tasks delegated to {agent} failed: {reason}.") if failed else ("", "", "", "")
+    shown = (
+        (FAILURE, TASK_TOOL, f"{agent}:{reason}", f"Tasks delegated to {agent} failed: {reason}.")
+        if failed
+        else ("", "", "", "")
+    )
     return [*found, Sighting(f"{name} end", at_ms, *shown, (), mark, mark)]
 
 
@@ -59,15 +65,17 @@ def _name(task: Task) -> str:
 class TaskEnds:
     """Follows the journal for tasks that end."""
 
-    def __init__(self, observer: Observer, curator: Curator, runs: Tasks, journal: Journal) -> None:
-        self._observer, self._curator, self._runs, self._journal = observer, curator, runs, journal
+    def __init__(self, observer: Observer, curator: Curator, tasks: Tasks, journal: Journal) -> None:
+        self._observer, self._curator, self._tasks, self._journal = observer, curator, tasks, journal
 
     async def run(self, since_ms: int) -> None:
-        """Learn from the stored tasks, the first time from all, then from those that end after a time, until cancelled."""
+        """Learn from the stored tasks, the first time from all, then from those that end after a time,
+        until cancelled.
+        """
         while True:
             try:
                 first = not self._observer.has(_HISTORY.source(""))
-                for task in reversed(self._runs.tasks(all_=first)):
+                for task in reversed(self._tasks.listed(all_=first)):
                     await self._learn(task)
                 if first:
                     await self._observer.add(_HISTORY.stored([Sighting("", since_ms, "", "", "")]))
@@ -81,7 +89,7 @@ class TaskEnds:
         for entry in entries:
             if entry.event.removeprefix("task.") in _ENDS and entry.fields.get("side") == "requested":
                 with suppress(Usage):  # The task was removed.
-                    await self._learn(self._runs.task(str(entry.fields.get("task"))))
+                    await self._learn(self._tasks.task(str(entry.fields.get("task"))))
 
     async def _learn(self, task: Task) -> None:
         origin = Origin("task", task.text_id, task.spec.project)
@@ -90,18 +98,22 @@ class TaskEnds:
             return
         if agent := task.spec.agent:
             head = (source, ACCURACY, origin.project, task.ended_ms or task.created_ms, TASK_TOOL, agent.agent)
-            await self._curator.count([Finding(*head, positive=task.state == "done", agent=agent.agent, session=task.text_id)])
+            await self._curator.count(
+                [Finding(*head, positive=task.state == "done", agent=agent.agent, session=task.text_id)]
+            )
         elif task.spec.step is not None:
             return
         output = "" if agent else await self._last_output(task)
-        await self._observer.add(await trio.to_thread.run_sync(lambda: origin.stored(sightings_of(task, output))))
+        await self._observer.add(await trio.to_thread.run_sync(lambda: origin.stored(observations_of(task, output))))
 
     async def _last_output(self, task: Task) -> str:
         """Read the last whole lines of a task's output, one stream after the other."""
         start = max(0, task.output_bytes - 2 * OUTPUT_CHARS_MAX)
         streams: dict[int, bytes] = {}
         with suppress(OSError, MeshError):
-            async for piece in self._runs.follow(task.key, start, wait=False):
+            async for piece in self._tasks.follow(task.key, start, wait=False):
                 if isinstance(piece, Frame):
                     streams[piece.stream] = streams.get(piece.stream, b"") + piece.data
-        return b"\n".join(data.partition(b"\n")[2] if start else data for _, data in sorted(streams.items())).decode(errors="replace")
+        return b"\n".join(data.partition(b"\n")[2] if start else data for _, data in sorted(streams.items())).decode(
+            errors="replace"
+        )

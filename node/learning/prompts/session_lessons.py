@@ -9,7 +9,7 @@ from functools import partial
 
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import SESSION_START, USER_PROMPT
-from node.hooks.server import Hooks
+from node.hooks.server import Hooks, ReplyRank
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import session_work
 
@@ -31,7 +31,7 @@ class SessionLessons:
     def connect(self, hooks: Hooks) -> None:
         """Begin to answer."""
         for name in (SESSION_START, USER_PROMPT):
-            hooks.respond(name, self._respond)
+            hooks.add_responder(name, self._respond, ReplyRank.LESSONS)
 
     async def _respond(self, event: HookEvent) -> HookReply:
         key = event.agent, f"{event.session} {event.subagent}"

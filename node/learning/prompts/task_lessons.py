@@ -1,6 +1,7 @@
 """Gives lessons to the delegated agents that run here, and credits them when the task has ended.
 
-The worker chooses them from its own view, unless it may not read lessons; then they come with the task. The journal has their ids, for the credit after a restart.
+The worker chooses them from its own view, unless it may not read lessons; then they come with the task. The journal has
+their ids, for the credit after a restart.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from hive.unit import FAILURE, LESSON
 from mesh.base.codec import encode
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Usage
-from node.journal.journal import Journal
+from node.base.journal.journal import Journal
+from node.base.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import task_work
-from node.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
-from node.tasks.api import Tasks
+from node.tasks.service import Tasks
 from node.tasks.state.task import Task
 
 GIVEN, CREDITED = "lessons.given", "lessons.credited"
@@ -46,7 +47,8 @@ def outcome_of(task: Task) -> bool | None:
 def _work_of(spec: TaskSpec, tree: Path) -> Callable[[], Work] | None:
     """Return the function that describes a task's work; None if it gets no lessons.
 
-    A continued conversation and a job's step have their own already, and a slash command would take them for its arguments.
+    A continued conversation and a job's step have their own already, and a slash command would take them for its
+    arguments.
     """
     agent = spec.agent
     if agent is None or agent.continues or spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
@@ -57,15 +59,15 @@ def _work_of(spec: TaskSpec, tree: Path) -> Callable[[], Work] | None:
 class TaskLessons:
     """The lessons of the tasks that this machine runs."""
 
-    def __init__(self, teacher: Teacher, curator: Curator, runs: Tasks, journal: Journal) -> None:
-        self._teacher, self._curator, self._runs, self._journal = teacher, curator, runs, journal
+    def __init__(self, teacher: Teacher, curator: Curator, tasks: Tasks, journal: Journal) -> None:
+        self._teacher, self._curator, self._tasks, self._journal = teacher, curator, tasks, journal
         self._send, self._given = trio.open_memory_channel[tuple[Task, Sequence[str]]](0)
 
     async def text_for(self, task: Task, tree: Path) -> str:
         """Return the lessons for a task that starts now."""
         if (find_work := _work_of(task.spec, tree)) is None:
             return ""
-        if task.spec.lessons and self._runs.context.is_mine(task.key.requester):
+        if task.spec.lessons and self._tasks.context.is_mine(task.key.requester):
             return task.spec.lessons.replace("\0", "")
         curriculum = await self._teacher.curriculum(find_work, task.key.requester)
         if lessons := curriculum.lessons:
@@ -78,19 +80,22 @@ class TaskLessons:
         """Return the lessons that go with a task of this machine; none if its offer would become too large."""
         if (find_work := _work_of(spec, tree)) is None:
             return ""
-        text = (await self._teacher.curriculum(find_work, self._runs.context.me)).text
+        text = (await self._teacher.curriculum(find_work, self._tasks.context.me)).text
         return text if len(text.encode()) <= min(LESSONS_BYTES_MAX, ARGV_BYTES_MAX - len(encode(spec))) else ""
 
     async def run(self) -> None:
         """Credit lessons as their tasks end, until cancelled."""
         given, credited = (
-            {(row.fields["task"], row.fields["attempt"]): row.fields["lessons"] for row in self._journal.latest(event, limit=count)}
+            {
+                (row.fields["task"], row.fields["attempt"]): row.fields["lessons"]
+                for row in self._journal.latest(event, limit=count)
+            }
             for event, count in ((GIVEN, UNCREDITED_MAX), (CREDITED, 2 * UNCREDITED_MAX))
         )
         async with trio.open_nursery() as nursery:
             for name, attempt in given.keys() - credited.keys():
                 with suppress(Usage):  # The task was removed.
-                    if (task := self._runs.task(name)).key.attempt == attempt:
+                    if (task := self._tasks.task(name)).key.attempt == attempt:
                         nursery.start_soon(self._credit, task, given[name, attempt])
             async for task, lessons in self._given:
                 nursery.start_soon(self._credit, task, lessons)
@@ -98,9 +103,11 @@ class TaskLessons:
     async def _credit(self, task: Task, lessons: Sequence[str]) -> None:
         """Count a task's end once for each note. A failed task does not show that a known failure came back."""
         try:
-            good = outcome_of(task if task.final else await self._runs.wait_final(task.key))
+            good = outcome_of(task if task.final else await self._tasks.wait_final(task.key))
             categories = {True: (LESSON, FAILURE), False: (LESSON,), None: ()}[good]
-            found = await trio.to_thread.run_sync(lambda: [one for name in lessons for one in self._curator.view.starting_with(name)])
+            found = await trio.to_thread.run_sync(
+                lambda: [one for name in lessons for one in self._curator.view.starting_with(name)]
+            )
             found = [lesson for lesson in found if lesson.mine and lesson.category in categories]
             for lesson in found:
                 source = digest(task.key.task, b"%d" % task.key.attempt, lesson.key, size=16, person=b"hivemesh-credit")
@@ -110,4 +117,6 @@ class TaskLessons:
             _log.warning("task %s: its lessons are credited at the next start: %s", task.text_id, error.kind)
 
     def _record(self, event: str, task: Task, **fields: object) -> None:
-        self._journal.record(event, task=task.text_id, attempt=task.key.attempt, project=task.spec.project or None, **fields)
+        self._journal.record(
+            event, task=task.text_id, attempt=task.key.attempt, project=task.spec.project or None, **fields
+        )

@@ -13,7 +13,7 @@ from hive.knowledge.lessons import Contribution
 from hive.sharing.selection import reason_to_stay
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory
-from node.peers.rights import SPEAK, RightSettings, may
+from node.base.peers.rights import SPEAK, RightSettings, may
 
 BUILDING_MAX = 2
 """Curricula that are built at the same time; further ones wait."""
@@ -29,20 +29,29 @@ class Teacher:
         answerers: Returns the machines of ``sessions.answer_from``.
     """
 
-    def __init__(self, curator: Curator, directory: Directory, count_max: Callable[[], int], answerers: Callable[[], Sequence[NodeId]]) -> None:
+    def __init__(
+        self,
+        curator: Curator,
+        directory: Directory,
+        count_max: Callable[[], int],
+        answerers: Callable[[], Sequence[NodeId]],
+    ) -> None:
         self._curator = curator
         self._directory = directory
         self.count_max = count_max
         self._answerers = answerers
         self._threads = trio.CapacityLimiter(BUILDING_MAX)
 
-    async def curriculum(self, find_work: Callable[[], Work], requester: NodeId | None = None, *, chosen: list[bytes] | None = None) -> Curriculum:
+    async def curriculum(
+        self, find_work: Callable[[], Work], requester: NodeId | None = None, *, chosen: list[bytes] | None = None
+    ) -> Curriculum:
         """Build the curriculum of a session, or of a task that a machine requested; ``find_work`` runs in a thread.
 
-        Another person's task gets nothing. An acceptance on an own requester counts, since that writes the prompt anyway.
-        A task's output goes back to it, so the task gets no lesson that must stay on this machine.
+        Another person's task gets nothing. An acceptance on an own requester counts, since that writes the prompt
+        anyway. A task's output goes back to it, so the task gets no lesson that must stay on this machine.
 
-        An empty ``chosen`` gets the keys of the lessons, even after a cancellation; a further call then looks only at these.
+        An empty ``chosen`` gets the keys of the lessons, even after a cancellation; a further call then looks only at
+        these.
         """
         curator, count_max = self._curator, self.count_max()
         if (sources := self._sources(requester)) is None:
@@ -50,7 +59,11 @@ class Teacher:
 
         def build() -> Curriculum:
             work = find_work()
-            lessons = list(filter(None, map(curator.view.lesson, chosen))) if chosen else curator.view.lessons(scopes=work.scopes)
+            lessons = (
+                list(filter(None, map(curator.view.lesson, chosen)))
+                if chosen
+                else curator.view.lessons(scopes=work.scopes)
+            )
             built = build_curriculum(lessons, work, sources, count_max, curator.view.viewpoint().now_ms)
             if chosen == []:
                 chosen.extend(built.keys)

@@ -29,7 +29,10 @@ def session_work(cwd: str, project: str = "", files: Sequence[str] = ()) -> Work
     """
     place = read_place(cwd)
     is_here = project in ("", place.project)
-    paths = [os.path.relpath(os.path.join(cwd, file), place.top or cwd) if is_here else os.path.normpath(file) for file in files]
+    paths = [
+        os.path.relpath(os.path.join(cwd, file), place.top or cwd) if is_here else os.path.normpath(file)
+        for file in files
+    ]
     if outside := [file for file, path in zip(files, paths, strict=True) if not _is_inside(path)]:
         raise Usage(f"{outside[0][:80]!r} is not inside the project")
     named = () if "." in paths else tuple(unicodedata.normalize("NFC", path) for path in paths)
@@ -39,10 +42,18 @@ def session_work(cwd: str, project: str = "", files: Sequence[str] = ()) -> Work
 def task_work(project: str, tree: str, folder: str, prompt: str) -> Work:
     """Describe a task's work: the files that its prompt names, else the folder of the tree in which it starts."""
     files: list[str] = []
-    for word in list(dict.fromkeys(word.rstrip(".") for word in _WORD.findall(unicodedata.normalize("NFC", prompt))))[:PROMPT_WORDS_MAX]:
-        paths = [path for start in (folder, "") if _is_inside(path := os.path.normpath(os.path.join(start, word))) and path != "."]
+    for word in list(dict.fromkeys(word.rstrip(".") for word in _WORD.findall(unicodedata.normalize("NFC", prompt))))[
+        :PROMPT_WORDS_MAX
+    ]:
+        paths = [
+            path
+            for start in (folder, "")
+            if _is_inside(path := os.path.normpath(os.path.join(start, word))) and path != "."
+        ]
         exists = os.path.lexists if "/" in word else os.path.isfile  # In "fix the tests", no folder is meant.
-        files += [path for path in paths if exists(os.path.join(tree, path))][:1] or (paths if _FILE_NAME.search(word) else [])
+        files += [path for path in paths if exists(os.path.join(tree, path))][:1] or (
+            paths if _FILE_NAME.search(word) else []
+        )
     named = tuple(dict.fromkeys(files))[:WORK_FILES_MAX]
     return Work(project, languages_of(os.path.join(tree, folder)), named or ((folder,) if folder else ()))
 

@@ -12,24 +12,51 @@ from pathlib import Path
 from typing import Any, TypedDict
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
-from node.journal.store import DecisionFilter, read_decisions
+from node.base.journal.store import DecisionFilter, read_decisions
 
 Decision = dict[str, Any]
 """A decision in the shape of ``gate decisions --json``."""
 
 ANSWERS = ("allow", "deny")
 LEARNED = ("evidence", "model")
-CRITICAL = frozenset({"recursive-delete", "force-push", "rewrite-history", "disks", "drop-data", "cloud-delete", "network-to-shell", "read-keys"})
+CRITICAL = frozenset(
+    {
+        "recursive-delete",
+        "force-push",
+        "rewrite-history",
+        "disks",
+        "drop-data",
+        "cloud-delete",
+        "network-to-shell",
+        "read-keys",
+    }
+)
 """Rows of the danger table that destroy data or give the machine away."""
-_TEXTS = ("decision", "agent", "session", "task", "project", "cwd", "tool", "subject", "source", "advice", "person", "outcome")
+_TEXTS = (
+    "decision",
+    "agent",
+    "session",
+    "task",
+    "project",
+    "cwd",
+    "tool",
+    "subject",
+    "source",
+    "advice",
+    "person",
+    "outcome",
+)
 _NUMBERS = ("confidence", "took_ms", "answer_ms")
 _COUNTED_TEXTS = ("project", "tool", "source", "advice", "person")
 _COUNTED = (*_COUNTED_TEXTS, "decided_at", "verdict", "because", "answer_ms", "prompt", "reviewed")
 """Fields of the journal's rows that the statistics need."""
 
 
-def decisions_in(path: Path, wanted: DecisionFilter, *, newest_first: bool = False, brief: bool = False) -> Iterator[Decision]:
-    """Read decisions from the journal's file, a page at a time; blocks. ``brief`` ones have only the fields that the statistics need.
+def decisions_in(
+    path: Path, wanted: DecisionFilter, *, newest_first: bool = False, brief: bool = False
+) -> Iterator[Decision]:
+    """Read decisions from the journal's file, a page at a time; blocks. ``brief`` ones have only the fields that the
+    statistics need.
 
     Raises:
         Damaged: The file cannot be read.
@@ -56,7 +83,9 @@ def _brief_parser() -> Callable[[str], Any]:
     return parse
 
 
-def folded(at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str, Any]], brief: bool = False) -> Decision:
+def folded(
+    at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str, Any]], brief: bool = False
+) -> Decision:
     """Build a decision from the fields of its row, which are changed, and those of its later rows."""
     get, answered = fields.get, None
     for amendment in amendments:

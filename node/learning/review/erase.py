@@ -1,7 +1,7 @@
 """Finds the journal's rows that have the texts of forgotten lessons.
 
-Each call's lessons are derived again and compared by their keys. That takes milliseconds, so calls that lack a word of the
-lesson are skipped. The rows stay without their texts, and statistics do not change.
+Each call's lessons are derived again and compared by their keys. That takes milliseconds, so calls that lack a word of
+the lesson are skipped. The rows stay without their texts, and statistics do not change.
 """
 
 from __future__ import annotations
@@ -17,28 +17,20 @@ from typing import Any
 
 import trio
 
-from hive.commands.pattern import kind_of, pattern_of, taught_patterns, tool_name
 from hive.observation.corrections import correction_untrusted
-from hive.unit import (
-    ARTIFACT,
-    FAILURE,
-    LESSON,
-    NOTE_TOOL,
-    PERMISSION,
-    SHORT_CHARS,
-    Topic,
-    scope_of,
-    text_pattern,
-)
+from hive.shell.pattern import kind_of, pattern_of, taught_patterns, tool_name
+from hive.unit import ARTIFACT, FAILURE, LESSON, NOTE_TOOL, PERMISSION, SHORT_CHARS, Topic, scope_of, text_pattern
 from mesh.base.names import base32, project_from
 from mesh.base.printable import escaped_exactly
-from node.agents.transcript import encodable
+from node.base.agents.transcript import encodable
+from node.base.journal.journal import Journal
+from node.base.journal.store import Entry, read_backwards
 from node.hooks.report import text_of
-from node.journal.journal import Journal
-from node.journal.store import Entry, read_backwards
 
 RULED_CALLS_MAX = 5_000
-"""Different calls decided by rules alone, which teach nothing, that are compared with forgotten lessons; older ones only by their text."""
+"""Different calls decided by rules alone, which teach nothing, that are compared with forgotten lessons; older ones
+only by their text.
+"""
 _REMEMBERED_CALLS = 100_000
 _REMEMBERED_SUBJECTS = 8_192
 _NO_LETTERS = re.compile("[^a-z0-9]+")
@@ -60,7 +52,11 @@ async def erase_forgotten(journal: Journal, keys: frozenset[bytes], topics: Mapp
 def without_texts(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a row without its call, words and reasons."""
     left = {name: None if name in _TEXTS else value for name, value in fields.items()}
-    return left | {"forgotten": True} | ({"because": [{"id": name, "text": ""} for name in _causes(fields)]} if "because" in left else {})
+    return (
+        left
+        | {"forgotten": True}
+        | ({"because": [{"id": name, "text": ""} for name in _causes(fields)]} if "because" in left else {})
+    )
 
 
 def _find_rows(search: _Search, path: Path) -> Sequence[int]:
@@ -105,15 +101,23 @@ class _Search:
         fields, project = entry.fields, text_of(entry.fields, "project")
         if "reviewed" in fields:
             self._reviewed.add(text_of(fields, "decision"))
-        is_ruled = entry.event == "gate.decided" and "prompt" not in fields and text_of(fields, "decision") not in self._reviewed
+        is_ruled = (
+            entry.event == "gate.decided"
+            and "prompt" not in fields
+            and text_of(fields, "decision") not in self._reviewed
+        )
         for tool, text in _calls(entry):
-            if not self._ids.isdisjoint(_causes(fields)) or self._is_new_match(project, tool, text, text_of(fields, "cwd"), is_ruled):
+            if not self._ids.isdisjoint(_causes(fields)) or self._is_new_match(
+                project, tool, text, text_of(fields, "cwd"), is_ruled
+            ):
                 self.texts |= {hash((project, text)), hash((project, escaped_exactly(text)))}
                 self._subjects |= {hash(text), hash(escaped_exactly(text))}
                 self._sessions.add(text_of(fields, "session"))
 
     def has(self, entry: Entry) -> bool:
-        """Return whether a row has a collected text; a session's rows have it in a shortened form, so all of them count."""
+        """Return whether a row has a collected text; a session's rows have it in a shortened form, so all of them
+        count.
+        """
         if entry.fields.get("waiting_for") and entry.fields.get("session") in self._sessions:
             return True
         return any(hash((text_of(entry.fields, "project"), text)) in self.texts for _, text in _calls(entry))
@@ -121,7 +125,9 @@ class _Search:
     def _is_new_match(self, project: str, tool: str, text: str, folder: str, is_ruled: bool) -> bool:
         if tool != NOTE_TOOL and not self._may_teach(text):
             return False
-        if (mark := hash((project, tool, text, folder))) in self._compared or (is_ruled and self._ruled >= RULED_CALLS_MAX):
+        if (mark := hash((project, tool, text, folder))) in self._compared or (
+            is_ruled and self._ruled >= RULED_CALLS_MAX
+        ):
             return False
         self._ruled += is_ruled
         if len(self._compared) < _REMEMBERED_CALLS:
@@ -134,16 +140,28 @@ class _Search:
             topics = {(LESSON, text_pattern(words)) for words in (text, correction_untrusted(text, refused=True))}
         else:
             topics = {(ARTIFACT, text), *((FAILURE, word) for word in text.split())}
-            folders = {folder, *map(str, PurePosixPath(text).parents[-_FOLDERS_MAX:])} if kind_of(tool) == "path" else {folder}
+            folders = (
+                {folder, *map(str, PurePosixPath(text).parents[-_FOLDERS_MAX:])}
+                if kind_of(tool) == "path"
+                else {folder}
+            )
             for one, denied in ((one, denied) for one in folders for denied in (False, True)):
-                patterns = (pattern_of(tool, text, folder=one, denied=denied), *taught_patterns(tool, text, folder=one, denied=denied))
+                patterns = (
+                    pattern_of(tool, text, folder=one, denied=denied),
+                    *taught_patterns(tool, text, folder=one, denied=denied),
+                )
                 topics |= {(PERMISSION, pattern) for pattern in patterns if pattern}
         return any(Topic(scope, category, tool, pattern).key in self._keys for category, pattern in topics)
 
 
 def required_words(topic: Topic) -> tuple[str, ...]:
     """List words that are in the letters of every call that teaches a topic; options may be spelled otherwise."""
-    return tuple(word for part in topic.pattern.lower().split() if not part.startswith("-") for word in re.findall("[a-z0-9]+", part))
+    return tuple(
+        word
+        for part in topic.pattern.lower().split()
+        if not part.startswith("-")
+        for word in re.findall("[a-z0-9]+", part)
+    )
 
 
 def may_teach(text: str, topics_words: Iterable[tuple[str, ...]]) -> bool:

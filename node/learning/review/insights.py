@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from hive.knowledge.lessons import Lesson
-from node.gate.learned import ProposedLine
-from node.gate.storage import digest
+from node.base.storage.checksummed import digest
+from node.hooks.gate.learned import ProposedLine
 from node.learning.review.decisions import ANSWERS, LEARNED, Decision
 
 WEEK_MS = 7 * 86_400_000
@@ -64,7 +64,10 @@ class SessionUse(NamedTuple):
 def repeated_answers(lines: Iterable[ProposedLine]) -> Iterator[Insight]:
     """Suggest a rule for each answer that the user keeps giving."""
     for line in lines:
-        kind, text = "missing_rule" if line.action == "allow" else "friction", f"{line.tool}({line.pattern}): {line.why}"
+        kind, text = (
+            "missing_rule" if line.action == "allow" else "friction",
+            f"{line.tool}({line.pattern}): {line.why}",
+        )
         yield Insight(kind, line.key, line.project, f"{text} To make it a rule:", ("rules", "add", line.text))
 
 
@@ -73,17 +76,26 @@ def error_loops(failures: Iterable[tuple[Lesson | None, int, int]]) -> Iterator[
     for lesson, count, sessions in failures:
         if lesson and lesson.mine and not lesson.accepted and lesson.state != "muted":
             topic = lesson.unit.topic
-            text = f"{topic.pattern} failed at least {count} times in {sessions} sessions of {topic.project}. To tell agents the cause:"
+            text = (
+                f"{topic.pattern} failed at least {count} times in {sessions} sessions of {topic.project}. "
+                "To tell agents the cause:"
+            )
             yield Insight("error_loop", lesson.lesson, topic.project, text, ("hive", "accept", lesson.lesson))
 
 
-def accuracy_gaps(decisions: Iterable[Decision], rules: Collection[str], is_auto: Callable[[str], bool]) -> Iterator[Insight]:
+def accuracy_gaps(
+    decisions: Iterable[Decision], rules: Collection[str], is_auto: Callable[[str], bool]
+) -> Iterator[Insight]:
     """Find the projects, and the user's rules, whose automatic answers of a week were corrected too often."""
     answers, corrected = Counter[tuple[str, str]](), Counter[tuple[str, str]]()
     for one in decisions:
         if one["verdict"] in ANSWERS:
             is_learned = one["prompt"] and one["source"] in LEARNED
-            for key in [(one["project"] or "", "")] if is_learned else {("", x["text"]) for x in one["because"] if x["text"] in rules}:
+            for key in (
+                [(one["project"] or "", "")]
+                if is_learned
+                else {("", x["text"]) for x in one["because"] if x["text"] in rules}
+            ):
                 answers[key] += 1
                 corrected[key] += one["person"] not in (None, one["verdict"])
     for (project, rule), count in answers.items():
@@ -91,17 +103,33 @@ def accuracy_gaps(decisions: Iterable[Decision], rules: Collection[str], is_auto
             continue
         start = f"In the last 7 days you corrected {corrected[project, rule]} of {count} automatic answers"
         if rule:
-            yield Insight("accuracy_gap", rule, None, f"{start} of one rule. To remove it:", ("config", "remove", "rules", rule))
+            yield Insight(
+                "accuracy_gap", rule, None, f"{start} of one rule. To remove it:", ("config", "remove", "rules", rule)
+            )
         elif is_auto(project):
             words = ("gate", "advise", f"--project={project}") if project else ("gate", "advise")
-            yield Insight("accuracy_gap", project, project or None, f"{start} in {project or 'no project'}. To be asked again:", words)
+            yield Insight(
+                "accuracy_gap",
+                project,
+                project or None,
+                f"{start} in {project or 'no project'}. To be asked again:",
+                words,
+            )
 
 
-def context_blowouts(sessions: Iterable[SessionUse], were_full: Iterable[str], rules: Iterable[str], now_ms: int) -> Iterator[Insight]:
+def context_blowouts(
+    sessions: Iterable[SessionUse], were_full: Iterable[str], rules: Iterable[str], now_ms: int
+) -> Iterator[Insight]:
     """Count the week's sessions whose context is nearly full, or was so before it was compacted."""
-    full = {*were_full, *(one.session for one in sessions if one.context_pct > FULL_PCT and one.last_ms >= now_ms - WEEK_MS)}
+    full = {
+        *were_full,
+        *(one.session for one in sessions if one.context_pct > FULL_PCT and one.last_ms >= now_ms - WEEK_MS),
+    }
     if len(full) >= FULL_SESSIONS_MIN and CONTEXT_LINE not in rules:
-        text = f"{len(full)} sessions used over {FULL_PCT}% of their context in the last 7 days. To be told in time to compact:"
+        text = (
+            f"{len(full)} sessions used over {FULL_PCT}% of their context in the last 7 days. "
+            "To be told in time to compact:"
+        )
         yield Insight("context_blowout", "", None, text, ("rules", "add", CONTEXT_LINE))
 
 
@@ -111,6 +139,9 @@ def cost_trend(sessions: Sequence[SessionUse], rules: Iterable[str], now_ms: int
     earlier = [one.cost_usd for one in sessions if one.cost_usd and WEEK_MS < now_ms - one.last_ms <= 2 * WEEK_MS]
     if earlier and now >= max(COST_USD_MIN, COST_FACTOR * (before := sum(earlier))):
         line = f"when cost_usd={math.ceil(before / len(earlier))} then=notify"
-        text = f"Sessions of the last 7 days cost ${now:.2f}, those of the week before ${before:.2f}. To be told of one above that week's mean:"
+        text = (
+            f"Sessions of the last 7 days cost ${now:.2f}, those of the week before ${before:.2f}. "
+            "To be told of one above that week's mean:"
+        )
         if line not in rules:
             yield Insight("cost_trend", "", None, text, ("rules", "add", line))

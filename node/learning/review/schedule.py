@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from mesh.base.errors import MeshError
-from node.journal.journal import Journal
+from node.base.journal.journal import Journal
 
 DECISIONS = 10
 FIRST_S = 600.0

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from mesh.base.db import Connection
 from mesh.base.readonly_db import WholeFile
-from node.agents.pricing import PRICES, cost_of
-from node.journal.journal import Journal
+from node.base.agents.pricing import PRICES, cost_of
+from node.base.journal.journal import Journal
 from node.learning.review.insights import FAILING_SESSIONS_MIN, FAILURES_MIN, FULL_PCT, WEEK_MS, SessionUse
 from node.sessions.status.summary import NO_PROJECT, context_pct
 from node.sessions.transcripts import store
-from node.sessions.transcripts.sightings import repeated_failures
+from node.sessions.transcripts.failures_and_corrections import repeated_failures
 from node.sessions.watcher import Watcher
 
 SESSIONS_MAX = 20_000
@@ -39,18 +39,28 @@ def _uses(since_ms: int, connection: Connection) -> list[SessionUse]:
     for row in store.sessions_since(connection, since_ms, SESSIONS_MAX):
         if position := store.main_position(connection, row.agent, row.session):
             micro = cost_of(store.totals_of(connection, row.agent, row.session), PRICES, position.state.costs).micro
-            found.append(SessionUse(row.session, row.last_ms, (micro or 0) / 1_000_000, context_pct(position.state, PRICES) or 0))
+            found.append(
+                SessionUse(row.session, row.last_ms, (micro or 0) / 1_000_000, context_pct(position.state, PRICES) or 0)
+            )
     return found
 
 
 async def run_recording_context(watcher: Watcher, journal: Journal, start_ms: int) -> None:
-    """Record each time that a session's context becomes nearly full, until cancelled: after a compaction nothing else shows it."""
+    """Record each time that a session's context becomes nearly full, until cancelled: after a compaction nothing else
+    shows it.
+    """
     before: set[str] = set()
     with watcher.changes() as changes:
         async for _ in changes:
             bodies = (state.body for state in watcher.listed())
-            full = {body.session: body for body in bodies if (body.context_pct or 0) > FULL_PCT and body.last_active_ms >= start_ms}
+            full = {
+                body.session: body
+                for body in bodies
+                if (body.context_pct or 0) > FULL_PCT and body.last_active_ms >= start_ms
+            }
             for body in (full[session] for session in full.keys() - before):
                 project = None if body.project == NO_PROJECT else body.project
-                journal.record(FULL_EVENT, agent=body.agent, session=body.session, project=project, context_pct=body.context_pct)
+                journal.record(
+                    FULL_EVENT, agent=body.agent, session=body.session, project=project, context_pct=body.context_pct
+                )
             before = set(full)

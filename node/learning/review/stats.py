@@ -113,7 +113,9 @@ def accuracy(decisions: Iterable[Decision], fields: Iterable[str] = ("tool", "so
             value = _tenth(one[field]) if field == "confidence" else one[field]
             group[value if value in group or len(group) < GROUPS_MAX else None].add(one)
     return counts.json() | {
-        plural(field): [{field: name, **part.json()} for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)]
+        plural(field): [
+            {field: name, **part.json()} for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)
+        ]
         for field, group in groups.items()
     }
 
@@ -139,4 +141,7 @@ def times(decisions: Iterable[Decision]) -> dict[str, Any]:
 
 def _percentiles(values: list[float]) -> dict[str, float | None]:
     ranks = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
-    return {"count": len(values), **{name: values[(len(values) * pct - 1) // 100] if values else None for name, pct in ranks.items()}}
+    return {
+        "count": len(values),
+        **{name: values[(len(values) * pct - 1) // 100] if values else None for name, pct in ranks.items()},
+    }

@@ -1,4 +1,6 @@
-"""The skills and commands in a Claude Code folder: lists and packs them, and adds one that is missing. All of it blocks."""
+"""The skills and commands in a Claude Code folder: lists and packs them, and adds one that is missing. All of it
+blocks.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +16,12 @@ from pathlib import Path
 from hive.redaction.redact import contains_secret, redact
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.errors import MeshError, Refused
-from node.agents.transcript import one_line
+from node.base.agents.transcript import one_line
+from node.base.messages.record import ABOUT_BYTES_MAX, SKILLS_MAX, SkillEntry
+from node.base.messages.sync import FILE_BYTES_MAX, OFFER_BYTES_MAX, Offer, OfferedFile
 from node.learning.sync import files
 from node.learning.sync.offer import check_files, check_offer, encode_offer, read_skill
 from node.learning.sync.received import cautions_of
-from node.messages.record import ABOUT_BYTES_MAX, SKILLS_MAX, SkillEntry
-from node.messages.sync import FILE_BYTES_MAX, OFFER_BYTES_MAX, Offer, OfferedFile
 
 ENTRIES_MAX = 4096
 """Names that are read of one folder; further ones are left out."""
@@ -77,13 +79,19 @@ def _commands(folder: Path, name: str) -> Iterator[str]:
 
 def names_in(folder: Path) -> list[str]:
     """Return the names of a folder's skills and commands, plain or not."""
-    skills = [f"skills/{name}" for name in _entries(folder / "skills") if name != "hivemesh" and os.path.lexists(folder / "skills" / name / "SKILL.md")]
+    skills = [
+        f"skills/{name}"
+        for name in _entries(folder / "skills")
+        if name != "hivemesh" and os.path.lexists(folder / "skills" / name / "SKILL.md")
+    ]
     return [*skills, *islice(_commands(folder, "commands"), ENTRIES_MAX)]
 
 
 def taken_words(folder: Path) -> set[str]:
     """Return the words of ``slash_word`` that are in use; a new skill would hide a command of the same word."""
-    return {slash_word(name) for name in [*names_in(folder), *(f"skills/{name}" for name in _entries(folder / "skills"))]}
+    return {
+        slash_word(name) for name in [*names_in(folder), *(f"skills/{name}" for name in _entries(folder / "skills"))]
+    }
 
 
 def slash_word(name: str) -> str:
@@ -138,31 +146,52 @@ def digest_of(offer: Offer) -> str:
 
 def _paths(folder: Path, offer: Offer) -> list[Path]:
     top = files.own_path(folder / offer.name.partition("/")[0])
-    return [(top / offer.name.partition("/")[2] if offer.name.startswith("skills/") else top) / file.path for file in offer.files]
+    return [
+        (top / offer.name.partition("/")[2] if offer.name.startswith("skills/") else top) / file.path
+        for file in offer.files
+    ]
 
 
 def describe(folder: Path, offer: Offer) -> list[dict[str, object]]:
     """Return each file of a checked offer with its place on this machine, its whole text and what it can do."""
     texts = zip(_paths(folder, offer), (file.data.decode() for file in offer.files), strict=True)
-    return [{"path": str(path), "text": text, "cautions": [*cautions_of(offer.name, path, text), *_other_names(offer, path, text)]} for path, text in texts]
+    return [
+        {
+            "path": str(path),
+            "text": text,
+            "cautions": [*cautions_of(offer.name, path, text), *_other_names(offer, path, text)],
+        }
+        for path, text in texts
+    ]
 
 
 def _other_names(offer: Offer, path: Path, text: str) -> list[str]:
     """Point out a name in the front matter, by which Claude Code may call a skill in place of its folder's."""
     names = _OWN_NAME.findall(_front_matter(text)[0]) if path.name == "SKILL.md" else []
-    return [f"calls itself {one_line(name, 64)}, and may hide a skill or command of that name" for name in names[:1] if name.casefold() != slash_word(offer.name)]
+    return [
+        f"calls itself {one_line(name, 64)}, and may hide a skill or command of that name"
+        for name in names[:1]
+        if name.casefold() != slash_word(offer.name)
+    ]
 
 
 def install(folder: Path, offer: Offer) -> None:
     """Write the files of a checked offer, all or none, and none executable; nothing is ever replaced."""
     if slash_word(offer.name) in taken_words(folder):
-        raise Refused(f"this machine has a skill or command named {offer.name.partition('/')[2]} already", reason="exists", hint="nothing is replaced; remove it first")
-    changes = [files.Change(path, None, file.data) for path, file in zip(_paths(folder, offer), offer.files, strict=True)]
+        raise Refused(
+            f"this machine has a skill or command named {offer.name.partition('/')[2]} already",
+            reason="exists",
+            hint="nothing is replaced; remove it first",
+        )
+    changes = [
+        files.Change(path, None, file.data) for path, file in zip(_paths(folder, offer), offer.files, strict=True)
+    ]
     if present := next((change.path for change in changes if files.read(change.path) is not None), None):
         raise files.unusable(present, "exists already")
     folders = {parent for change in changes for parent in change.path.parents if not os.path.lexists(parent)}
     try:
-        files.apply(sorted(changes, key=lambda change: change.path.name == "SKILL.md"))  # A skill appears only when it is whole.
+        # A skill appears only when it is whole.
+        files.apply(sorted(changes, key=lambda change: change.path.name == "SKILL.md"))
     except MeshError:
         for made in sorted(folders, reverse=True):
             with suppress(OSError):

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from hashlib import sha256
 
 from mesh.base.errors import Refused
-from node.agents.transcript import Kind, Row, encodable
+from node.base.agents.transcript import Kind, Row, encodable
+from node.base.messages.sync import Offer
 from node.hooks.protocol import MAIL_SENTENCE
 from node.learning.skills.library import check_skill, command_offer, slash_word
 from node.learning.sync.offer import encode_offer
-from node.messages.sync import Offer
 
 TIMES_MIN = 5
 """Times that a prompt must have been typed."""
@@ -23,7 +23,27 @@ PROMPTS_MAX = 20_000
 """Different prompts that are counted; further ones are left out."""
 SUGGESTIONS_MAX = 10
 """Commands that are suggested, the most often typed first."""
-_FILLERS = frozenset({"a", "all", "an", "and", "can", "for", "in", "it", "now", "of", "please", "that", "the", "then", "this", "to", "you"})
+_FILLERS = frozenset(
+    {
+        "a",
+        "all",
+        "an",
+        "and",
+        "can",
+        "for",
+        "in",
+        "it",
+        "now",
+        "of",
+        "please",
+        "that",
+        "the",
+        "then",
+        "this",
+        "to",
+        "you",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +57,8 @@ class Repeat:
 def find_repeats(rows: Iterable[Row], taken: Collection[str]) -> list[Repeat]:
     """Return the prompts that were typed often enough, but for those with a secret or whose word is taken.
 
-    Case, spaces and final punctuation make no difference. A prompt that a resumed session repeats has the same time, and counts once.
+    Case, spaces and final punctuation make no difference. A prompt that a resumed session repeats has the same time,
+    and counts once.
     """
     typed: dict[str, tuple[str, set[int]]] = {}
     for row in filter(_is_typed, rows):
@@ -62,7 +83,11 @@ def _name(prompt: str, used: Collection[str]) -> str:
     plain = unicodedata.normalize("NFKD", prompt).encode("ascii", "ignore").decode()
     name = "-".join([word[:12] for word in re.findall("[a-z0-9]+", plain) if word not in _FILLERS][:3])
     is_free = name and f"commands/{name}" not in used
-    return f"commands/{name}" if is_free else f"commands/{name or 'prompt'}-{sha256(encodable(prompt).encode()).hexdigest()[:4]}"
+    return (
+        f"commands/{name}"
+        if is_free
+        else f"commands/{name or 'prompt'}-{sha256(encodable(prompt).encode()).hexdigest()[:4]}"
+    )
 
 
 def _is_usable(offer: Offer) -> bool:

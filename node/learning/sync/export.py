@@ -92,11 +92,19 @@ class Exports:
         return [(path, copy) for path, receipt in self.receipts.items() for copy in receipt.copies]
 
     def plan(self, lessons: Sequence[Lesson], form: str | None, claude_dir: Path, cwd: str) -> Plan:
-        """Plan an export as ``rules`` or ``md``, or by category: global lessons for the user, others for the project at ``cwd``."""
+        """Plan an export as ``rules`` or ``md``, or by category: global lessons for the user, others for the project at
+        ``cwd``.
+        """
         plan, place = Plan(), read_place(cwd)
         top = Path(os.path.realpath(place.top or cwd))
-        is_project = not Path(os.path.realpath(claude_dir)).is_relative_to(top) or bool(place.top and top != claude_dir.parent)
-        scopes = {scope_of(place.project or ""), *(scope_of(language=name) for name in languages_of(str(top)))} if is_project else set()
+        is_project = not Path(os.path.realpath(claude_dir)).is_relative_to(top) or bool(
+            place.top and top != claude_dir.parent
+        )
+        scopes = (
+            {scope_of(place.project or ""), *(scope_of(language=name) for name in languages_of(str(top)))}
+            if is_project
+            else set()
+        )
         wanted: dict[tuple[Path, bool], list[Copy]] = {}
         for lesson in lessons:
             in_project, as_rule = lesson.scope != GLOBAL, form == "rules" if form else lesson.category == PERMISSION
@@ -125,7 +133,9 @@ class Exports:
             if gone := [copy for copy in receipt.copies if copy in copies]:
                 try:
                     plan.edits.append(edit := _edit(receipt, (), gone))
-                    plan.skipped.update({copy.lesson: _edited(receipt.path, copy).message for copy in gone if copy in edit.new.copies})
+                    plan.skipped.update(
+                        {copy.lesson: _edited(receipt.path, copy).message for copy in gone if copy in edit.new.copies}
+                    )
                 except Refused as error:
                     plan.skipped.update(dict.fromkeys((copy.lesson for copy in gone), error.message))
         return plan
@@ -190,13 +200,23 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Ed
         new = [copy for copy in old if copy not in gone and copy.key not in keys]
         for action in settings.ACTIONS:
             ours = {copy.text for copy in old if copy.form == action}
-            new += [copy for copy in added if copy.form == action and (copy.text in ours or copy.text not in rules[action])]
+            new += [
+                copy for copy in added if copy.form == action and (copy.text in ours or copy.text not in rules[action])
+            ]
             wanted = {copy.text for copy in new if copy.form == action}
             text, made = settings.add_rules(text, action, sorted(wanted - ours))
             created |= made
             text = settings.remove_rules(text, action, ours - wanted, created) if ours - wanted else text
     if added and len(new) > COPIES_MAX:
-        raise Refused(f"{path} would hold more than {COPIES_MAX} lessons", reason="limit", hint="name the lessons to export")
-    after = None if not text and "file" in created and path.name == receipt.path.name and not os.path.islink(receipt.path) else files.bytes_of(text)
+        raise Refused(
+            f"{path} would hold more than {COPIES_MAX} lessons", reason="limit", hint="name the lessons to export"
+        )
+    after = (
+        None
+        if not text and "file" in created and path.name == receipt.path.name and not os.path.islink(receipt.path)
+        else files.bytes_of(text)
+    )
     change = files.Change(path, before, after if text or before is not None else None)
-    return Edit(change, replace(receipt, copies=tuple(old)), replace(receipt, copies=tuple(new), created=tuple(sorted(created))))
+    return Edit(
+        change, replace(receipt, copies=tuple(old)), replace(receipt, copies=tuple(new), created=tuple(sorted(created)))
+    )

@@ -1,4 +1,6 @@
-"""Reads and atomically replaces files that a person also edits. Links are resolved once, and never followed afterwards. All of it blocks."""
+"""Reads and atomically replaces files that a person also edits. Links are resolved once, and never followed afterwards.
+All of it blocks.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,7 @@ from pathlib import Path
 from mesh.base.crypto import digest
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.system.open_at import open_file
+from node.base.system.open_at import open_file
 
 FILE_BYTES_MAX = 1 << 20
 """Bytes of a file of Claude Code; a larger one is neither read nor written."""
@@ -47,7 +49,9 @@ def own_path(path: Path) -> Path:
 
 
 def project_path(path: Path) -> Path:
-    """Resolve a path in a project, whose links anybody may have made: only that from CLAUDE.md to AGENTS.md beside it counts."""
+    """Resolve a path in a project, whose links anybody may have made: only that from CLAUDE.md to AGENTS.md beside it
+    counts.
+    """
     beside = path.with_name("AGENTS.md")
     return beside if path.name == "CLAUDE.md" and os.path.realpath(path) == str(beside) else path
 
@@ -84,7 +88,9 @@ def read(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes | None:
 
 
 def write(path: Path, data: bytes | None, *, checked: Change | None = None) -> None:
-    """Replace or delete a file durably, if it still has the old content of ``checked``. Its mode stays; a new one is private."""
+    """Replace or delete a file durably, if it still has the old content of ``checked``. Its mode stays; a new one is
+    private.
+    """
     temporary = f".hivemesh-{secrets.token_hex(6)}.tmp"
     try:
         with _open_parent(path, make=True) as at:

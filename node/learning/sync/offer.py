@@ -13,9 +13,7 @@ from hive.observation.text import without_split_secrets
 from hive.redaction.redact import contains_secret, redact
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.errors import Refused, Usage
-from node.learning.sync import files, section, settings
-from node.learning.sync.files import unusable
-from node.messages.sync import (
+from node.base.messages.sync import (
     FILE_BYTES_MAX,
     FILES_MAX,
     OFFER_BYTES_MAX,
@@ -24,6 +22,8 @@ from node.messages.sync import (
     Offer,
     OfferedFile,
 )
+from node.learning.sync import files, section, settings
+from node.learning.sync.files import unusable
 
 OFFERS_MAX = 64
 """Offers that one command sends, and that wait from one machine; further ones are named and left out."""
@@ -37,7 +37,8 @@ _INVISIBLE = re.compile(
     r"\r(?!\n)|[\u034f\u115f\u1160\u17b4\u17b5\u180b-\u180f\u2028\u2029\u3164\uffa0\ufe00-\ufe0d\U000e0000-\U000e0fff]"
     r"|(?<![^\x00-\x7f])(?<![#*0-9])[\u200c\u200d\ufe0e\ufe0f]|[\ufe0e\ufe0f]{2}|[\u200c\u200d]{2}"
 )
-"""Invisible characters outside the control categories, and joiners and selectors where no emoji or script needs them."""
+"""Invisible characters outside the control categories, and joiners and selectors where no emoji or script needs them.
+"""
 
 
 def decode_offer_untrusted(data: bytes) -> Offer:
@@ -55,7 +56,12 @@ def check_offer(offer: Offer) -> None:
     elif offer.name == MEMORY:
         is_valid = paths == [MEMORY] and not offer.rules
     else:
-        is_valid = _is_name(offer.name, _SKILL) and _folded(offer.name) != _OWN_PLUGIN and "SKILL.md" in paths and not offer.rules
+        is_valid = (
+            _is_name(offer.name, _SKILL)
+            and _folded(offer.name) != _OWN_PLUGIN
+            and "SKILL.md" in paths
+            and not offer.rules
+        )
     if not is_valid:
         raise unusable("it", "is not CLAUDE.md, plain allow rules, or a skill with a plain name and a SKILL.md")
     check_files(offer)
@@ -71,7 +77,11 @@ def check_files(offer: Offer) -> None:
             raise unusable(file.path, "collides with another path")
         text = files.text_of(file.data, file.path).removeprefix("\ufeff")
         if (at := _hidden_at(text)) is not None:
-            cause = "is not UTF-8" if "\udc80" <= text[at] <= "\udcff" else f"has the hidden character U+{ord(text[at]):04X}"
+            cause = (
+                "is not UTF-8"
+                if "\udc80" <= text[at] <= "\udcff"
+                else f"has the hidden character U+{ord(text[at]):04X}"
+            )
             raise unusable(file.path, cause + " in line " + str(text.count("\n", 0, at) + 1))
         if offer.name == MEMORY and (section.split(text)[1] or section.notes_of(text)):
             raise unusable(MEMORY, "has exported lessons outside their section")
@@ -82,7 +92,11 @@ def _folded(path: str) -> str:
 
 
 def _hidden_at(text: str) -> int | None:
-    hidden = [text.index(char) for char in set(text) - set("\t\r\n\u200c\u200d") if unicodedata.category(char) in ("Cc", "Cf", "Cs")]
+    hidden = [
+        text.index(char)
+        for char in set(text) - set("\t\r\n\u200c\u200d")
+        if unicodedata.category(char) in ("Cc", "Cf", "Cs")
+    ]
     return found.start() if (found := _INVISIBLE.search(text)) else min(hidden, default=None)
 
 
@@ -91,7 +105,12 @@ def _is_name(name: str, form: re.Pattern[str]) -> bool:
 
 
 def _is_rule(rule: str) -> bool:
-    return rule.isprintable() and len(rule.encode()) <= RULE_BYTES_MAX and bool(_RULE.fullmatch(rule)) and _hidden_at(rule) is None
+    return (
+        rule.isprintable()
+        and len(rule.encode()) <= RULE_BYTES_MAX
+        and bool(_RULE.fullmatch(rule))
+        and _hidden_at(rule) is None
+    )
 
 
 def _has_secret(text: str) -> bool:
@@ -104,10 +123,15 @@ def collect(folder: Path, named: Sequence[str], exported: Collection[str]) -> tu
     Args:
         folder: The user's Claude Code folder.
         named: Names of offers, or ``skills``; none means all.
-        exported: Allow rules that came from lessons. They stay, like the section of CLAUDE.md, so that ``hive forget`` finds every copy.
+        exported: Allow rules that came from lessons. They stay, like the section of CLAUDE.md, so that ``hive forget``
+            finds every copy.
     """
     try:
-        skills = [f"skills/{name}" for name in sorted(os.listdir(folder / "skills")) if os.path.lexists(folder / "skills" / name / "SKILL.md")]
+        skills = [
+            f"skills/{name}"
+            for name in sorted(os.listdir(folder / "skills"))
+            if os.path.lexists(folder / "skills" / name / "SKILL.md")
+        ]
     except OSError:
         skills = []
     names = [MEMORY, RULES, *(name for name in skills if name != _OWN_PLUGIN)]
@@ -119,7 +143,13 @@ def collect(folder: Path, named: Sequence[str], exported: Collection[str]) -> tu
         try:
             if len(offers) >= OFFERS_MAX:
                 raise unusable("it", f"is beyond the {OFFERS_MAX} offers of one command; name it")
-            offer = _rules(folder, exported, withheld) if name == RULES else _memory(folder) if name == MEMORY else read_skill(folder, name)
+            offer = (
+                _rules(folder, exported, withheld)
+                if name == RULES
+                else _memory(folder)
+                if name == MEMORY
+                else read_skill(folder, name)
+            )
             if offer.files or offer.rules:
                 check_offer(offer)
                 offers[name] = encode_offer(offer)
@@ -133,7 +163,10 @@ def encode_offer(offer: Offer) -> bytes:
     for file in offer.files:
         if contains_secret(offer.name) or contains_secret(file.path) or _has_secret(file.data.decode()):
             lines = enumerate(file.data.decode().split("\n"), 1)
-            raise unusable(file.path, "seems to contain a secret" + next((f" in line {at}" for at, line in lines if _has_secret(line)), ""))
+            raise unusable(
+                file.path,
+                "seems to contain a secret" + next((f" in line {at}" for at, line in lines if _has_secret(line)), ""),
+            )
     if len(data := encode(offer)) > OFFER_BYTES_MAX:
         raise unusable("it", f"is larger than {OFFER_BYTES_MAX >> 10} KiB")
     return data
@@ -141,7 +174,9 @@ def encode_offer(offer: Offer) -> bytes:
 
 def _memory(folder: Path) -> Offer:
     head, _, tail = section.split(files.text_of(files.read(files.own_path(folder / MEMORY), FILE_BYTES_MAX), MEMORY))
-    return Offer(MEMORY, (OfferedFile(MEMORY, files.bytes_of(head + tail)),) if (head + tail).strip("\ufeff \t\r\n") else ())
+    return Offer(
+        MEMORY, (OfferedFile(MEMORY, files.bytes_of(head + tail)),) if (head + tail).strip("\ufeff \t\r\n") else ()
+    )
 
 
 def _rules(folder: Path, exported: Collection[str], withheld: dict[str, str]) -> Offer:
@@ -170,10 +205,16 @@ def read_skill(folder: Path, name: str) -> Offer:
         raise unusable(error.filename, f"cannot be read: {error.strerror}") from None
     if len(paths) > FILES_MAX:
         raise unusable("it", f"has more than {FILES_MAX} files")
-    return Offer(name, tuple(OfferedFile(str(path.relative_to(top)), files.read(path, FILE_BYTES_MAX) or b"") for path in paths))
+    return Offer(
+        name, tuple(OfferedFile(str(path.relative_to(top)), files.read(path, FILE_BYTES_MAX) or b"") for path in paths)
+    )
 
 
 def _walk(folder: Path, depth: int) -> Iterator[Path]:
     for path in sorted(folder.iterdir()):
-        if not path.name.startswith(".") and not path.name.endswith("~") and path.name not in ("__pycache__", "node_modules"):
+        if (
+            not path.name.startswith(".")
+            and not path.name.endswith("~")
+            and path.name not in ("__pycache__", "node_modules")
+        ):
             yield from _walk(path, depth - 1) if depth and path.is_dir() and not path.is_symlink() else [path]

@@ -13,16 +13,18 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Size
 from mesh.base.errors import MeshError, Refused, Usage
-from node.inbox.call_text import call_text_untrusted
+from node.base.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer
+from node.inbox.items.call_text import call_text_untrusted
 from node.learning.sync import files, section, settings
 from node.learning.sync.offer import MEMORY, OFFERS_MAX, RULES, check_offer
 from node.learning.sync.store import Store, key_of
-from node.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer
 
 WAITING_MAX = 256
 """Offers of all machines that wait for an answer; a further one is refused."""
 BACKUPS_MAX = 10
-"""Earlier contents that are kept under one name; the second oldest gives way, because the oldest exists on no other machine."""
+"""Earlier contents that are kept under one name; the second oldest gives way, because the oldest exists on no other
+machine.
+"""
 _IMPORT = re.compile(r"(?<![^\W_])@[\w~./]")
 _RUNS = re.compile(r"""\A#!|!`|```!|\b(?:hooks|allowed-tools)["']?\s*:""")
 
@@ -74,7 +76,9 @@ class Received:
         """Store an offer in place of its sender's earlier one of that name; False if it would change nothing."""
         key, differs = f"{sender.hex()}-{key_of(offer.name)}", bool(self.preview(offer).changes)
         others = [one for one in self.waiting.listed() if one != key]
-        if differs and (len(others) >= WAITING_MAX or sum(one.startswith(sender.hex()) for one in others) >= OFFERS_MAX):
+        if differs and (
+            len(others) >= WAITING_MAX or sum(one.startswith(sender.hex()) for one in others) >= OFFERS_MAX
+        ):
             raise Refused("too many offers wait in the inbox", reason="limit")
         self.waiting.put(key, offer if differs else None)
         return differs
@@ -83,12 +87,17 @@ class Received:
         """Compare an offer with the files as they are now; ``Refused`` if it cannot be applied."""
         check_offer(offer)
         if offer.name != RULES:
-            ordered = sorted(offer.files, key=lambda file: file.path == "SKILL.md")  # A new skill appears only when it is whole.
+            # A new skill appears only when it is whole.
+            ordered = sorted(offer.files, key=lambda file: file.path == "SKILL.md")
             return self._replacement(offer.name, [OldFile(file.path, file.data) for file in ordered])
         path, before, text, present = self._settings()
         rules = tuple(rule for rule in dict.fromkeys(offer.rules) if rule not in present)
         text, created = settings.add_rules(text, "allow", rules)
-        lines = [f"--- {path}", *(f"+allow {rule}" for rule in rules), "# Claude Code will make these calls without asking."]
+        lines = [
+            f"--- {path}",
+            *(f"+allow {rule}" for rule in rules),
+            "# Claude Code will make these calls without asking.",
+        ]
         if wide := sum("*" in rule or "(" not in rule for rule in rules):
             lines.insert(0, f"# Caution: {wide} with * or for a whole tool, which may cover dangerous calls.")
         backup = Backup(RULES, (), rules, (*sorted(created), *["file"] * (before is None)))
@@ -98,16 +107,22 @@ class Received:
         """Apply a waiting offer, if its preview still has the text that was shown."""
         offer = self.waiting.get(key)
         if offer is None or (preview := self.preview(offer)).text != shown:
-            raise Refused("the offer or your file changed after it was shown; look again: hivemesh inbox", reason="changed")
+            raise Refused(
+                "the offer or your file changed after it was shown; look again: hivemesh inbox", reason="changed"
+            )
         self._apply(preview)
         self.waiting.put(key, None)
 
     def undo(self, name: str | None, confirmed: str | None) -> dict[str, object]:
-        """Show the undo of the last accepted offer, or the last of a name; with the ``plan`` of that reply, carry it out."""
+        """Show the undo of the last accepted offer, or the last of a name; with the ``plan`` of that reply, carry it
+        out.
+        """
         keys = self._backup_keys(name)
         if not keys or (backup := self._backups.get(keys[-1])) is None:
             raise Usage("no accepted offer" + f" named {name!r}" * bool(name) + " is left to undo")
-        preview = self._rule_removal(backup) if backup.name == RULES else self._replacement(backup.name, list(backup.old))
+        preview = (
+            self._rule_removal(backup) if backup.name == RULES else self._replacement(backup.name, list(backup.old))
+        )
         written = {one.path: one.replaced_by for one in backup.old}
         copies = [
             files.Change(_free_name(change.path), None, one.data)
@@ -120,14 +135,21 @@ class Received:
                 raise Refused("a file changed after it was shown", reason="changed", hint="run the command again")
             files.apply([*copies, *preview.changes])
             self._backups.put(keys[-1], None)
-            for folder in (self._claude_dir() / backup.name / parent for one in backup.old if one.data is None for parent in Path(one.path).parents):
+            for folder in (
+                self._claude_dir() / backup.name / parent
+                for one in backup.old
+                if one.data is None
+                for parent in Path(one.path).parents
+            ):
                 with suppress(OSError):
                     folder.rmdir()
         kept = [str(copy.path) for copy in copies]
         return {"name": backup.name, "diff": preview.text, "kept": kept, "plan": plan, "written": confirmed is not None}
 
     def _backup_keys(self, name: str | None) -> list[str]:
-        return [key for key in self._backups.listed() if re.fullmatch("[0-9]{10}-" + (key_of(name) if name else ".+"), key)]
+        return [
+            key for key in self._backups.listed() if re.fullmatch("[0-9]{10}-" + (key_of(name) if name else ".+"), key)
+        ]
 
     def _apply(self, preview: Preview) -> None:
         number = max((int(key[:10]) for key in self._backup_keys(None)), default=0) + 1
@@ -165,14 +187,18 @@ class Received:
             if before == after or (exported and head + tail == new):
                 continue
             changes.append(files.Change(path, before, after))
-            old.append(OldFile(file.path, None if before is None else files.bytes_of(head + tail), len(tail), _hash(file.data)))
+            old.append(
+                OldFile(file.path, None if before is None else files.bytes_of(head + tail), len(tail), _hash(file.data))
+            )
             state = " (new)" if before is None else " (deleted)" if after is None else ""
             state += " (line ends become CRLF)" if new.count("\r\n") and "\r\n" not in current else ""
             state += " (line ends become LF)" if new and "\r\n" in current and "\r\n" not in new else ""
             call = {"file_path": f"{path}{state}", "content": new.replace("\r\n", "\n")}
             diffs.append(call_text_untrusted("Write", call, (head + tail).replace("\r\n", "\n")).text)
             cautions += [f"# Caution: {file.path} {caution}." for caution in cautions_of(name, path, new)]
-        return Preview(changes, "\n".join([*cautions, *diffs, f"# change {files.fingerprint(changes)}"]), Backup(name, tuple(old)))
+        return Preview(
+            changes, "\n".join([*cautions, *diffs, f"# change {files.fingerprint(changes)}"]), Backup(name, tuple(old))
+        )
 
 
 def _free_name(path: Path) -> Path:

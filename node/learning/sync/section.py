@@ -1,4 +1,6 @@
-"""The section of exported lessons in a CLAUDE.md. It has the tags of lessons in a prompt, so nothing is learned from it again."""
+"""The section of exported lessons in a CLAUDE.md. It has the tags of lessons in a prompt, so nothing is learned from it
+again.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,13 @@ def split(text: str) -> tuple[str, str, str]:
 def join(head: str, section: str, tail: str = "") -> str:
     """Put a section, if there is one, on lines of its own between two texts."""
     is_open = section and head.removeprefix("\ufeff") and not head.endswith("\n")
-    return head + line_end(head) * bool(is_open) + section + line_end(head) * bool(section and tail and section[-1] != "\n") + tail
+    return (
+        head
+        + line_end(head) * bool(is_open)
+        + section
+        + line_end(head) * bool(section and tail and section[-1] != "\n")
+        + tail
+    )
 
 
 def notes_of(text: str) -> dict[str, str]:
@@ -52,7 +60,9 @@ def add_notes(text: str, notes: Mapping[str, str]) -> tuple[str, set[str]]:
 
 
 def remove_notes(text: str, notes: Collection[tuple[str, str]], created: Collection[str]) -> str:
-    """Remove notes, given by id and text, and with the last one the section's frame; all that a person wrote or reworded stays."""
+    """Remove notes, given by id and text, and with the last one the section's frame; all that a person wrote or
+    reworded stays.
+    """
 
     def rest(line: re.Match[str]) -> str:
         known = [note for name, note in notes if name == line[1] and note in line[2]]

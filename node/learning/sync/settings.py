@@ -33,7 +33,13 @@ def parse_rules_untrusted(text: str, name: object) -> dict[str, list[str]]:
         found = json.loads(body) if body.strip(_BLANK) else {}
     except json.JSONDecodeError as error:
         is_comma = body[: error.pos + 1].rstrip("]}").rstrip().endswith(",")
-        cause = "a comment" if body.startswith(("//", "/*", "#"), error.pos) else "a surplus comma" if is_comma else error.msg
+        cause = (
+            "a comment"
+            if body.startswith(("//", "/*", "#"), error.pos)
+            else "a surplus comma"
+            if is_comma
+            else error.msg
+        )
         raise unusable(name, f"is not valid JSON: line {error.lineno}: {cause}") from None
     except (ValueError, RecursionError):
         raise unusable(name, "is nested too deeply, or has too long a number") from None
@@ -67,7 +73,11 @@ def add_rules(text: str, action: str, rules: Sequence[str]) -> tuple[str, set[st
 def remove_rules(text: str, action: str, rules: Collection[str], created: Collection[str]) -> str:
     """Remove the last occurrence of each rule from valid settings, and the created containers that are empty then."""
     top = text.find("{")
-    if top < 0 or (permissions := _find(text, top, "permissions")) is None or (listed := _find(text, permissions, action)) is None:
+    if (
+        top < 0
+        or (permissions := _find(text, top, "permissions")) is None
+        or (listed := _find(text, permissions, action)) is None
+    ):
         return text
     text = _remove(text, listed, 2, rules)
     for depth, outer, inner, name in ((1, permissions, listed, action), (0, top, permissions, "permissions")):
@@ -109,7 +119,9 @@ def _append(text: str, container: int, depth: int, items: Sequence[str]) -> str:
     if members := _members(text, container):
         at, gap = members[-1].end, lead if "\n" in text[container : members[0].start] else " "
         return text[:at] + "".join(f",{gap}{item}" for item in items) + text[at:]
-    return text[: container + 1] + ",".join(lead + item for item in items) + _new_line(text, depth) + text[container + 1 :]
+    return (
+        text[: container + 1] + ",".join(lead + item for item in items) + _new_line(text, depth) + text[container + 1 :]
+    )
 
 
 def _remove(text: str, container: int, depth: int, names: Collection[str]) -> str:
@@ -121,5 +133,8 @@ def _remove(text: str, container: int, depth: int, names: Collection[str]) -> st
     kept, tail = [index for index in range(len(members)) if index not in gone], text[members[-1].end :]
     if not kept:
         return text[: container + 1] + tail.removeprefix(_new_line(text, depth))
-    pieces = (text[members[index].start if index == kept[0] else members[index - 1].end : members[index].end] for index in kept)
+    pieces = (
+        text[members[index].start if index == kept[0] else members[index - 1].end : members[index].end]
+        for index in kept
+    )
     return text[: members[0].start] + "".join(pieces) + tail

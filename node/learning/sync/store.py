@@ -1,4 +1,6 @@
-"""Durable records, one private file each; they are few and rarely used, so no database stays open for them. All of it blocks."""
+"""Durable records, one private file each; they are few and rarely used, so no database stays open for them. All of it
+blocks.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,9 @@ class Store(Generic[T]):
     def listed(self) -> list[str]:
         """List the keys in order."""
         try:
-            return sorted(name.removesuffix(self._suffix) for name in os.listdir(self._folder) if name.endswith(self._suffix))
+            return sorted(
+                name.removesuffix(self._suffix) for name in os.listdir(self._folder) if name.endswith(self._suffix)
+            )
         except OSError:
             return []
 

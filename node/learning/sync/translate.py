@@ -6,13 +6,13 @@ import re
 from dataclasses import replace
 
 from hive.advice.curriculum_text import accepted_claim
-from hive.commands.command_pattern import segments
-from hive.commands.pattern import WIDE_END, matches
 from hive.knowledge.lessons import Lesson
 from hive.redaction.redact import contains_secret
+from hive.shell.command_pattern import segments
+from hive.shell.pattern import WIDE_END, matches
 from hive.unit import APPROVE, GLOBAL, PERMISSION, TEXT_BYTES_MAX, Topic
 from mesh.base.errors import Refused
-from node.gate.learned import lesson_lines
+from node.hooks.gate.learned import lesson_lines
 
 _COMMAND = re.compile(r"[\w./][\w./+-]*(?: [\w./:=,+@%-]+)*", re.ASCII)
 _DESTROYS = re.compile(r"(?:^|[ /])(?:rm|git(?: .+)? (?:push|reset|clean))(?: |$)")
@@ -28,7 +28,9 @@ def left_out(cause: str) -> Refused:
 
 
 def note_of(lesson: Lesson) -> str:
-    """Quote an accepted lesson on one line. No ``@`` stays, because Markdown can make an import of one inside a word."""
+    """Quote an accepted lesson on one line. No ``@`` stays, because Markdown can make an import of one
+    inside a word.
+    """
     _check_accepted(lesson)
     claim = accepted_claim(lesson.unit, 11 * TEXT_BYTES_MAX).removeprefix("accepted ")
     if not claim or contains_secret(lesson.unit.text):
@@ -56,7 +58,9 @@ def _check_accepted(lesson: Lesson) -> None:
 
 
 def _allow(topic: Topic) -> str:
-    """Allow one exact command: Claude Code's ``*`` takes any option, its Edit also creates files, and its domain has any port."""
+    """Allow one exact command: Claude Code's ``*`` takes any option, its Edit also creates files, and its domain has
+    any port.
+    """
     command = topic.pattern.removesuffix(WIDE_END).removesuffix(" *")
     is_covered = topic.pattern in (command, command + WIDE_END) or matches(topic.pattern, topic.tool, command)
     if topic.tool != "Bash" or not _COMMAND.fullmatch(command) or not is_covered:

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from mesh.base.printable import one_line
-from node.gate.rules.grammar import LINES_MAX, MEASURES, InvalidRule, format_rule, parse_rule_untrusted
+from node.base.config.gate_rules import LINES_MAX, MEASURES, InvalidRule, format_rule, parse_rule_untrusted
 from node.limits.spend.use import Used
 
 NEAR_PCT = 80
@@ -24,7 +24,13 @@ NO_COUNT = "no count of this session was found"
 SANDBOXED = "the count of a sandboxed terminal may be incomplete"
 CLOCK_JUMPED = "the clock has jumped into another period"
 _FACTORS = {"k": 1_000, "m": 1_000_000}
-_PLACES = {"session": "in this session", "task": "in this task", "project": "in this project", "day": "today", "week": "this week"}
+_PLACES = {
+    "session": "in this session",
+    "task": "in this task",
+    "project": "in this project",
+    "day": "today",
+    "week": "this week",
+}
 
 
 class Line(NamedTuple):
@@ -64,7 +70,15 @@ def limit_line(text: str) -> Line | None:
     measure = next(name for name in MEASURES if name in rule.pairs)
     value = rule.pairs[measure]
     amount = int(Decimal(value.rstrip("km")) * (1_000_000 if measure == "usd" else _FACTORS.get(value[-1], 1)))
-    return Line(rule.text, format_rule("limit", dict(sorted(rule.pairs.items()))), measure, amount, rule.pairs.get("per", ""), rule.pairs["then"], rule.pairs)
+    return Line(
+        rule.text,
+        format_rule("limit", dict(sorted(rule.pairs.items()))),
+        measure,
+        amount,
+        rule.pairs.get("per", ""),
+        rule.pairs["then"],
+        rule.pairs,
+    )
 
 
 def named_lines_untrusted(texts: object, own: Sequence[Line]) -> tuple[Line, ...]:
@@ -106,7 +120,13 @@ def count_doubt(line: Line, used: Used) -> str:
 
 def session_doubt(used: Used) -> str:
     """Return the reason why a session's own transcript cannot be trusted; empty if there is none."""
-    return "its transcript has lost replies that were counted" if used.shrunk else "its transcript or a count in it is missing" if used.missing else ""
+    return (
+        "its transcript has lost replies that were counted"
+        if used.shrunk
+        else "its transcript or a count in it is missing"
+        if used.missing
+        else ""
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +158,11 @@ class Standing:
     @property
     def is_near(self) -> bool:
         """True from NEAR_PCT percent on, of the line's amount or of the further one that a person has allowed."""
-        return self.used is not None and 100 * (self.bound - self.used) <= (100 - NEAR_PCT) * self.line.amount and self.bound != QUOTA_LIFTED
+        return (
+            self.used is not None
+            and 100 * (self.bound - self.used) <= (100 - NEAR_PCT) * self.line.amount
+            and self.bound != QUOTA_LIFTED
+        )
 
     @property
     def amounts(self) -> str:
@@ -153,12 +177,20 @@ class Standing:
         return f"is reached: {self.amounts}" if self.is_reached else f"cannot be checked: {self.doubt}"
 
     def for_hook(self) -> dict[str, Any]:
-        """Convert a reached or doubtful limit to the form of :mod:`node.gate.brakes`."""
-        return {"rule": self.line.text, "then": self.line.then if self.is_reached else "ask", "why": self.why, "until_ms": self.until_ms, "scope": self.scope}
+        """Convert a reached or doubtful limit to the form of :mod:`node.hooks.gate.pauses`."""
+        return {
+            "rule": self.line.text,
+            "then": self.line.then if self.is_reached else "ask",
+            "why": self.why,
+            "until_ms": self.until_ms,
+            "scope": self.scope,
+        }
 
 
 def eta_band_s(left: int, rates: Sequence[float]) -> list[int] | None:
-    """Return the seconds until a limit at the highest, middle and lowest of some rates; None if nothing is being used."""
+    """Return the seconds until a limit at the highest, middle and lowest of some rates; None if nothing is
+    being used.
+    """
     rising = sorted((rate for rate in rates if rate > 0), reverse=True)
     if left <= 0:
         return [0, 0, 0]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from mesh.base.clock import Now
-from node.gate.brakes import applies
+from node.hooks.gate.pauses import applies
 from node.limits.budgets.limit_lines import (
     CLOCK_JUMPED,
     QUOTA_LIFTED,
@@ -19,7 +19,7 @@ from node.limits.budgets.limit_lines import (
     scope_of,
     session_doubt,
 )
-from node.limits.budgets.memory import Memory
+from node.limits.budgets.stored_state import Memory
 from node.limits.spend.use import Ledger, Period, Used
 
 RATE_WINDOWS_S = (900, 3_600, 4 * 3_600)
@@ -43,7 +43,9 @@ class Meter:
         clock: Reads this machine's clocks.
     """
 
-    def __init__(self, ledger: Ledger, quota: Callable[[str], Mapping[str, int]], memory: Memory, clock: Callable[[], Now]) -> None:
+    def __init__(
+        self, ledger: Ledger, quota: Callable[[str], Mapping[str, int]], memory: Memory, clock: Callable[[], Now]
+    ) -> None:
         self._ledger, self._quota, self._memory, self._clock = ledger, quota, memory, clock
         self._samples: dict[str, deque[tuple[float, int]]] = {}
         self._shared: dict[str, Standing] = {}
@@ -54,7 +56,9 @@ class Meter:
 
     def own_use(self, subject: Subject) -> Used:
         """Return the use of a session or task."""
-        return self._ledger.task(subject.session) if subject.task else self._ledger.session(subject.agent, subject.session)
+        return (
+            self._ledger.task(subject.session) if subject.task else self._ledger.session(subject.agent, subject.session)
+        )
 
     def standings(self, lines: Iterable[Line], subject: Subject, *, doubt: str | None = None) -> list[Standing]:
         """Measure the lines that bind a subject.
@@ -64,7 +68,11 @@ class Meter:
             subject: The session or task.
             doubt: Given for a subject that makes calls: the reason why it is not counted, or empty.
         """
-        found = [self.standing(line, subject) for line in lines if applies(line.pairs, subject.agent, subject.project, task=subject.task)]
+        found = [
+            self.standing(line, subject)
+            for line in lines
+            if applies(line.pairs, subject.agent, subject.project, task=subject.task)
+        ]
         if found and doubt is not None and (doubt := session_doubt(self.own_use(subject)) or doubt):
             key, scope = f"{subject.agent} {subject.session}|", {"agent": subject.agent, "session": subject.session}
             if not self._memory.allowed(key + doubt):
@@ -79,13 +87,17 @@ class Meter:
             measure = self._of_quota if line.measure == "quota" else self._of_ledger
             known = measure(Standing(line, scope, key, None, line.amount), subject)
             doubt = "" if self._memory.allowed(known.key + known.doubt) else known.doubt
-            known = self._shared[key] = replace(known, bound=max(line.amount, self._memory.allowed(known.key)), doubt=doubt)
+            known = self._shared[key] = replace(
+                known, bound=max(line.amount, self._memory.allowed(known.key)), doubt=doubt
+            )
             self._sample(known)
         return replace(known, line=line)
 
     def _of_quota(self, empty: Standing, subject: Subject) -> Standing:
         readings = self._quota(subject.agent)
-        used = max((readings[window] for window in _WINDOWS.get(empty.line.per, readings) if window in readings), default=None)
+        used = max(
+            (readings[window] for window in _WINDOWS.get(empty.line.per, readings) if window in readings), default=None
+        )
         if used is None:
             return replace(empty, doubt=f"no quota of the login of {subject.agent} is known")
         if not (found := replace(empty, used=used)).is_near:
@@ -94,7 +106,9 @@ class Meter:
 
     def _of_ledger(self, empty: Standing, subject: Subject) -> Standing:
         line = empty.line
-        used = self._ledger.period(_PERIODS[line.per], _project(empty)) if line.per in _PERIODS else self.own_use(subject)
+        used = (
+            self._ledger.period(_PERIODS[line.per], _project(empty)) if line.per in _PERIODS else self.own_use(subject)
+        )
         found = replace(empty, used=_amount(line, used), doubt=count_doubt(line, used), unheard=used.unheard)
         if line.per not in ("day", "week"):
             return found
@@ -117,12 +131,19 @@ class Meter:
             return "calls go on; what is counted still holds"
         bound = QUOTA_LIFTED if line.measure == "quota" else (standing.used or 0) + line.amount
         self._memory.allow(standing.key, bound)
-        return "calls go on until the quota is reset" if line.measure == "quota" else f"calls go on up to {line.shown(bound)}"
+        return (
+            "calls go on until the quota is reset"
+            if line.measure == "quota"
+            else f"calls go on up to {line.shown(bound)}"
+        )
 
     def _sample(self, standing: Standing) -> None:
         if standing.used is None or (standing.line.per in _PERIODS and standing.line.measure != "quota"):
             return
-        now_s, samples = self._clock().steady_s, self._samples.setdefault(standing.key, deque(maxlen=int(RATE_WINDOWS_S[-1] / SAMPLE_S)))
+        now_s, samples = (
+            self._clock().steady_s,
+            self._samples.setdefault(standing.key, deque(maxlen=int(RATE_WINDOWS_S[-1] / SAMPLE_S))),
+        )
         if not samples or now_s - samples[-1][0] >= SAMPLE_S:
             samples.append((now_s, standing.used))
         if len(self._samples) > SAMPLED_MAX:
@@ -135,11 +156,17 @@ class Meter:
         now, rates = self._clock(), []
         for window_s in RATE_WINDOWS_S:
             if standing.key in self._samples:
-                at_s, used = next((one for one in self._samples[standing.key] if one[0] >= now.steady_s - window_s), (now.steady_s, 0))
+                at_s, used = next(
+                    (one for one in self._samples[standing.key] if one[0] >= now.steady_s - window_s), (now.steady_s, 0)
+                )
                 rates.append((standing.used - used) / (now.steady_s - at_s) if now.steady_s > at_s else 0)
             else:
                 at_ms = (now.wall_ms - 1_000 * window_s) // _QUARTER_MS * _QUARTER_MS
-                rates.append(1_000 * _amount(standing.line, self._ledger.since(at_ms, _project(standing))) / (now.wall_ms - at_ms))
+                rates.append(
+                    1_000
+                    * _amount(standing.line, self._ledger.since(at_ms, _project(standing)))
+                    / (now.wall_ms - at_ms)
+                )
         return eta_band_s(standing.bound - standing.used, rates)
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from node.inbox.proposals import Proposal, Proposals
-from node.limits.budgets.acts import BY_RULE
+from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.limits.budgets.act_on_sessions import BY_RULE
 from node.limits.budgets.limit_lines import CLOCK_JUMPED, Standing, Subject
 from node.limits.budgets.meter import Meter
-from node.limits.budgets.pauses import Pauses
+from node.limits.pauses import Pauses
 
 OPEN_MAX = 8
 """Open items; further ones open as these are answered."""
@@ -25,7 +25,7 @@ def described(scope: dict[str, str | None]) -> str:
 class Questions:
     """Keeps one item open for each cause. One that was denied comes back at the next call that it stops."""
 
-    def __init__(self, proposals: Proposals, meter: Meter, pauses: Pauses, changed: Callable[[], None]) -> None:
+    def __init__(self, proposals: NodeQuestions, meter: Meter, pauses: Pauses, changed: Callable[[], None]) -> None:
         self._proposals, self._meter, self._pauses, self._changed = proposals, meter, pauses, changed
         self._open: set[str] = set()
         self._denied: set[str] = set()
@@ -43,28 +43,51 @@ class Questions:
             self._proposals.withdraw(key)
         self._open = set(keys)
         for key in keys:
-            await self._proposals.open(wanted[key])
+            await self._proposals.ask_person(wanted[key])
 
     def _of_limit(self, subject: Subject, standing: Standing) -> Proposal:
         line, whom = standing.line, described(standing.scope)
         if standing.is_reached:
             what = f"{whom} has reached its limit of {line.shown(standing.bound)}"
-            yes = "lifts it until the quota is reset" if line.measure == "quota" else f"allows a further {line.shown(line.amount)}"
+            yes = (
+                "lifts it until the quota is reset"
+                if line.measure == "quota"
+                else f"allows a further {line.shown(line.amount)}"
+            )
         else:
             what = f"a limit of {whom} cannot be checked: {standing.doubt}"
-            yes = "takes the clock for right" if standing.doubt == CLOCK_JUMPED else "lets calls pass in spite of that; what is counted still holds"
+            yes = (
+                "takes the clock for right"
+                if standing.doubt == CLOCK_JUMPED
+                else "lets calls pass in spite of that; what is counted still holds"
+            )
         text = f"{line.text}\nA yes {yes}. To change the line for good: hivemesh rules"
         settle = partial(self._settle, _key(standing), partial(self._meter.go_on, standing))
-        return Proposal(_key(standing), what, text, settle, project=(subject.project or "") if standing.scope.keys() - {"agent"} else "")
+        return Proposal(
+            _key(standing),
+            what,
+            text,
+            settle,
+            project=(subject.project or "") if standing.scope.keys() - {"agent"} else "",
+        )
 
     def _of_pauses(self, listed: Iterable[Subject]) -> Iterable[Proposal]:
         if self._pauses.damaged:
             text = "A yes writes it again without any pause. Until then every tool call asks."
-            yield Proposal("pauses", "the file of paused sessions is damaged", text, partial(self._settle, "pauses", partial(self._resume, "", "", "")))
+            yield Proposal(
+                "pauses",
+                "the file of paused sessions is damaged",
+                text,
+                partial(self._settle, "pauses", partial(self._resume, "", "", "")),
+            )
         for agent, session, project, _ in listed:
             for source, pause in self._pauses.of(agent, session).items():
                 if source.startswith(BY_RULE):
-                    key, what = f"{source} {session}", f"a rule has {'stopped' if pause['stop'] else 'paused'} {described({'agent': agent, 'session': session})}"
+                    key, what = (
+                        f"{source} {session}",
+                        f"a rule has {'stopped' if pause['stop'] else 'paused'} "
+                        f"{described({'agent': agent, 'session': session})}",
+                    )
                     settle = partial(self._settle, key, partial(self._resume, agent, session, source))
                     yield Proposal(key, what, f"{pause['reason']}\nA yes lets it go on.", settle, project=project or "")
 

@@ -1,4 +1,6 @@
-"""Copies pauses and reached limits to the gates of delegated tasks and sandboxed terminals, which see no file of the home."""
+"""Copies pauses and reached limits to the gates of delegated tasks and sandboxed terminals, which see no file of the
+home.
+"""
 
 from __future__ import annotations
 
@@ -6,11 +8,11 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-from node.agents.catalog import GATE
-from node.gate.brakes import EVERY_SESSION, LIMITS, PAUSES
-from node.gate.compiled import read_compiled
+from node.base.agents.catalog import GATE
+from node.hooks.gate.compiled import read_compiled
+from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.limits.budgets.limit_lines import Subject
-from node.limits.budgets.pauses import Pauses, store_brakes
+from node.limits.pauses import Pauses, store_brakes
 from node.sessions.status.summary import SessionState
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
@@ -27,7 +29,9 @@ def subject_of(task: Task) -> Subject:
 class Sandboxes:
     """The gates that are not the home's. Its methods that write raise ``OurFault``."""
 
-    def __init__(self, context: TaskContext, terminals: Terminals, pauses: Pauses, sessions: Callable[[], list[SessionState]]) -> None:
+    def __init__(
+        self, context: TaskContext, terminals: Terminals, pauses: Pauses, sessions: Callable[[], list[SessionState]]
+    ) -> None:
         self._sessions = sessions
         self._context, self._terminals, self._pauses = context, terminals, pauses
         self._limits: dict[str, tuple[list[str], list[str]]] = {}
@@ -35,17 +39,25 @@ class Sandboxes:
 
     def tasks(self) -> list[Task]:
         """List the tasks of agents that run here."""
-        found = [task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None]
+        found = [
+            task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
+        ]
         self._limits = {gate: self._limits[gate] for gate in map(self._gate_of, found) if gate in self._limits}
         return found
 
     def waiting(self) -> list[Task]:
         """List the tasks of agents that wait for their start here."""
-        return [task for task in self._context.store.live(WORKED) if task.state == "accepted" and task.spec.agent is not None]
+        return [
+            task
+            for task in self._context.store.live(WORKED)
+            if task.state == "accepted" and task.spec.agent is not None
+        ]
 
     def is_asking(self, task: Task) -> bool:
         """Return whether a call of a task waits for a person."""
-        return any(state.body.session == task.text_id and state.body.status == "needs_you" for state in self._sessions())
+        return any(
+            state.body.session == task.text_id and state.body.status == "needs_you" for state in self._sessions()
+        )
 
     def _gate_of(self, task: Task) -> str:
         return f"{self._context.folder_of(task.key)}/home/{GATE}/gate"
@@ -77,7 +89,9 @@ class Sandboxes:
         wanted = {self._gate_of(task): self._pauses.of(*subject_of(task)[:2]) for task in self.tasks()}
         for one in self._terminals.local():
             if one.alive and one.sandboxed:
-                wanted[f"{self._terminals.folder(one.id)}/{HOOKS_FOLDER}/gate"] = self._pauses.of(one.agent, one.session)
+                wanted[f"{self._terminals.folder(one.id)}/{HOOKS_FOLDER}/gate"] = self._pauses.of(
+                    one.agent, one.session
+                )
         self._copied = {gate: pauses for gate, pauses in self._copied.items() if gate in wanted}
         for gate, pauses in wanted.items():
             if self._copied.get(gate) != pauses and os.path.isdir(gate):

@@ -1,4 +1,6 @@
-"""Keeps the limits: counts before each call, holds tasks at their start, and keeps the hooks' files, notices and inbox current."""
+"""Keeps the limits: counts before each call, holds tasks at their start, and keeps the hooks' files, notices and inbox
+current.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +14,12 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError
-from node.gate.brakes import LIMITS
-from node.gate.projects.names import names_of
+from node.base.config.project_names import names_of
+from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
+from node.hooks.gate.pauses import LIMITS
 from node.hooks.protocol import CLAUDE, CODEX
-from node.limits.budgets.acts import Acts
+from node.limits.budgets.act_on_sessions import Acts
 from node.limits.budgets.limit_lines import (
     NEAR_PCT,
     NO_COUNT,
@@ -28,11 +31,11 @@ from node.limits.budgets.limit_lines import (
     limit_line,
     named_lines_untrusted,
 )
-from node.limits.budgets.memory import Memory
 from node.limits.budgets.meter import Meter
-from node.limits.budgets.pauses import store_brakes
 from node.limits.budgets.questions import Questions, described
 from node.limits.budgets.sandboxes import Sandboxes, subject_of
+from node.limits.budgets.stored_state import Memory
+from node.limits.pauses import store_brakes
 from node.limits.spend.use import Ledger
 from node.sessions.watcher import Watcher
 from node.tasks.state.task import Task
@@ -64,7 +67,7 @@ class Budgets:
     """The limits of this machine.
 
     Attributes:
-        look_at_door: Has the waiting tasks judged again.
+        look_at_queue: Has the waiting tasks judged again.
         trouble: Reason why a hook's file is not current, or empty.
     """
 
@@ -77,14 +80,14 @@ class Budgets:
     acts: Acts
     questions: Questions
     clock: Callable[[], Now]
-    look_at_door: Callable[[], None]
+    look_at_queue: Callable[[], None]
     trouble: str = ""
     _own: list[Line] = field(default_factory=list)
     _compiled: list[dict[str, Any]] = field(default_factory=list)
     _callers: dict[tuple[str, str], _Caller] = field(default_factory=dict)
     _stored: dict[str, Any] | None = None
     _held: dict[str, Standing] = field(default_factory=dict)
-    _changed: trio.Event = field(default_factory=trio.Event)
+    _changed: Wakeup = field(default_factory=Wakeup)
 
     @property
     def is_used(self) -> bool:
@@ -96,8 +99,12 @@ class Budgets:
         found = [(number, line) for number, text in enumerate(rules, 1) if (line := limit_line(text))]
         gone = {line.text for line in self._own} - {line.text for _, line in found}
         self._own = [line for _, line in found]
-        self._compiled = [{"id": f"rule {number}", "action": "limit", "text": line.text, **line.pairs} for number, line in found]
-        kept = ((key, one, tuple(line for line in one.lines if line.text not in gone)) for key, one in self._callers.items())
+        self._compiled = [
+            {"id": f"rule {number}", "action": "limit", "text": line.text, **line.pairs} for number, line in found
+        ]
+        kept = (
+            (key, one, tuple(line for line in one.lines if line.text not in gone)) for key, one in self._callers.items()
+        )
         self._callers = {key: _Caller(one.subject, lines, one.size, one.doubt) for key, one, lines in kept if lines}
         self.wake()
 
@@ -114,7 +121,11 @@ class Budgets:
     async def count(self, event: HookEvent) -> HookReply:
         """Count what the transcripts have now, and answer the hook with its session's reached limits."""
         given, key = event.tool_input, (event.agent, event.session)
-        lines, project, size = named_lines_untrusted(given.get("lines"), self._own), given.get("project"), given.get("size")
+        lines, project, size = (
+            named_lines_untrusted(given.get("lines"), self._own),
+            given.get("project"),
+            given.get("size"),
+        )
         subject = Subject(*key, project[:66] if isinstance(project, str) else None)
         doubt = await self._catch_up_with(event)
         self._callers.pop(key, None)
@@ -125,10 +136,15 @@ class Budgets:
         held = _holding(self.meter.standings(caller.lines, subject, doubt=doubt))
         self.questions.ask_again(held)
         self.wake()
-        return HookReply("deny" if held else "allow", tool_input={"reached": [one.for_hook() for one in held], "lines": [line.text for line in lines]})
+        return HookReply(
+            "deny" if held else "allow",
+            tool_input={"reached": [one.for_hook() for one in held], "lines": [line.text for line in lines]},
+        )
 
     async def _catch_up_with(self, event: HookEvent) -> str:
-        """Bring the ledger up to a session's transcript; returns the reason why the session is not counted, or an empty text."""
+        """Bring the ledger up to a session's transcript; returns the reason why the session is not counted, or an empty
+        text.
+        """
         known, until_s = self._callers.get((event.agent, event.session)), trio.current_time() + FIRST_COUNT_S
         while True:
             await self.ledger.catch_up()
@@ -148,56 +164,105 @@ class Budgets:
         held = _holding(self.meter.standings(self._own, subject_of(task)))
         if held and held[0].key not in self._held:
             self.wake()
-        return next((("a limit is reached" if one.is_reached else "a limit cannot be checked", one.line.text) for one in held), ("", ""))
+        return next(
+            (("a limit is reached" if one.is_reached else "a limit cannot be checked", one.line.text) for one in held),
+            ("", ""),
+        )
 
     def left_usd(self, project: str) -> float | None:
-        """Return the money that the limits of the day, the week and a project leave to all its agents; None without such a line."""
+        """Return the money that the limits of the day, the week and a project leave to all its agents; None without
+        such a line.
+        """
         lines = [line for line in self._own if line.measure == "usd" and line.per in ("day", "week", "project")]
         if lines:
             self.meter.begin()
-        return min((max(0, one.bound - (one.used or 0)) / 1e6 for one in self.meter.standings(lines, Subject("", "", project, True))), default=None)
+        return min(
+            (
+                max(0, one.bound - (one.used or 0)) / 1e6
+                for one in self.meter.standings(lines, Subject("", "", project, True))
+            ),
+            default=None,
+        )
 
     def session_left_usd(self, agent: str, session: str) -> float | None:
         """Return the money that a session's own limits leave to it; None without such a line."""
-        subject, lines, _ = next((one for one in self._subjects() if one[0][:2] == (agent, session)), (Subject(agent, session, None), self._own, None))
+        subject, lines, _ = next(
+            (one for one in self._subjects() if one[0][:2] == (agent, session)),
+            (Subject(agent, session, None), self._own, None),
+        )
         if lines := [line for line in lines if line.measure == "usd" and line.per == "session"]:
             self.meter.begin()
-        return min((max(0, one.bound - (one.used or 0)) / 1e6 for one in self.meter.standings(lines, subject)), default=None)
+        return min(
+            (max(0, one.bound - (one.used or 0)) / 1e6 for one in self.meter.standings(lines, subject)), default=None
+        )
 
     def veto(self, agent: str, session: str) -> str:
         """Return the reason why a session must not be replaced by a new one, which would have a new count."""
         if self.acts.pauses.of(agent, session):
             return "it is paused"
         self.meter.begin()
-        subject, lines, doubt = next((one for one in self._subjects() if one[0][:2] == (agent, session)), (Subject(agent, session, None), self._own, None))
+        subject, lines, doubt = next(
+            (one for one in self._subjects() if one[0][:2] == (agent, session)),
+            (Subject(agent, session, None), self._own, None),
+        )
         return next((f"its limit {one.why}" for one in _holding(self.meter.standings(lines, subject, doubt=doubt))), "")
 
     def _subjects(self) -> list[tuple[Subject, Sequence[Line], str | None]]:
-        """List the sessions that made a call, the latest first, and those that run, each with its lines and its doubt."""
+        """List the sessions that made a call, the latest first, and those that run, each with its lines and
+        its doubt.
+        """
         listed = {(state.body.agent, state.body.session): state for state in self.watcher.listed()}
         callers = [one for key, one in reversed(self._callers.items()) if key in listed or one.doubt]
         found: list[tuple[Subject, Sequence[Line], str | None]]
-        found = [(one.subject, list({line.text: line for line in (*self._own, *one.lines)}.values()), one.doubt) for one in callers]
-        running = (state for key, state in listed.items() if state.alive and key not in self._callers and key[0] in (CLAUDE, CODEX))
-        return found + [(Subject(state.body.agent, state.body.session, state.body.project), self._own, None) for state in running]
+        found = [
+            (one.subject, list({line.text: line for line in (*self._own, *one.lines)}.values()), one.doubt)
+            for one in callers
+        ]
+        running = (
+            state
+            for key, state in listed.items()
+            if state.alive and key not in self._callers and key[0] in (CLAUDE, CODEX)
+        )
+        return found + [
+            (Subject(state.body.agent, state.body.session, state.body.project), self._own, None) for state in running
+        ]
 
     def _general(self) -> list[Standing]:
         """Measure the own lines that have a count without any session."""
         found = []
         for line in self._own:
             if line.measure == "quota":
-                found += [self.meter.standing(line, Subject(agent, "", None)) for agent in (CLAUDE, CODEX) if line.pairs.get("agent", agent) == agent]
+                found += [
+                    self.meter.standing(line, Subject(agent, "", None))
+                    for agent in (CLAUDE, CODEX)
+                    if line.pairs.get("agent", agent) == agent
+                ]
             elif line.per in ("day", "week") or (line.per == "project" and "project" in line.pairs):
                 found.append(self.meter.standing(line, Subject("", "", None)))
         return [one for one in found if one.used is not None]
 
     def listed(self, project: str | None) -> list[dict[str, object]]:
-        """Return the ``limits`` of ``spend``: each line with its fullest count; for an agent only those of its project."""
+        """Return the ``limits`` of ``spend``: each line with its fullest count; for an agent only those of
+        its project.
+        """
         self.meter.begin()
-        subjects = [*self._subjects(), *((subject_of(task), self._task_lines(task), None) for task in self.sandboxes.tasks())]
-        found = [one for subject, lines, _ in subjects if project in (None, subject.project) for one in self.meter.standings(lines, subject)]
-        fullest = {line.text: Standing(line, {}, "", None if line.measure == "quota" else 0, line.amount) for line in self._own}
-        fullest |= {one.line.text: one for one in sorted([*self._general(), *found], key=lambda one: (one.used or 0) / one.bound)}
+        subjects = [
+            *self._subjects(),
+            *((subject_of(task), self._task_lines(task), None) for task in self.sandboxes.tasks()),
+        ]
+        found = [
+            one
+            for subject, lines, _ in subjects
+            if project in (None, subject.project)
+            for one in self.meter.standings(lines, subject)
+        ]
+        fullest = {
+            line.text: Standing(line, {}, "", None if line.measure == "quota" else 0, line.amount) for line in self._own
+        }
+        fullest |= {
+            one.line.text: one
+            for one in sorted([*self._general(), *found], key=lambda one: (one.used or 0) / one.bound)
+        }
         return [self._json(one) for one in fullest.values() if project is None or _is_of_project(one.line, project)]
 
     def _json(self, one: Standing) -> dict[str, object]:
@@ -215,13 +280,16 @@ class Budgets:
 
     def warnings(self) -> tuple[str, ...]:
         """Name a file that is not current, and the first limits that hold anything back."""
-        held = [f"the limit `{one.line.text}` of {described(one.scope)} {one.why}" for one in list(self._held.values())[:3]]
+        held = [
+            f"the limit `{one.line.text}` of {described(one.scope)} {one.why}" for one in list(self._held.values())[:3]
+        ]
         return (*filter(None, [self.trouble]), *held)
 
     async def run(self) -> None:
         """Look at the limits whenever something has changed, until cancelled; without any limit it only waits."""
         while True:
-            self._changed, counted, wait_s = trio.Event(), self.ledger.changed(), PERIOD_S
+            self._changed.clear()
+            counted, wait_s = self.ledger.changed(), PERIOD_S
             try:
                 wait_s = await self._look()
                 self.trouble = ""
@@ -243,22 +311,41 @@ class Budgets:
     async def _look(self) -> float:
         """Bring everything up to date; returns the seconds until the next look."""
         at_ms, running = self.clock().wall_ms, self.sandboxes.tasks()
-        tasks = [task for task in running if self._own or any(self.sandboxes.first_limits(task)) or self.sandboxes.has_count(task)]
+        tasks = [
+            task
+            for task in running
+            if self._own or any(self.sandboxes.first_limits(task)) or self.sandboxes.has_count(task)
+        ]
         if is_polled := any(map(self._task_lines, tasks)):
             await self.ledger.catch_up()
         self.meter.begin()
-        found = [(subject, one) for subject, lines, doubt in self._subjects() for one in self.meter.standings(lines, subject, doubt=doubt)]
-        found = [(subject, one) for subject, one in found if not one.doubt or one.is_reached or subject[:2] in self._callers]
+        found = [
+            (subject, one)
+            for subject, lines, doubt in self._subjects()
+            for one in self.meter.standings(lines, subject, doubt=doubt)
+        ]
+        found = [
+            (subject, one) for subject, one in found if not one.doubt or one.is_reached or subject[:2] in self._callers
+        ]
         general = self._general()
         of_sessions = [*general, *(one for _, one in found)]
         of_tasks = {task.text_id: self._of_task(task) for task in tasks}
-        found += [(subject_of(task), one) for task in tasks for one in of_tasks[task.text_id] if one.doubt != NO_COUNT or self.sandboxes.is_asking(task)]
-        found += [(subject_of(task), one) for task in (self.sandboxes.waiting() if self._own else ()) for one in self.meter.standings(self._own, subject_of(task))]
+        found += [
+            (subject_of(task), one)
+            for task in tasks
+            for one in of_tasks[task.text_id]
+            if one.doubt != NO_COUNT or self.sandboxes.is_asking(task)
+        ]
+        found += [
+            (subject_of(task), one)
+            for task in (self.sandboxes.waiting() if self._own else ())
+            for one in self.meter.standings(self._own, subject_of(task))
+        ]
         found += [(Subject("", "", None), one) for one in general if one.is_near]
         held = [(subject, one) for subject, one in found if one.is_reached or one.doubt]
         before, self._held = self._held, {one.key: one for _, one in held}
         if before.keys() != self._held.keys():
-            self.look_at_door()
+            self.look_at_queue()
         for subject, one in found:
             self._react(subject, one, running)
         listed = [Subject(state.body.agent, state.body.session, state.body.project) for state in self.watcher.listed()]
@@ -271,17 +358,33 @@ class Budgets:
 
     def _of_task(self, task: Task) -> list[Standing]:
         subject = subject_of(task)
-        return self.meter.standings(self._task_lines(task), subject, doubt="" if self.meter.own_use(subject).tokens else NO_COUNT)
+        return self.meter.standings(
+            self._task_lines(task), subject, doubt="" if self.meter.own_use(subject).tokens else NO_COUNT
+        )
 
     def _write_task(self, task: Task, standings: list[Standing], at_ms: int) -> None:
         held = _holding(standings)
-        fields = {"lines": self._compiled, "counted": [line.text for line in self._task_lines(task)], "reached": [one.for_hook() for one in held]}
-        self.sandboxes.write_count(task, {**fields, "at_ms": at_ms, "awaits_count": any(one.doubt == NO_COUNT for one in held)})
+        fields = {
+            "lines": self._compiled,
+            "counted": [line.text for line in self._task_lines(task)],
+            "reached": [one.for_hook() for one in held],
+        }
+        self.sandboxes.write_count(
+            task, {**fields, "at_ms": at_ms, "awaits_count": any(one.doubt == NO_COUNT for one in held)}
+        )
 
     def _write(self, standings: list[Standing]) -> None:
         reached = list({(one.key, one.line.text): one.for_hook() for one in _holding(standings)}.values())
-        counted = {" ".join(key): {"size": one.size, "lines": [line.text for line in one.lines]} for key, one in self._callers.items() if not one.doubt}
-        fields = {"reached": reached, "counted": counted, "until_ms": self.ledger.bounds_ms("day")[1]} if self.is_used else {}
+        counted = {
+            " ".join(key): {"size": one.size, "lines": [line.text for line in one.lines]}
+            for key, one in self._callers.items()
+            if not one.doubt
+        }
+        fields = (
+            {"reached": reached, "counted": counted, "until_ms": self.ledger.bounds_ms("day")[1]}
+            if self.is_used
+            else {}
+        )
         if fields != self._stored:
             store_brakes(self.gate_dir, LIMITS, fields, durable=False)
             self._stored = fields
@@ -290,14 +393,22 @@ class Budgets:
         """Send the notice of a limit once for each bound, and end what it ends."""
         event = "limit.reached" if one.is_reached else "limit.near"
         if one.is_near and self.memory.is_news(f"{one.key}{one.bound} {event}"):
-            reason = f"The limit of {described(one.scope)} is {'reached' if one.is_reached else f'over {NEAR_PCT} %'}: {one.amounts}"
-            about = {"project": subject.project if "session" in one.scope else one.line.pairs.get("project"), **one.scope}
+            reason = (
+                f"The limit of {described(one.scope)} is {'reached' if one.is_reached else f'over {NEAR_PCT} %'}: "
+                f"{one.amounts}"
+            )
+            about = {
+                "project": subject.project if "session" in one.scope else one.line.pairs.get("project"),
+                **one.scope,
+            }
             self.acts.journal.record(event, rule=one.line.text, reason=reason, then=one.line.then, **about)
             self.acts.announce(event, reason)
         if subject.task:
             ends = one.line.then in ("stop", "end") and any(task.text_id == subject.session for task in running)
         else:
-            ends = one.line.then == "end" and any(state.alive and state.body.session == subject.session for state in self.watcher.listed())
+            ends = one.line.then == "end" and any(
+                state.alive and state.body.session == subject.session for state in self.watcher.listed()
+            )
         if ends and one.is_reached and self.memory.is_news(f"{one.key}{one.bound} end {subject.session}"):
             self.acts.nursery.start_soon(self._end, subject, one.line)
 
@@ -315,6 +426,6 @@ def _holding(standings: Sequence[Standing]) -> list[Standing]:
     return [one for one in standings if one.is_reached or one.doubt]
 
 
-async def _relay(source: trio.Event, target: trio.Event) -> None:
+async def _relay(source: trio.Event, target: Wakeup) -> None:
     await source.wait()
     target.set()

@@ -1,7 +1,8 @@
 """Agreement on holds between the machines of one owner, as an observed-remove set; no I/O.
 
-Every machine publishes all holds that it has stored, whoever set them, so a hold outlives its author and its first record, and a
-machine's record is its confirmation. An end names a hold and its round, so it ends nothing that its machine has not seen.
+Every machine publishes all holds that it has stored, whoever set them, so a hold outlives its author and its first
+record, and a machine's record is its confirmation. An end names a hold and its round, so it ends nothing that its
+machine has not seen.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.codec import encode
-from node.gate.projects.names import names_of
-from node.messages.hold import ENDS_MAX, FLEET, MACHINE, PROJECT, SESSION, Hold, HoldBody, HoldEnd
+from node.base.config.project_names import names_of
+from node.base.messages.hold import ENDS_MAX, FLEET, MACHINE, PROJECT, SESSION, Hold, HoldBody, HoldEnd
 from node.tasks.state.holds import StoredHolds
 
 PAGES_MAX = 7
@@ -20,7 +21,9 @@ ENDS_KEY = bytes([PAGES_MAX])
 BODY_BYTES_MAX = 448
 """Bytes of a record before it is sealed; released versions pass on 512."""
 IN_FORCE_MAX = 64
-"""Holds in force from which on a machine takes only those of the whole fleet, and twice as many from which on it takes none."""
+"""Holds in force from which on a machine takes only those of the whole fleet, and twice as many from which on it takes
+none.
+"""
 ENDS_TOLD_MS = 7 * 86_400_000
 """Time for which an end is published; after it, only while some machine still publishes the hold."""
 
@@ -65,7 +68,8 @@ def ended_round(stored: StoredHolds, id_: bytes) -> int:
 def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "") -> tuple[list[Hold], list[HoldEnd]]:
     """Return the holds and ends that are published and not stored yet.
 
-    A session's hold that another machine publishes in this one's name loses its reason, so that this one never vouches for it.
+    A session's hold that another machine publishes in this one's name loses its reason, so that this one never vouches
+    for it.
     """
     known = {one.id: one for one in stored.in_force}
     holds: dict[bytes, Hold] = {}
@@ -75,7 +79,11 @@ def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "")
             before = holds.get(hold.id) or known.get(hold.id)
             has_room = before or len(known) + len(holds) < IN_FORCE_MAX * (1 + is_wide(hold))
             if has_room and hold.round > (before.round if before else ended_round(stored, hold.id)):
-                holds[hold.id] = replace(hold, reason="") if (hold.scope, hold.by, theirs.is_me) == (SESSION, my_name, False) else hold
+                holds[hold.id] = (
+                    replace(hold, reason="")
+                    if (hold.scope, hold.by, theirs.is_me) == (SESSION, my_name, False)
+                    else hold
+                )
         for end in theirs.ends:
             is_ours = end.id in known and known[end.id].scope == MACHINE
             allowed = theirs.is_me or (theirs.may_end and not is_ours)
@@ -93,7 +101,11 @@ def pages(holds: Sequence[Hold]) -> list[HoldBody]:
 def _pages(holds: Sequence[Hold]) -> list[HoldBody]:
     found: list[HoldBody] = []
     for hold in holds:
-        if found and len(found[-1].holds) < 16 and len(encode(longer := HoldBody((*found[-1].holds, hold)))) <= BODY_BYTES_MAX:
+        if (
+            found
+            and len(found[-1].holds) < 16
+            and len(encode(longer := HoldBody((*found[-1].holds, hold)))) <= BODY_BYTES_MAX
+        ):
             found[-1] = longer
         else:
             found.append(HoldBody((hold,)))
@@ -104,7 +116,11 @@ def bodies(stored: StoredHolds, others: Iterable[Published], now_ms: int) -> dic
     """Return this machine's records by key, the ends last; none if it has nothing to tell."""
     found = {bytes([number]): page for number, page in enumerate(pages(stored.in_force)[:PAGES_MAX])}
     needed = {one.id for theirs in others for one in theirs.holds if one.round <= ended_round(stored, one.id)}
-    ends = [HoldEnd(id_, last) for id_, (last, at_ms) in stored.ended.items() if id_ in needed or now_ms - at_ms < ENDS_TOLD_MS]
+    ends = [
+        HoldEnd(id_, last)
+        for id_, (last, at_ms) in stored.ended.items()
+        if id_ in needed or now_ms - at_ms < ENDS_TOLD_MS
+    ]
     if len(ends) > ENDS_MAX:
         ends = sorted(ends, key=lambda one: one.id not in needed)[:ENDS_MAX]
     return found | ({ENDS_KEY: HoldBody(ends=tuple(ends))} if ends else {})

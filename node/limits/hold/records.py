@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory, Entry, Records
+from mesh.base.printable import truncate
 from mesh.records.kinds import HOLD
 from mesh.records.schemas import SealedBody
 from mesh.records.sealing import FleetSealer
-from node.agents.transcript import one_line
+from node.base.agents.transcript import one_line
+from node.base.messages.hold import REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldBody
+from node.base.peers.rights import BRAKE, roles_for
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_KEY, Published
-from node.messages.hold import REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldBody
-from node.peers.rights import BRAKE, roles_for
-from node.tasks.state.task import truncate
 
 REFRESH_MS = 86_400_000
 """Age at which an unchanged record is published again; it would expire after a week."""
@@ -40,7 +40,12 @@ def read_body_untrusted(data: bytes) -> HoldBody:
 
 
 def _cleaned(hold: Hold) -> Hold:
-    return replace(hold, target=plain(hold.target, TARGET_BYTES_MAX), reason=plain(hold.reason, REASON_BYTES_MAX), by=plain(hold.by, 64))
+    return replace(
+        hold,
+        target=plain(hold.target, TARGET_BYTES_MAX),
+        reason=plain(hold.reason, REASON_BYTES_MAX),
+        by=plain(hold.by, 64),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,13 +60,27 @@ class HoldRecords:
         """Return what each machine of this owner has published, this one included."""
         found: dict[NodeId, Published] = {}
         entries = self.records.entries(HOLD)
-        copying = set() if self.directory.me.is_reader else {entry.author for entry in entries if entry.key.startswith(FOR_WORKERS)}
+        copying = (
+            set()
+            if self.directory.me.is_reader
+            else {entry.author for entry in entries if entry.key.startswith(FOR_WORKERS)}
+        )
         for entry in entries:
             is_me = entry.author == self.directory.me.node
             author = self.directory.me if is_me else self.directory.member(entry.author)
-            if author is not None and entry.key.startswith(FOR_WORKERS) == (entry.author in copying) and (body := self._body(entry)) is not None:
-                before = found.get(entry.author) or Published(may_end="member" in author.roles, is_me=is_me, may_set=not author.roles.isdisjoint(roles_for(BRAKE)))
-                found[entry.author] = replace(before, holds=before.holds + body.holds, ends=body.ends if entry.key[-1:] == ENDS_KEY else before.ends)
+            if (
+                author is not None
+                and entry.key.startswith(FOR_WORKERS) == (entry.author in copying)
+                and (body := self._body(entry)) is not None
+            ):
+                before = found.get(entry.author) or Published(
+                    may_end="member" in author.roles, is_me=is_me, may_set=not author.roles.isdisjoint(roles_for(BRAKE))
+                )
+                found[entry.author] = replace(
+                    before,
+                    holds=before.holds + body.holds,
+                    ends=body.ends if entry.key[-1:] == ENDS_KEY else before.ends,
+                )
         return found
 
     def _body(self, entry: Entry) -> HoldBody | None:
@@ -72,9 +91,15 @@ class HoldRecords:
         return None
 
     async def publish(self, wanted: Mapping[bytes, HoldBody], now_ms: int) -> None:
-        """Replace this machine's records where they differ, are a day old, or are sealed with a key that newer machines lack."""
+        """Replace this machine's records where they differ, are a day old, or are sealed with a key that newer machines
+        lack.
+        """
         own = {entry.key: entry for entry in self.records.entries(HOLD, self.directory.me.node)}
-        if wanted and self.directory.me.is_reader and any(one.is_mere_worker and one.is_in for one in self.directory.members()):
+        if (
+            wanted
+            and self.directory.me.is_reader
+            and any(one.is_mere_worker and one.is_in for one in self.directory.members())
+        ):
             wanted = {**wanted, **{FOR_WORKERS + key: _for_workers(body) for key, body in wanted.items()}}
         for key, body in wanted.items():
             seal = self.sealer.seal_for_workers if key.startswith(FOR_WORKERS) else self.sealer.seal

@@ -1,4 +1,6 @@
-"""The holds of this machine: sets and ends them, takes over those of the owner's other machines, and pauses held sessions."""
+"""The holds of this machine: sets and ends them, takes over those of the owner's other machines, and pauses held
+sessions.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +18,10 @@ from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.records.kinds import ACCEPTANCE, HOLD
-from node.journal.journal import Journal
-from node.limits.budgets.pauses import BY_MAIL, Pauses
+from node.base.journal.journal import Journal
+from node.base.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
+from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.base.wakeup import Wakeup
 from node.limits.hold.merge import (
     PAGES_MAX,
     Published,
@@ -31,10 +35,9 @@ from node.limits.hold.merge import (
     without,
 )
 from node.limits.hold.records import HoldRecords, plain
-from node.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
-from node.peers.rights import SPEAK, RightSettings, may, naming_command
-from node.tasks.state.brakes import Wait, is_braked, passes_hold, wait_for_hold
+from node.limits.pauses import BY_MAIL, Pauses
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
+from node.tasks.state.start_conditions import Wait, is_braked, passes_hold, wait_for_hold
 from node.tasks.state.task import REQUESTED, WORKED, Task
 
 SOURCE = "hold"
@@ -72,8 +75,8 @@ class Holds:
     trouble: str = ""
     _unstored: Sequence[Hold] = ()
     _lock: trio.Lock = field(default_factory=trio.Lock)
-    _failed: trio.Event = field(default_factory=trio.Event)
-    _synced: trio.Event = field(default_factory=trio.Event)
+    _failed: Wakeup = field(default_factory=Wakeup)
+    _synced: Wakeup = field(default_factory=Wakeup)
 
     async def run(self) -> None:
         """Let tasks start once the records are read, then follow the records until cancelled."""
@@ -91,19 +94,21 @@ class Holds:
         while True:
             await self._failed.wait()
             await trio.sleep(RETRY_S)
-            self._failed = trio.Event()
+            self._failed.clear()
             await self._sync()
 
     def synced(self) -> trio.Event:
         """Return the event that is set when the records were read the next time."""
-        return self._synced
+        return self._synced.next()
 
     async def _sync(self) -> None:
         async with self._lock:
             before = self.published, self._unstored
             try:
                 self.published = self.records.read()
-                self._unstored, ends = news(self.context.store.holds(), self.published.values(), plain(self.context.directory.me.name, 64))
+                self._unstored, ends = news(
+                    self.context.store.holds(), self.published.values(), plain(self.context.directory.me.name, 64)
+                )
                 if self._unstored or ends:
                     await self._store(self._unstored, ends)
                 self._unstored = ()
@@ -117,7 +122,6 @@ class Holds:
             if before != (self.published, self._unstored):
                 self.context.brakes.look_again()
             self._synced.set()
-            self._synced = trio.Event()
 
     async def _store(self, holds: Sequence[Hold], ends: Sequence[HoldEnd], *, own: bool = False) -> None:
         store = self.context.store
@@ -140,9 +144,14 @@ class Holds:
         try:
             self._pause(stored.in_force)
         except MeshError as fault:
-            unpaused, stored = fault, replace(stored, in_force=tuple(one for one in stored.in_force if one.scope != SESSION))
+            unpaused, stored = (
+                fault,
+                replace(stored, in_force=tuple(one for one in stored.in_force if one.scope != SESSION)),
+            )
         if self.context.directory.me.is_in:
-            await self.records.publish(bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms)
+            await self.records.publish(
+                bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms
+            )
         if unpaused is not None:
             raise unpaused
 
@@ -155,12 +164,16 @@ class Holds:
             self.pauses.pause(agent, session, SOURCE, hold.reason if self._is_spoken(hold) else "")
 
     def _is_spoken(self, hold: Hold) -> bool:
-        """Tell whether a hold was set here or by a machine that may speak here, because a model reads its reason as HiveMesh's words."""
+        """Tell whether a hold was set here or by a machine that may speak here, because a model reads its reason as
+        HiveMesh's words.
+        """
         directory = self.context.directory
         if hold.by == plain(directory.me.name, 64):
             return True
         setters = (directory.member(node) for node, theirs in self.published.items() if hold in theirs.holds)
-        return any(one and hold.by == plain(one.name, 64) and may(SPEAK, directory.me, one, self.rights()) for one in setters)
+        return any(
+            one and hold.by == plain(one.name, 64) and may(SPEAK, directory.me, one, self.rights()) for one in setters
+        )
 
     async def add(self, scope: int, target: str, reason: str, *, by_agent: bool) -> None:
         """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
@@ -173,8 +186,21 @@ class Holds:
         with trio.CancelScope(shield=True):
             async with self._lock:
                 stored = context.store.holds()
-                hold = Hold(context.entropy(8), 1, scope, target, reason, plain(context.directory.me.name, 64), context.now_ms(), by_agent)
-                same = (one for one in stored.in_force if one.id in stored.own and (one.scope, one.target, one.by_agent) == (scope, target, by_agent))
+                hold = Hold(
+                    context.entropy(8),
+                    1,
+                    scope,
+                    target,
+                    reason,
+                    plain(context.directory.me.name, 64),
+                    context.now_ms(),
+                    by_agent,
+                )
+                same = (
+                    one
+                    for one in stored.in_force
+                    if one.id in stored.own and (one.scope, one.target, one.by_agent) == (scope, target, by_agent)
+                )
                 if (before := next(same, None)) is not None and before.round < ROUND_MAX:
                     hold = replace(before, round=before.round + 1, reason=reason or before.reason)
                 elif not is_wide(hold):
@@ -198,12 +224,19 @@ class Holds:
         """Refuse a task store that was made read-only, although the node's open file would still take the write."""
         for path in (self.store_path.parent, self.store_path):
             if not os.access(path, os.W_OK) or not path.stat().st_mode & 0o200:
-                raise OurFault(f"{path} is missing or read-only, so the hold stays", hint="make it writable, then repeat the command")
+                raise OurFault(
+                    f"{path} is missing or read-only, so the hold stays",
+                    hint="make it writable, then repeat the command",
+                )
 
     def wait_for_unstored(self, task: Task) -> Wait | None:
         """Keep a task from starting under a hold that has arrived and is not in the store, as on a full disk."""
         holds = covering(self._unstored, task.spec.project)
-        return wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester)) if holds and not passes_hold(task) else None
+        return (
+            wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester))
+            if holds and not passes_hold(task)
+            else None
+        )
 
     def wait_for_worker(self, task: Task) -> Wait | None:
         """Keep a held task here unless its worker has confirmed the hold, because it would start there."""
@@ -215,10 +248,16 @@ class Holds:
         if not holds or any(has_taken(self.published.get(task.worker, Published()), one) for one in holds):
             return None
         wait = wait_for_hold(holds[0], mine=True)
-        return replace(wait, detail=f"it is too old for holds, and gets nothing while {wait.detail}") if self.is_too_old(task.worker) else wait
+        return (
+            replace(wait, detail=f"it is too old for holds, and gets nothing while {wait.detail}")
+            if self.is_too_old(task.worker)
+            else wait
+        )
 
     def waiting(self, ends: Sequence[HoldEnd] = ()) -> Waiting:
-        """Count the tasks that wait on this machine because of a hold, and those of them that some ends would let go."""
+        """Count the tasks that wait on this machine because of a hold, and those of them that some ends
+        would let go.
+        """
         store = self.context.store
         if not (holds := store.holds().in_force):
             return Waiting(0, 0)
@@ -231,7 +270,11 @@ class Holds:
 
     def others(self) -> list[Member]:
         """List the owner's other machines that obey holds; a mere relay starts nothing, and cannot read them."""
-        return [one for one in self.context.directory.members() if one.mine and one.is_in and (one.is_reader or one.is_mere_worker)]
+        return [
+            one
+            for one in self.context.directory.members()
+            if one.mine and one.is_in and (one.is_reader or one.is_mere_worker)
+        ]
 
     def resume(self, target: str, asker: Member | None) -> tuple[bool, str]:
         """End the pauses that rules and mail have put on a session here, as far as a machine may.
@@ -244,18 +287,32 @@ class Holds:
         speaks = may(SPEAK, me, asker, self.rights())
         if asker is None or speaks.reason == "role":
             return False, speaks.message if sources else ""
-        ended = [self.pauses.resume(agent, session, source) for source in sources if speaks or source.startswith(BY_MAIL)]
+        ended = [
+            self.pauses.resume(agent, session, source) for source in sources if speaks or source.startswith(BY_MAIL)
+        ]
         if len(ended) < len(sources):
-            return False, f"a rule of {me.name} has paused this session, and {asker.name} may not lift that; to let it, type there: {naming_command(asker)}"
+            return (
+                False,
+                f"a rule of {me.name} has paused this session, and {asker.name} may not lift that; "
+                f"to let it, type there: {naming_command(asker)}",
+            )
         return any(ended), ""
 
 
 def _check_room(in_force: Sequence[Hold], hold: Hold) -> None:
     """Refuse a narrow hold that would not leave one record for the wide ones."""
     if hold.by_agent and sum(one.by_agent and not is_wide(one) for one in in_force) >= OF_AGENTS_MAX:
-        raise Refused(f"agents have set {OF_AGENTS_MAX} holds of projects and sessions, which is the limit", reason="limit", hint="ask your user")
+        raise Refused(
+            f"agents have set {OF_AGENTS_MAX} holds of projects and sessions, which is the limit",
+            reason="limit",
+            hint="ask your user",
+        )
     if len(pages([*in_force, hold])) >= PAGES_MAX:
-        raise Refused(f"there is no room for more than these {len(in_force)} holds", reason="limit", hint="end one, or hold everything: hivemesh hold status")
+        raise Refused(
+            f"there is no room for more than these {len(in_force)} holds",
+            reason="limit",
+            hint="end one, or hold everything: hivemesh hold status",
+        )
 
 
 def _fields(hold: Hold) -> dict[str, object]:

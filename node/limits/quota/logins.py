@@ -1,4 +1,6 @@
-"""Names of the agents' logins on this machine: a keyed hash of the account, which is the same on all machines of one owner."""
+"""Names of the agents' logins on this machine: a keyed hash of the account, which is the same on all machines of one
+owner.
+"""
 
 from __future__ import annotations
 
@@ -9,16 +11,18 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from mesh.base.crypto import digest
-from node.agents.catalog import CLAUDE, KNOWN
-from node.agents.credentials import LOGIN_BYTES_MAX
-from node.agents.transcript import mapping, word
+from node.base.agents.catalog import CLAUDE, KNOWN
+from node.base.agents.credentials import LOGIN_BYTES_MAX
+from node.base.agents.transcript import mapping, word
+from node.base.system.files import read_plain
 from node.limits.quota.readings import LOGIN_BYTES
-from node.system.files import read_plain
 from node.tasks.agent.setup import login_of
 
 
 def account_untrusted(agent: str, data: bytes) -> str | None:
-    """Return the account in Claude Code's ``.claude.json`` or Codex's ``auth.json``; empty if it names none, None if it is not JSON."""
+    """Return the account in Claude Code's ``.claude.json`` or Codex's ``auth.json``; empty if it names none, None if it
+    is not JSON.
+    """
     try:
         found = mapping(json.loads(data))
     except (ValueError, RecursionError):
@@ -50,7 +54,9 @@ class Logins:
         folders: Returns the folders of an agent's sessions.
     """
 
-    def __init__(self, key: bytes, me: bytes, environment: Mapping[str, str], folders: Callable[[str], Sequence[Path]]) -> None:
+    def __init__(
+        self, key: bytes, me: bytes, environment: Mapping[str, str], folders: Callable[[str], Sequence[Path]]
+    ) -> None:
         self._key = key
         self._me = me
         self._environment = environment
@@ -63,7 +69,12 @@ class Logins:
 
     def of_session(self, agent: str, transcript: str) -> bytes:
         """Return the login of the folder that holds a transcript."""
-        folders = (folder for folder in self._folders(agent) for path in (folder, os.path.realpath(folder)) if Path(transcript).is_relative_to(path))
+        folders = (
+            folder
+            for folder in self._folders(agent)
+            for path in (folder, os.path.realpath(folder))
+            if Path(transcript).is_relative_to(path)
+        )
         return self._login(agent, next(folders, self._own_folder(agent)), task=False)
 
     def here(self, agent: str) -> set[bytes]:
@@ -72,7 +83,10 @@ class Logins:
 
     def _own_folder(self, agent: str) -> Path:
         known = KNOWN[agent]
-        return Path(self._environment.get(known.folder_variable) or os.path.join(self._environment.get("HOME", "/"), known.folder))
+        return Path(
+            self._environment.get(known.folder_variable)
+            or os.path.join(self._environment.get("HOME", "/"), known.folder)
+        )
 
     def _login(self, agent: str, folder: Path, *, task: bool) -> bytes:
         known = KNOWN[agent]
@@ -89,7 +103,9 @@ class Logins:
         if account is None and before is not None and stamp[0] is not None and not keys:
             return before[1]  # The file is being written, or damaged; that must not free a brake.
         name = (keys or account if task else account or keys) or f"{self._me.hex()} {folder}"
-        login = digest(agent.encode(), name.encode(errors="replace"), size=LOGIN_BYTES, key=self._key, person=b"hivemesh-login")
+        login = digest(
+            agent.encode(), name.encode(errors="replace"), size=LOGIN_BYTES, key=self._key, person=b"hivemesh-login"
+        )
         self._found[agent, folder, task] = stamp, login
         return login
 

@@ -1,7 +1,7 @@
 """Readings of quotas from all machines of one owner, and the rule that says which of them counts.
 
-Clocks are trusted only towards holding. A reading ends when the wall clock and the steady clock both say so, and it gives way to a
-lower one only if that is newer by the clocks of the two machines and also became known here later.
+Clocks are trusted only towards holding. A reading ends when the wall clock and the steady clock both say so, and it
+gives way to a lower one only if that is newer by the clocks of the two machines and also became known here later.
 """
 
 from __future__ import annotations
@@ -76,16 +76,24 @@ class Known:
         """Return the time for which it still counts; 0 if it is over."""
         by_wall = self.until_ms - now.wall_ms
         # More than a window is left only if the clock was set back.
-        return max(0, self.steady_ms - int(now.steady_s * 1000), by_wall if by_wall <= WINDOWS_MS[self.reading.window] + SLACK_MS else 0)
+        return max(
+            0,
+            self.steady_ms - int(now.steady_s * 1000),
+            by_wall if by_wall <= WINDOWS_MS[self.reading.window] + SLACK_MS else 0,
+        )
 
 
 def reading_of(report: Report, login: bytes, agent: str, now_ms: int) -> Reading:
     """Make a reading of an agent's report; it cannot be from the future."""
     at_ms = max(0, min(now_ms, report.at_ms or now_ms))
-    return Reading(login, agent, report.window, report.used_pct, at_ms, report.resets_ms and min(report.resets_ms, _TIME_MAX))
+    return Reading(
+        login, agent, report.window, report.used_pct, at_ms, report.resets_ms and min(report.resets_ms, _TIME_MAX)
+    )
 
 
-def with_readings(known: Sequence[Known], arrived: Iterable[tuple[bytes, Reading]], now: Now, fresh_ms: int) -> tuple[Known, ...]:
+def with_readings(
+    known: Sequence[Known], arrived: Iterable[tuple[bytes, Reading]], now: Now, fresh_ms: int
+) -> tuple[Known, ...]:
     """Add readings, each with its machine, and drop those of windows that are over.
 
     Args:
@@ -98,7 +106,9 @@ def with_readings(known: Sequence[Known], arrived: Iterable[tuple[bytes, Reading
     for author, reading in arrived:
         place = author, reading.login, reading.window
         before = found.get(place)
-        if reading.window not in WINDOWS_MS or (before and (before.reading == reading or reading.at_ms < before.reading.at_ms <= now.wall_ms)):
+        if reading.window not in WINDOWS_MS or (
+            before and (before.reading == reading or reading.at_ms < before.reading.at_ms <= now.wall_ms)
+        ):
             continue
         longest_ms = WINDOWS_MS[reading.window] + SLACK_MS
         until_ms = min(reading.resets_ms or reading.at_ms + fresh_ms, min(reading.at_ms, now.wall_ms) + longest_ms)
@@ -108,7 +118,10 @@ def with_readings(known: Sequence[Known], arrived: Iterable[tuple[bytes, Reading
         found[place] = Known(author, reading, turn, until_ms, steady_ms)
     # A reading that is over stays while others of its window count, because it may have replaced them.
     open_windows = {one.place[1:] for one in found.values() if one.left_ms(now)}
-    kept = sorted((one for one in found.values() if one.place[1:] in open_windows), key=lambda one: (-one.reading.used_pct, one.place))
+    kept = sorted(
+        (one for one in found.values() if one.place[1:] in open_windows),
+        key=lambda one: (-one.reading.used_pct, one.place),
+    )
     return tuple(kept[:KNOWN_MAX])
 
 

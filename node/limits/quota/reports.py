@@ -2,11 +2,14 @@
 
 Measured with Claude Code 2.1.357 and Codex against a stand-in for their services:
 
-* Claude Code takes the headers ``anthropic-ratelimit-unified-{5h,7d}-{utilization,reset}``, with a subscription only: with an API key
+* Claude Code takes the headers ``anthropic-ratelimit-unified-{5h,7d}-{utilization,reset}``, with a subscription only:
+with an API key
   it reports nothing. Its headless stream has both windows in a ``rate_limit_event``.
-* Its files, in a terminal too, have no percentage. Only a refusal is written, as ``quotaLimits`` with window and reset. In a terminal
+* Its files, in a terminal too, have no percentage. Only a refusal is written, as ``quotaLimits`` with window and reset.
+In a terminal
   it then sets itself to continue at the reset.
-* Codex takes ``x-codex-{primary,secondary}-{used-percent,window-minutes,reset-at}``. Its rollout has both windows in every
+* Codex takes ``x-codex-{primary,secondary}-{used-percent,window-minutes,reset-at}``. Its rollout has both windows in
+every
   ``token_count``, also after a refusal; its headless stream has none.
 """
 
@@ -17,8 +20,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
-from node.agents.catalog import CODEX
-from node.agents.transcript import BadLine, count, instant_ms, load_object_untrusted, mapping, word
+from node.base.agents.catalog import CODEX
+from node.base.agents.transcript import BadLine, count, instant_ms, load_object_untrusted, mapping, word
 
 WINDOWS_MS = {"5h": 5 * 3_600_000, "7d": 7 * 86_400_000}
 """Length of each window of a quota."""
@@ -59,7 +62,9 @@ def reports_untrusted(agent: str, lines: bytes) -> list[Report]:
 
 
 def _claude(record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
-    info = mapping(record.get("rate_limit_info") if record.get("type") == "rate_limit_event" else record.get("quotaLimits"))
+    info = mapping(
+        record.get("rate_limit_info") if record.get("type") == "rate_limit_event" else record.get("quotaLimits")
+    )
     for name, window in _OF_CLAUDE.items():
         named = info if info.get("rateLimitType") == name else {}
         stated = mapping(mapping(info.get("unifiedWindows")).get(name)) or named
@@ -78,7 +83,10 @@ def _codex(record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
         minutes, used = count(stated.get("window_minutes")) or 0, _percent(stated.get("used_percent"), 1)
         # Some versions state a window one minute short.
         window = next((name for name, length_ms in WINDOWS_MS.items() if abs(length_ms // 60_000 - minutes) <= 1), None)
-        resets_ms, wait_ms = instant_ms(stated.get("resets_at"), 1000), instant_ms(stated.get("resets_in_seconds"), 1000)
+        resets_ms, wait_ms = (
+            instant_ms(stated.get("resets_at"), 1000),
+            instant_ms(stated.get("resets_in_seconds"), 1000),
+        )
         if resets_ms is None and wait_ms is not None and at_ms is not None:
             resets_ms = at_ms + wait_ms
         if window and used is not None:

@@ -1,4 +1,6 @@
-"""Going on at the reset: a session that stopped at its quota gets an offer in the inbox, or a message that lets it continue."""
+"""Going on at the reset: a session that stopped at its quota gets an offer in the inbox, or a message that lets it
+continue.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +11,12 @@ from functools import partial
 
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
-from node.agents.catalog import AGENTS, KNOWN
-from node.agents.transcript import Kind
-from node.inbox.proposals import Proposal, Proposals
+from node.base.agents.catalog import AGENTS, KNOWN
+from node.base.agents.transcript import Kind
+from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.quota.state_file import SETTLED_MAX
 from node.limits.quota.tracker import QuotaTracker
-from node.say.delivery import Delivery
+from node.sessions.say.delivery import SayDelivery
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import main_position
 from node.sessions.watcher import Watcher
@@ -34,8 +36,8 @@ class Resumer:
 
     watcher: Watcher
     tracker: QuotaTracker
-    proposals: Proposals
-    say: Delivery
+    proposals: NodeQuestions
+    say: SayDelivery
     is_held: Callable[[SessionBody], bool]
     _offered: set[bytes] = field(default_factory=set)
     _failed: set[bytes] = field(default_factory=set)
@@ -45,7 +47,12 @@ class Resumer:
         settings, due = self.tracker.settings(), set[bytes]()
         for state in self.watcher.listed() if settings.resume != "off" else ():
             body = state.body
-            if body.status != "your_turn" or not (body.limit and body.limit.used_pct == 100) or body.agent not in AGENTS or not (found := self._stop_of(body)):
+            if (
+                body.status != "your_turn"
+                or not (body.limit and body.limit.used_pct == 100)
+                or body.agent not in AGENTS
+                or not (found := self._stop_of(body))
+            ):
                 continue
             stop, used = found
             if stop in self.tracker.file.state.settled or 100 in used.values():
@@ -67,20 +74,26 @@ class Resumer:
         self._failed &= due
 
     def _stop_of(self, body: SessionBody) -> tuple[bytes, dict[str, int]] | None:
-        """Return the digest of a session's stop and the quota of its login, if a refusal is the last that happened in it."""
+        """Return the digest of a session's stop and the quota of its login, if a refusal is the last that happened in
+        it.
+        """
         try:
-            position = self.watcher.database.read(lambda connection: main_position(connection, body.agent, body.session))
+            position = self.watcher.database.read(
+                lambda connection: main_position(connection, body.agent, body.session)
+            )
         except MeshError:
             return None
         if position is None or position.state.event != Kind.LIMIT.value:
             return None
-        stop = digest(f"{body.agent} {body.session} {position.state.event_ms}".encode(), size=8, person=b"hivemesh-resume")
+        stop = digest(
+            f"{body.agent} {body.session} {position.state.event_ms}".encode(), size=8, person=b"hivemesh-resume"
+        )
         return stop, self.tracker.of_login(self.tracker.logins.of_session(body.agent, position.path))
 
     async def _offer(self, body: SessionBody, stop: bytes) -> None:
         what = f"let {KNOWN[body.agent].title} go on in session {body.session[:13]}: its quota is reset"
         project = "" if body.project == NO_PROJECT else body.project
-        await self.proposals.open(Proposal(_key(stop), what, GO_ON, partial(self._settle, body, stop), project))
+        await self.proposals.ask_person(Proposal(_key(stop), what, GO_ON, partial(self._settle, body, stop), project))
 
     async def _settle(self, body: SessionBody, stop: bytes, allowed: bool) -> str:
         file = self.tracker.file

@@ -11,13 +11,13 @@ from itertools import islice
 import trio
 
 from mesh.base.errors import MeshError
-from node.agents.catalog import AGENTS, CLAUDE, CODEX
+from node.base.agents.catalog import AGENTS, CLAUDE, CODEX
+from node.base.system.open_at import open_file
 from node.limits.quota.reports import REPORT_BYTES_MAX, Report, reports_untrusted
 from node.limits.quota.tracker import QuotaTracker
 from node.sessions.transcripts.store import Key as SessionKey
 from node.sessions.transcripts.store import main_position
 from node.sessions.watcher import Watcher
-from node.system.open_at import open_file
 from node.tasks.agent.conversations import open_conversations
 from node.tasks.executor.output_log import STDOUT
 from node.tasks.state.context import TaskContext
@@ -55,7 +55,9 @@ class _Progress:
 
 
 class TaskMeter:
-    """Reads the quota from the agents of the owner's tasks. Another person's task could forge it, and so stop or free the owner's."""
+    """Reads the quota from the agents of the owner's tasks. Another person's task could forge it, and so stop or free
+    the owner's.
+    """
 
     def __init__(self, context: TaskContext, tracker: QuotaTracker) -> None:
         self._context = context
@@ -73,7 +75,9 @@ class TaskMeter:
             await trio.sleep(PAUSE_S)
 
     async def finish(self, task: Task, exited: Exited) -> Exited:
-        """Read the last reports of a task, before the next one can start; an agent that was refused ends with the reason ``quota``."""
+        """Read the last reports of a task, before the next one can start; an agent that was refused ends with the
+        reason ``quota``.
+        """
         if not (agent := self._agent_of(task)):
             return exited
         await self._read(task, agent)
@@ -83,19 +87,31 @@ class TaskMeter:
 
     async def _read(self, task: Task, agent: str) -> None:
         if task.key not in self._running:
-            self._running = {key: one for key, one in self._running.items() if (other := self._context.store.get(key)) and not other.final}
+            self._running = {
+                key: one
+                for key, one in self._running.items()
+                if (other := self._context.store.get(key)) and not other.final
+            }
             self._running[task.key] = _Progress(self._tracker.logins.of_tasks(agent))
         progress = self._running[task.key]
         with trio.CancelScope(shield=True), suppress(OSError):
             reports = await trio.to_thread.run_sync(self._rollout if agent == CODEX else self._stream, task, progress)
             # A conversation that is continued begins with the reports of its earlier tasks.
-            new = [one for one in reports if one != progress.last.get(one.window) and (one.at_ms is None or one.at_ms >= task.created_ms)]
+            new = [
+                one
+                for one in reports
+                if one != progress.last.get(one.window) and (one.at_ms is None or one.at_ms >= task.created_ms)
+            ]
             progress.last |= {one.window: one for one in new}
             if new:
                 await self._tracker.take(agent, progress.login, new)
 
     def _rollout(self, task: Task, progress: _Progress) -> list[Report]:
-        found = [one for fd in islice(open_conversations(self._context, task), ROLLOUTS_MAX) for one in _tail_reports(CODEX, fd)]
+        found = [
+            one
+            for fd in islice(open_conversations(self._context, task), ROLLOUTS_MAX)
+            for one in _tail_reports(CODEX, fd)
+        ]
         return list({one.window: one for one in sorted(found, key=lambda one: one.at_ms or 0)}.values())
 
     def _stream(self, task: Task, progress: _Progress) -> list[Report]:
@@ -104,7 +120,9 @@ class TaskMeter:
             reader = LogReader(at, progress.offset)
             try:
                 while pieces := reader.read():
-                    data = b"".join(piece.data for piece in pieces if isinstance(piece, Frame) and piece.stream == STDOUT)
+                    data = b"".join(
+                        piece.data for piece in pieces if isinstance(piece, Frame) and piece.stream == STDOUT
+                    )
                     lines, _, rest = (progress.rest + data).rpartition(b"\n")
                     progress.offset, progress.rest = reader.offset, rest[: REPORT_BYTES_MAX + 1]
                     found |= {one.window: one for one in reports_untrusted(CLAUDE, lines)}
@@ -127,7 +145,11 @@ class SessionMeter:
 
     async def read(self) -> None:
         """Take the new reports of all sessions."""
-        bodies = {(body.agent, body.session): body for state in self._watcher.listed() if (body := state.body).limit and body.agent in AGENTS}
+        bodies = {
+            (body.agent, body.session): body
+            for state in self._watcher.listed()
+            if (body := state.body).limit and body.agent in AGENTS
+        }
         before, self._looked = self._looked, {key: (body.limit, body.last_active_ms) for key, body in bodies.items()}
         self._taken_ms = {key: at_ms for key, at_ms in self._taken_ms.items() if key in bodies}
         for key in bodies:

@@ -1,18 +1,16 @@
-"""The file ``quota.json``, which keeps the readings with their ends on the steady clock, and the sessions that were dealt with."""
+"""The file ``quota.json``: the readings of quotas, and the stops at a limit that were dealt with."""
 
 from __future__ import annotations
 
 import logging
-import os
 from dataclasses import dataclass, replace
 from typing import Annotated
 
-import trio
-
-from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
-from node.gate.storage import read_object, write_object
+from mesh.base.codec import Count, Size, decode_untrusted, encode
+from mesh.base.errors import OurFault
+from node.base.storage.state_file import Json, StateFile
+from node.base.system.processes import boot_id
 from node.limits.quota.readings import KNOWN_MAX, Known
-from node.system.processes import boot_id
 
 SETTLED_MAX = 256
 """Stops at a limit that are remembered as dealt with; the oldest are forgotten."""
@@ -34,40 +32,42 @@ class QuotaState:
     settled: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(SETTLED_MAX)] = ()
 
 
-class StateFile:
+class QuotaFile:
     """Holds the state in memory and on disk. If the file is damaged, the readings come back from the machines' records.
 
     Attributes:
-        trouble: Reason why the file could not be read or written, until it is written again.
+        state: The present state, which :meth:`save` stores.
     """
 
     def __init__(self, path: str) -> None:
-        self._path = path
-        self._boot = boot_id()
-        self._writing = trio.Lock()
-        self.trouble = ""
-        self.state = self._written = self._read()
+        self._boot, self._failure = boot_id(), ""
+        self._file = StateFile(
+            path,
+            QuotaState(),
+            self._decode,
+            lambda state: {"boot": self._boot, "state": encode(state).hex()},
+            failure=f"{path} cannot be written",
+        )
+        self.state = self._file.state
 
-    def _read(self) -> QuotaState:
-        fields = read_object(self._path) or {}
-        try:
-            state = decode_untrusted(QuotaState, bytes.fromhex(str(fields.get("state"))), bytes_max=STATE_BYTES_MAX)
-        except (Malformed, ValueError):
-            if os.path.lexists(self._path):
-                self.trouble = f"{self._path} is damaged; the quota is known only from the records of your machines"
-            return QuotaState()
+    @property
+    def trouble(self) -> str:
+        """The reason why the file could not be read or written, until it is written again."""
+        lost = f"{self._file.path} is damaged; the quota is known only from the records of your machines"
+        return self._failure or (lost if self._file.damaged else "")
+
+    def _decode(self, fields: Json) -> QuotaState:
+        state = decode_untrusted(QuotaState, bytes.fromhex(fields["state"]), bytes_max=STATE_BYTES_MAX)
         if self._boot and fields.get("boot") == self._boot:
             return state
+        # The steady clock begins anew with each boot.
         return replace(state, known=tuple(replace(one, steady_ms=0) for one in state.known))
 
     async def save(self) -> None:
         """Write the state if it has changed; after an error it still holds in memory."""
-        async with self._writing:
-            if (state := self.state) == self._written:
-                return
-            try:
-                await trio.to_thread.run_sync(write_object, self._path, {"boot": self._boot, "state": encode(state).hex()})
-                self._written, self.trouble = state, ""
-            except OSError as error:
-                self.trouble = f"{self._path} cannot be written: {error.strerror}"
-                _log.warning("%s", self.trouble)
+        try:
+            await self._file.save(self.state, if_changed=True)
+            self._failure = ""
+        except OurFault as fault:
+            self._failure = fault.message
+            _log.warning("%s", fault.message)

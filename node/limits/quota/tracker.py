@@ -1,4 +1,6 @@
-"""The quota of each login over all machines of one owner, and the brake that lets an agent's tasks wait while it is nearly used up."""
+"""The quota of each login over all machines of one owner, and the brake that lets an agent's tasks wait while it is
+nearly used up.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +19,13 @@ from mesh.base.names import base32
 from mesh.records.kinds import ACCEPTANCE, QUOTA
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
-from node.agents.catalog import AGENTS, CLAUDE, KNOWN
-from node.journal.journal import Journal
+from node.base.agents.catalog import AGENTS, CLAUDE, KNOWN
+from node.base.journal.journal import Journal
+from node.base.wakeup import Wakeup
 from node.limits.quota.logins import Logins
-from node.limits.quota.readings import (
-    PUBLISHED_MAX,
-    Known,
-    QuotaBody,
-    Reading,
-    reading_of,
-    standing,
-    with_readings,
-)
+from node.limits.quota.readings import PUBLISHED_MAX, Known, QuotaBody, Reading, reading_of, standing, with_readings
 from node.limits.quota.reports import Report
-from node.limits.quota.state_file import StateFile
+from node.limits.quota.state_file import QuotaFile
 
 LOOK_S = 2.0
 """Pause between two checks while a login is braked: its user may log in to another account, and clocks may jump."""
@@ -67,7 +62,7 @@ class QuotaTracker:
         listeners: Called after each change of the percentages or the brakes.
     """
 
-    file: StateFile
+    file: QuotaFile
     logins: Logins
     replica: Replica
     sealer: FleetSealer
@@ -75,7 +70,7 @@ class QuotaTracker:
     settings: Callable[[], QuotaSettings]
     clock: Callable[[], Now]
     listeners: list[Callable[[], None]] = field(default_factory=list)
-    _changed: trio.Event = field(default_factory=trio.Event)
+    _changed: Wakeup = field(default_factory=Wakeup)
     _published: tuple[Reading, ...] = ()
 
     def _standing(self) -> list[Known]:
@@ -95,25 +90,42 @@ class QuotaTracker:
         return {one.reading.window: one.reading.used_pct for one in self._standing() if one.reading.login == login}
 
     def used_pct(self, agent: str) -> dict[str, int]:
-        """Return the used percentages of an agent's login here by window, of several logins the highest; empty without a reading."""
-        found = sorted((one.reading for one in self._standing() if one.reading.agent == agent), key=lambda one: one.used_pct)
+        """Return the used percentages of an agent's login here by window, of several logins the highest; empty without
+        a reading.
+        """
+        found = sorted(
+            (one.reading for one in self._standing() if one.reading.agent == agent), key=lambda one: one.used_pct
+        )
         logins = self.logins.here(agent) if found and agent in AGENTS else set()
         return {one.window: one.used_pct for one in found if one.login in logins}
 
     def tasks_pct(self, agent: str) -> int | None:
-        """Return the used percentage of the fullest window of the login with which tasks run here; None without a reading."""
-        return max(self.of_login(self.logins.of_tasks(agent)).values(), default=None) if agent in AGENTS and self.file.state.known else None
+        """Return the used percentage of the fullest window of the login with which tasks run here; None without a
+        reading.
+        """
+        return (
+            max(self.of_login(self.logins.of_tasks(agent)).values(), default=None)
+            if agent in AGENTS and self.file.state.known
+            else None
+        )
 
     def why_wait(self, agent: str) -> str:
         """Say why a task of an agent must wait here, and until when; empty if it need not."""
-        braked = [one for one in self._standing() if one.reading.agent == agent and agent in AGENTS and self._is_braked(one)]
-        one = max((one for one in braked if one.reading.login == self.logins.of_tasks(agent)), key=self._end_ms, default=None)
+        braked = [
+            one for one in self._standing() if one.reading.agent == agent and agent in AGENTS and self._is_braked(one)
+        ]
+        one = max(
+            (one for one in braked if one.reading.login == self.logins.of_tasks(agent)), key=self._end_ms, default=None
+        )
         if one is None:
             return ""
         end_ms, reading = self._end_ms(one), one.reading
         until = time.strftime("%Y-%m-%d %H:%M %Z", time.localtime(end_ms // 1000))
         jumped = "; the clock jumped, so the time that was left counts" if end_ms != one.until_ms else ""
-        return f"{KNOWN[agent].title} has used {reading.used_pct}% of its {_WINDOW_NAMES[reading.window]} quota, until {until}{jumped}"
+        return (
+            f"{KNOWN[agent].title} has used {reading.used_pct}% of its {_WINDOW_NAMES[reading.window]} quota, "
+            f"until {until}{jumped}"
+        )
 
     def rows(self) -> list[dict[str, object]]:
         """List the quotas for ``hold status``."""
@@ -121,13 +133,24 @@ class QuotaTracker:
 
     def _row(self, one: Known) -> dict[str, object]:
         reading, end = one.reading, rfc3339(self._end_ms(one))
-        row = {"login": base32(reading.login), "agent": reading.agent, "window": reading.window, "used_pct": reading.used_pct}
+        row = {
+            "login": base32(reading.login),
+            "agent": reading.agent,
+            "window": reading.window,
+            "used_pct": reading.used_pct,
+        }
         return {**row, "at": rfc3339(reading.at_ms), "braked_until": end if self._is_braked(one) else None}
 
     def unmeasured(self, agents: Sequence[str]) -> list[str]:
         """Say what the brake cannot know about the given agents of this machine."""
-        found = [f"{KNOWN[agent].title} has no reading of its quota here, so it is not braked" for agent in agents if self.tasks_pct(agent) is None]
-        return found + ["your own sessions of Claude Code tell their quota only once it is used up"] * (CLAUDE in agents)
+        found = [
+            f"{KNOWN[agent].title} has no reading of its quota here, so it is not braked"
+            for agent in agents
+            if self.tasks_pct(agent) is None
+        ]
+        return found + ["your own sessions of Claude Code tell their quota only once it is used up"] * (
+            CLAUDE in agents
+        )
 
     def warnings(self) -> tuple[str, ...]:
         """Say why the readings are not on disk."""
@@ -184,21 +207,29 @@ class QuotaTracker:
         told: object = None
         while True:
             self._add(())
-            self._changed = trio.Event()
+            self._changed.clear()
             now = self.clock()
             before, braked = braked, self._braked()
             for place in braked.keys() ^ before.keys():
                 row = braked.get(place) or {name: before[place][name] for name in ("login", "agent", "window")}
-                self.journal.record("quota.braked" if place in braked else "quota.freed", **{name: row[name] for name in row if name != "at"})
-            rest_s = min((min(one.left_ms(now) / 1000, LOOK_S if braked else REST_S) for one in standing(self.file.state.known, now)), default=math.inf)
+                self.journal.record(
+                    "quota.braked" if place in braked else "quota.freed",
+                    **{name: row[name] for name in row if name != "at"},
+                )
+            rest_s = min(
+                (
+                    min(one.left_ms(now) / 1000, LOOK_S if braked else REST_S)
+                    for one in standing(self.file.state.known, now)
+                ),
+                default=math.inf,
+            )
             if (view := (self.rows(), [(self.used_pct(agent), self.why_wait(agent)) for agent in AGENTS])) != told:
                 told = view
                 for listener in self.listeners:
                     listener()
             await self._publish()
             await self.file.save()
-            with trio.move_on_after(rest_s):
-                await self._changed.wait()
+            await self._changed.wait(rest_s)
 
     def _braked(self) -> dict[tuple[bytes, str], dict[str, object]]:
         return {one.place[1:]: self._row(one) for one in self._standing() if self._is_braked(one)}

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from mesh.base.printable import escaped
-from node.agents.pricing import ModelTotal, PriceTable, cost_of
-from node.agents.transcript import fit
-from node.messages.spend import AMOUNT_MAX, NAME_BYTES_MAX
+from node.base.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.base.agents.transcript import fit
+from node.base.messages.spend import AMOUNT_MAX, NAME_BYTES_MAX
 
 Place = tuple[int, str]
 """Slot and model."""
@@ -39,8 +39,15 @@ def priced(tallies: Iterable[tuple[int, ModelTotal]], table: PriceTable) -> dict
     found: dict[Place, Amount] = {}
     for slot, total in tallies:
         cost, place = cost_of([total], table), (slot, name_of(total.model) or "unknown")
-        old, tokens = found.get(place, Amount()), total.input + total.output + total.cache_read + total.write_5m + total.write_1h
-        found[place] = Amount(min(old.priced + cost.known_micro, AMOUNT_MAX), min(old.tokens + tokens, AMOUNT_MAX), old.unpriced or bool(cost.unpriced))
+        old, tokens = (
+            found.get(place, Amount()),
+            total.input + total.output + total.cache_read + total.write_5m + total.write_1h,
+        )
+        found[place] = Amount(
+            min(old.priced + cost.known_micro, AMOUNT_MAX),
+            min(old.tokens + tokens, AMOUNT_MAX),
+            old.unpriced or bool(cost.unpriced),
+        )
     return found
 
 
@@ -50,7 +57,9 @@ def growth(booked: Mapping[Place, Amount], totals: Mapping[Place, Amount]) -> di
     for (slot, model), total in totals.items():
         others = {place: one for place, one in booked.items() if place[1] == model and place[0] != slot}
         tokens = max(0, total.tokens - sum(one.tokens for one in others.values()))
-        found[slot, model] = Amount(max(0, total.priced - sum(one.priced for one in others.values())), tokens, total.unpriced)
+        found[slot, model] = Amount(
+            max(0, total.priced - sum(one.priced for one in others.values())), tokens, total.unpriced
+        )
         found |= {place: replace(one, unpriced=False) for place, one in others.items() if not total.unpriced}
     return found
 
@@ -58,8 +67,8 @@ def growth(booked: Mapping[Place, Amount], totals: Mapping[Place, Amount]) -> di
 def settle(booked: Mapping[Place, Amount], counted: Mapping[Place, Amount], stated_micro: int) -> dict[Place, Amount]:
     """Return the amounts of a session that change.
 
-    An amount keeps the price at which it was booked, unless that was unknown or it has grown. The sum of all is the greater of
-    tokens times price and the agent's own figure; an excess of the figure goes to the newest amount.
+    An amount keeps the price at which it was booked, unless that was unknown or it has grown. The sum of all is the
+    greater of tokens times price and the agent's own figure; an excess of the figure goes to the newest amount.
     """
     amounts = dict(booked)
     for place, new in counted.items():

@@ -16,8 +16,10 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
-from node.agents.pricing import ModelTotal
-from node.gate.projects.names import names_of
+from node.base.agents.pricing import ModelTotal
+from node.base.config.project_names import names_of
+from node.base.messages.spend import AMOUNT_MAX, FleetUse, PeriodUse, SpendBody
+from node.base.wakeup import Wakeup
 from node.limits.spend import store
 from node.limits.spend.entries import Amount, Place, growth, name_of, priced, settle
 from node.limits.spend.periods import Calendar, PeriodClock
@@ -25,9 +27,8 @@ from node.limits.spend.price_file import PriceFile
 from node.limits.spend.records import UNNAMED_MODEL, Excess, excess
 from node.limits.spend.store import Sum
 from node.limits.spend.use import Period, Used
-from node.messages.spend import AMOUNT_MAX, FleetUse, PeriodUse, SpendBody
-from node.sessions.transcripts import charges
-from node.sessions.transcripts.charges import SLOT_MS, Account
+from node.sessions.transcripts import token_usage
+from node.sessions.transcripts.token_usage import SLOT_MS, Account
 from node.sessions.watcher import Watcher
 
 TASK = "task"
@@ -38,7 +39,13 @@ AHEAD_SLOTS = 7 * 96
 """Slots after the present whose use counts in the current period, since a clock was set back or is ahead."""
 RETRY_S = 5.0
 PRUNE_S = 86_400.0
-_TOLD: tuple[tuple[Period, bool], ...] = (("day", False), ("week", False), ("day", True), ("week", True), ("ever", True))
+_TOLD: tuple[tuple[Period, bool], ...] = (
+    ("day", False),
+    ("week", False),
+    ("day", True),
+    ("week", True),
+    ("ever", True),
+)
 
 _log = logging.getLogger(__name__)
 
@@ -54,7 +61,9 @@ class FleetLedger:
         on_prices: Called when the price file has changed.
     """
 
-    def __init__(self, database: Database, watcher: Watcher, prices: PriceFile, clock: Callable[[], Now], calendar: Calendar) -> None:
+    def __init__(
+        self, database: Database, watcher: Watcher, prices: PriceFile, clock: Callable[[], Now], calendar: Calendar
+    ) -> None:
         self.database, self.prices, self.calendar, self.clock = database, prices, calendar, clock
         self.limits: Callable[[str | None], list[dict[str, object]]] = lambda project: []
         self.unheard: Callable[[], tuple[str, ...]] = tuple
@@ -65,7 +74,7 @@ class FleetLedger:
         self._told: dict[str, FleetUse] = {}
         self._watcher = watcher
         self._period_clock = PeriodClock(clock())
-        self._changed, self._due = trio.Event(), trio.Event()
+        self._changed, self._due = Wakeup(), Wakeup()
         self._booking = trio.Lock()
         self._repriced = False
         self._pruned_s = clock().steady_s - PRUNE_S + 600
@@ -74,12 +83,11 @@ class FleetLedger:
 
     def changed(self) -> trio.Event:
         """Return an event that is set at the next change."""
-        return self._changed
+        return self._changed.next()
 
     def note_change(self) -> None:
         """Wake those who wait for a change."""
         self._changed.set()
-        self._changed = trio.Event()
 
     def wake(self) -> None:
         """Have the sessions' new charges booked."""
@@ -95,7 +103,9 @@ class FleetLedger:
     def session(self, agent: str, session: str) -> Used:
         """Return the use of a session."""
         try:
-            shrunk, missing = self._watcher.database.read(lambda connection: charges.doubts(connection, agent, session))
+            shrunk, missing = self._watcher.database.read(
+                lambda connection: token_usage.doubts(connection, agent, session)
+            )
         except MeshError as error:
             return Used(trouble=error.message)
         used = self._used(lambda connection: [store.of_sessions(connection, agent, name_of(session), name_of(session))])
@@ -108,17 +118,46 @@ class FleetLedger:
     def period(self, period: Period, project: str | None = None) -> Used:
         """Return the use in the current period."""
         start_ms = self._start_ms(period)
-        used, fresh = self.since(start_ms, project), (told for name, told in self._told.items() if project in (None, name) and told.at_ms >= start_ms)
-        sums = [one for told in fresh for one in told.periods if (one.period, one.is_of_project) == (period, project is not None)]
-        return replace(used, micro=used.micro + max(one.micro for one in sums), tokens=used.tokens + max(one.tokens for one in sums)) if sums else used
+        used, fresh = (
+            self.since(start_ms, project),
+            (told for name, told in self._told.items() if project in (None, name) and told.at_ms >= start_ms),
+        )
+        sums = [
+            one
+            for told in fresh
+            for one in told.periods
+            if (one.period, one.is_of_project) == (period, project is not None)
+        ]
+        return (
+            replace(
+                used,
+                micro=used.micro + max(one.micro for one in sums),
+                tokens=used.tokens + max(one.tokens for one in sums),
+            )
+            if sums
+            else used
+        )
 
     def use_besides(self, worker: NodeId, project: str) -> FleetUse:
-        """Sum up the use of all machines but one, which is named by its first key; periods that cannot be read are left out."""
+        """Sum up the use of all machines but one, which is named by its first key; periods that cannot be read are left
+        out.
+        """
         found = []
         with suppress(MeshError):
             for period, is_of_project in _TOLD:
-                sums = [one for one in self.sums("node", self._start_ms(period), project if is_of_project else None) if one.key != worker]
-                found.append(PeriodUse(period, is_of_project, min(sum(one.micro for one in sums), AMOUNT_MAX), min(sum(one.tokens for one in sums), AMOUNT_MAX)))
+                sums = [
+                    one
+                    for one in self.sums("node", self._start_ms(period), project if is_of_project else None)
+                    if one.key != worker
+                ]
+                found.append(
+                    PeriodUse(
+                        period,
+                        is_of_project,
+                        min(sum(one.micro for one in sums), AMOUNT_MAX),
+                        min(sum(one.tokens for one in sums), AMOUNT_MAX),
+                    )
+                )
         return FleetUse(self.clock().wall_ms, tuple(found))
 
     def take_told(self, project: str, told: FleetUse) -> None:
@@ -157,14 +196,26 @@ class FleetLedger:
 
         def read(connection: Connection) -> tuple[list[Sum], list[Excess]]:
             with connection:  # One snapshot, so that entries which arrive meanwhile count exactly once.
-                both = store.sums(connection, self.calendar, by, first, last_day, name), list(excess(connection, self.announced))
+                both = (
+                    store.sums(connection, self.calendar, by, first, last_day, name),
+                    list(excess(connection, self.announced)),
+                )
             return both
 
         found, ahead = self.database.read(read)
         for one in ahead:
-            if one.slot >= first and (name is None or one.use.project in (*names_of(name), None) or name in names_of(one.use.project or "")):
-                keys = {"project": one.use.project or name or "", "node": one.node, "model": UNNAMED_MODEL, "day": self.calendar.day_of(one.slot).isoformat()}
-                found.append(Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0))
+            if one.slot >= first and (
+                name is None or one.use.project in (*names_of(name), None) or name in names_of(one.use.project or "")
+            ):
+                keys = {
+                    "project": one.use.project or name or "",
+                    "node": one.node,
+                    "model": UNNAMED_MODEL,
+                    "day": self.calendar.day_of(one.slot).isoformat(),
+                }
+                found.append(
+                    Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0)
+                )
         return found
 
     @property
@@ -179,7 +230,13 @@ class FleetLedger:
         except MeshError as error:
             return Used(trouble=error.message)
         unpriced = tuple(sorted({model for one in sums for model in one.unpriced}))
-        return Used(sum(one.micro for one in sums), sum(one.tokens for one in sums), unpriced, unheard=self.unheard(), trouble=self.trouble)
+        return Used(
+            sum(one.micro for one in sums),
+            sum(one.tokens for one in sums),
+            unpriced,
+            unheard=self.unheard(),
+            trouble=self.trouble,
+        )
 
     async def catch_up(self) -> None:
         """Read and count what the transcripts have now."""
@@ -192,21 +249,19 @@ class FleetLedger:
     async def run(self) -> None:
         """Book after each reading of transcripts, until cancelled."""
         while True:
-            self._due = trio.Event()
             await self.book()
             self.note_change()  # A transcript may have shrunk or gone, which changes no entry.
-            with trio.move_on_after(RETRY_S if "sessions" in self.troubles else float("inf")):
-                await self._due.wait()
+            await self._due.wait(RETRY_S if "sessions" in self.troubles else float("inf"))
 
     async def book(self) -> None:
         """Book the sessions whose charges have changed; a failure becomes the ``trouble`` of all answers."""
         async with self._booking:
             try:
                 await self._tidy()
-                while accounts := self._watcher.database.read(partial(charges.changed, limit=BATCH)):
+                while accounts := self._watcher.database.read(partial(token_usage.changed, limit=BATCH)):
                     await self.database.write(partial(self._put_accounts, accounts))
                     self.note_change()
-                    await self._watcher.database.write(partial(charges.taken, accounts=accounts))
+                    await self._watcher.database.write(partial(token_usage.taken, accounts=accounts))
                     if len(accounts) < BATCH:
                         break
                 self.troubles.pop("sessions", None)
@@ -223,7 +278,7 @@ class FleetLedger:
             await self.database.write(partial(store.sum_all_days, calendar=self.calendar))
         if self._is_new or self._repriced:
             table, sessions = self.prices.table, None if self._is_new else self.database.read(store.unpriced_here)
-            await self._watcher.database.write(partial(charges.offer_again, sessions=sessions))
+            await self._watcher.database.write(partial(token_usage.offer_again, sessions=sessions))
             self._is_new, self._repriced = False, table is not self.prices.table
         if (steady_s := self.clock().steady_s) - self._pruned_s >= PRUNE_S:
             await self.database.write(partial(store.prune, calendar=self.calendar))
@@ -233,19 +288,26 @@ class FleetLedger:
         slots, now_ms = [], self.clock().wall_ms
         for one in accounts:
             session = name_of(one.session)
-            amounts = settle(store.booked(connection, one.agent, session), priced(one.tallies, self.prices.table), one.stated_micro)
+            amounts = settle(
+                store.booked(connection, one.agent, session), priced(one.tallies, self.prices.table), one.stated_micro
+            )
             store.put_own(connection, one.agent, session, name_of(one.project), amounts, now_ms)
             slots += [slot for slot, _ in amounts]
         store.sum_days(connection, self.calendar, slots)
 
-    async def book_task(self, task: str, attempt: int, project: str, at_ms: int, totals: Sequence[ModelTotal], stated_micro: int) -> None:
+    async def book_task(
+        self, task: str, attempt: int, project: str, at_ms: int, totals: Sequence[ModelTotal], stated_micro: int
+    ) -> None:
         """Book the running totals of a task's attempt; what is booked already does not count again.
 
         Raises:
             StorageFull, Damaged, OurFault: Nothing was stored.
         """
         self.check_prices()
-        session, counted = f"{task} {attempt}", priced([(at_ms // SLOT_MS, total) for total in totals], self.prices.table)
+        session, counted = (
+            f"{task} {attempt}",
+            priced([(at_ms // SLOT_MS, total) for total in totals], self.prices.table),
+        )
 
         def changes(connection: Connection) -> dict[Place, Amount]:
             booked = store.booked(connection, TASK, session)

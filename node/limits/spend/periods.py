@@ -7,7 +7,7 @@ from datetime import date, datetime, time, timedelta, tzinfo
 from typing import Literal
 
 from mesh.base.clock import Now
-from node.sessions.transcripts.charges import SLOT_MS
+from node.sessions.transcripts.token_usage import SLOT_MS
 
 JUMP_MS = 300_000
 """Lead of the wall clock over the steady clock from which it has jumped."""
@@ -37,7 +37,9 @@ class Calendar:
 
     def fingerprint(self) -> str:
         """Return a text that differs between zones whose days differ."""
-        return " ".join(str(self.first_slot(date(year, month, 1)) % 96) for year in (2026, 2027) for month in range(1, 13))
+        return " ".join(
+            str(self.first_slot(date(year, month, 1)) % 96) for year in (2026, 2027) for month in range(1, 13)
+        )
 
 
 class PeriodClock:

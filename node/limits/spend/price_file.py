@@ -6,8 +6,8 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from node.agents.pricing import EVERY_MODEL, FILE_BYTES_MAX, PRICES, parse_prices_untrusted
-from node.system.files import read_plain
+from node.base.agents.pricing import EVERY_MODEL, FILE_BYTES_MAX, PRICES, parse_prices_untrusted
+from node.base.system.files import read_plain
 
 WARNINGS_MAX = 5
 """Wrong lines that are named; the others are counted."""
@@ -40,7 +40,10 @@ class PriceFile:
         self._version = version
         data = b"" if version is None else read_plain(self.path, FILE_BYTES_MAX + 1, follow=True)
         if data is None:
-            self.table, wrong = replace(PRICES, doubted=frozenset({EVERY_MODEL})), ["it cannot be read, so every price is unknown"]
+            self.table, wrong = (
+                replace(PRICES, doubted=frozenset({EVERY_MODEL})),
+                ["it cannot be read, so every price is unknown"],
+            )
         else:
             self.table, wrong = parse_prices_untrusted(data, PRICES)
         more = [f"{len(wrong) - WARNINGS_MAX} more lines are wrong"] if wrong[WARNINGS_MAX:] else []

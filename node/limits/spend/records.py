@@ -1,6 +1,7 @@
 """SPEND records: one for each day of UTC, with a machine's use by project.
 
-A record tells the owner's other machines that there are new entries to fetch. Until they have them, its excess over their copy counts.
+A record tells the owner's other machines that there are new entries to fetch. Until they have them, its excess over
+their copy counts.
 """
 
 from __future__ import annotations
@@ -11,13 +12,15 @@ from dataclasses import dataclass
 from mesh.base.codec import encode
 from mesh.base.db import Connection
 from mesh.base.names import NodeId
+from node.base.messages.spend import AMOUNT_MAX, ProjectUse, SpendBody
 from node.limits.spend import store
 from node.limits.spend.entries import name_of
-from node.messages.spend import AMOUNT_MAX, ProjectUse, SpendBody
 
 DAY_SLOTS = 96
 DAYS = 9
-"""Days with a record: today and those before. Their keys are reused, because older versions keep few records of unknown kinds."""
+"""Days with a record: today and those before. Their keys are reused, because older versions keep few records of unknown
+kinds.
+"""
 BODY_BYTES_MAX = 448
 """Bytes of a record before it is sealed; the cheapest projects are combined to fit."""
 UNNAMED_MODEL = "unknown"
@@ -25,7 +28,9 @@ UNNAMED_MODEL = "unknown"
 
 @dataclass(frozen=True, slots=True)
 class Excess:
-    """Use that another machine has announced, and whose entries are not here yet; it counts at the last slot of its day."""
+    """Use that another machine has announced, and whose entries are not here yet; it counts at the last slot of its
+    day.
+    """
 
     node: bytes
     slot: int
@@ -45,7 +50,10 @@ def own_bodies(connection: Connection, now_slot: int) -> dict[bytes, SpendBody]:
         if not rows and day != today:
             continue
         uses = [ProjectUse(row[0], min(row[1], AMOUNT_MAX), min(row[2], AMOUNT_MAX), bool(row[3])) for row in rows]
-        slot, serial = max((row[4] for row in rows), default=day * DAY_SLOTS), head if day == today else max(row[5] for row in rows)
+        slot, serial = (
+            max((row[4] for row in rows), default=day * DAY_SLOTS),
+            head if day == today else max(row[5] for row in rows),
+        )
         for named in range(min(len(uses), 63), -1, -1):
             body = SpendBody(slot, serial, (*uses[:named], *([_combined(uses[named:])] if uses[named:] else ())))
             if len(encode(body)) <= BODY_BYTES_MAX:
@@ -65,7 +73,10 @@ def excess(connection: Connection, announced: Mapping[NodeId, Sequence[SpendBody
 
 def _excess_of(connection: Connection, node: bytes, body: SpendBody) -> list[Excess]:
     first = body.slot // DAY_SLOTS * DAY_SLOTS
-    have = {row[0]: ProjectUse(None, row[1], row[2], False) for row in store.by_project(connection, node, first, first + DAY_SLOTS)}
+    have = {
+        row[0]: ProjectUse(None, row[1], row[2], False)
+        for row in store.by_project(connection, node, first, first + DAY_SLOTS)
+    }
     found = []
     for use in sorted(body.projects, key=lambda one: one.project is None):
         name = None if use.project is None else name_of(use.project)

@@ -13,14 +13,14 @@ import trio
 
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
-from node.agents.catalog import KNOWN
-from node.agents.formats import FORMATS
+from node.base.agents.catalog import KNOWN
+from node.base.agents.formats import FORMATS
+from node.base.supervisor import contained
 from node.limits.spend.ledger import FleetLedger
-from node.sessions.transcripts import charges
+from node.sessions.transcripts import token_usage
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.store import FileReading, Key, ReadPosition
 from node.sessions.transcripts.workspace import Workspace
-from node.supervisor import contained
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 
@@ -41,10 +41,21 @@ def _transcripts(agent: str, home: Path) -> Iterator[TranscriptFile]:
                 with suppress(OSError):
                     if owner := form.owner_of(path.relative_to(root).parts):
                         status = path.lstat()
-                        yield TranscriptFile(str(path), agent, owner.session, owner.helper, status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
+                        yield TranscriptFile(
+                            str(path),
+                            agent,
+                            owner.session,
+                            owner.helper,
+                            status.st_dev,
+                            status.st_ino,
+                            status.st_size,
+                            status.st_mtime_ns,
+                        )
 
 
-def read_home(agent: str, home: Path, project: str, before: dict[str, ReadPosition]) -> tuple[list[FileReading], dict[str, ReadPosition], set[Key]]:
+def read_home(
+    agent: str, home: Path, project: str, before: dict[str, ReadPosition]
+) -> tuple[list[FileReading], dict[str, ReadPosition], set[Key]]:
     """Read what is new in a sandbox's transcripts; blocks.
 
     Returns:
@@ -55,7 +66,9 @@ def read_home(agent: str, home: Path, project: str, before: dict[str, ReadPositi
         old, read = before.get(found.path), None
         if old is None or (old.size, old.mtime_ns) != (found.size, found.mtime_ns):
             with contained("reading a transcript", but=(OSError,)):
-                read = read_new(found, old, READ_BYTES, lambda text: "", lambda _: Workspace(project or None, None, present=True))
+                read = read_new(
+                    found, old, READ_BYTES, lambda text: "", lambda _: Workspace(project or None, None, present=True)
+                )
         if read is not None:
             times = {name: max(at_ms, old.last_ms) for name, at_ms in read.times.items()} if old else read.times
             readings.append(FileReading(read.position, read.fresh, read.usages, (), times=times, more=read.more))
@@ -92,7 +105,9 @@ class SandboxMeter:
             try:
                 for one in terminals:
                     home = self._terminals.folder(one.id) / "home"
-                    readings, positions, shrunk = await trio.to_thread.run_sync(read_home, one.agent, home, one.project, self._positions[one.id])
+                    readings, positions, shrunk = await trio.to_thread.run_sync(
+                        read_home, one.agent, home, one.project, self._positions[one.id]
+                    )
                     if readings or shrunk:
                         await self._database.write(partial(self._charge, readings, shrunk if one.alive else set()))
                         self._ledger.wake()
@@ -103,5 +118,5 @@ class SandboxMeter:
                     self._ledger.troubles["sandboxes"] = f"the use of a terminal is not counted: {error.message}"
 
     def _charge(self, readings: list[FileReading], shrunk: set[Key], connection: Connection) -> None:
-        charges.charge(connection, readings, {}, self._ledger.clock().wall_ms)
-        charges.note_shrunk(connection, shrunk)
+        token_usage.charge(connection, readings, {}, self._ledger.clock().wall_ms)
+        token_usage.note_shrunk(connection, shrunk)

@@ -10,10 +10,10 @@ from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 from mesh.base.db import Connection
-from node.gate.projects.names import former_name
+from node.base.config.project_names import former_name
+from node.base.messages.spend import PAGE_ENTRIES_MAX, Entries, Entry
 from node.limits.spend.entries import Amount, Place
 from node.limits.spend.periods import Calendar
-from node.messages.spend import PAGE_ENTRIES_MAX, Entries, Entry
 
 HERE = b""
 """Stands for this machine, whose id may change."""
@@ -33,7 +33,7 @@ SCHEMA = (
         tokens INTEGER NOT NULL, unpriced INTEGER NOT NULL, sessions TEXT NOT NULL, PRIMARY KEY(day, node, project, model)) STRICT, WITHOUT ROWID;
     CREATE TABLE serials(node BLOB PRIMARY KEY, serial INTEGER NOT NULL) STRICT, WITHOUT ROWID;
     CREATE TABLE zone(fingerprint TEXT NOT NULL) STRICT;
-    """,
+    """,  # noqa: E501
     """
     CREATE TABLE totals(here INTEGER PRIMARY KEY, micro REAL NOT NULL, tokens REAL NOT NULL) STRICT;
     INSERT INTO totals SELECT 0, total(micro), total(tokens) FROM entries WHERE node!=x'';
@@ -44,7 +44,7 @@ SCHEMA = (
     CREATE TRIGGER entry_raised AFTER UPDATE ON entries BEGIN
         UPDATE totals SET micro=micro+new.micro-old.micro, tokens=tokens+new.tokens-old.tokens WHERE here=(new.node=x'');
     END;
-    """,
+    """,  # noqa: E501
 )
 _PUT = (
     "INSERT INTO entries VALUES(?,?,?,?,?,?,?,?,?,?) ON CONFLICT DO UPDATE SET micro=max(micro, excluded.micro), "
@@ -81,26 +81,50 @@ def serial_of(connection: Connection, node: bytes) -> int:
 def booked(connection: Connection, agent: str, session: str) -> dict[Place, Amount]:
     """Return this machine's amounts of a session."""
     rows = connection.execute(
-        "SELECT slot, model, priced, tokens, unpriced, micro FROM sessions s JOIN entries e ON e.session=s.id WHERE agent=? AND s.session=? AND node=?",
+        "SELECT slot, model, priced, tokens, unpriced, micro FROM sessions s JOIN entries e ON e.session=s.id WHERE "
+        "agent=? AND s.session=? AND node=?",
         (agent, session, HERE),
     )
-    return {(slot, model): Amount(priced, tokens, bool(unpriced), micro) for slot, model, priced, tokens, unpriced, micro in rows}
+    return {
+        (slot, model): Amount(priced, tokens, bool(unpriced), micro)
+        for slot, model, priced, tokens, unpriced, micro in rows
+    }
 
 
-def put_own(connection: Connection, agent: str, session: str, project: str, amounts: Mapping[Place, Amount], now_ms: int) -> None:
-    """Store amounts of this machine; their serial numbers follow the clock, so that they rise also after a loss of the file."""
+def put_own(
+    connection: Connection, agent: str, session: str, project: str, amounts: Mapping[Place, Amount], now_ms: int
+) -> None:
+    """Store amounts of this machine; their serial numbers follow the clock, so that they rise also after a loss of the
+    file.
+    """
     if amounts:
         number, serial = _session_id(connection, agent, session), max(serial_of(connection, HERE), now_ms * 1000)
         for (slot, model), one in amounts.items():
             serial += 1
-            connection.execute(_PUT, (slot, HERE, number, model, project, one.micro, one.tokens, one.unpriced, one.priced, serial))
+            connection.execute(
+                _PUT, (slot, HERE, number, model, project, one.micro, one.tokens, one.unpriced, one.priced, serial)
+            )
         connection.execute("REPLACE INTO serials VALUES(?,?)", (HERE, serial))
 
 
 def put_heard(connection: Connection, calendar: Calendar, node: bytes, page: Entries) -> None:
     """Store entries of another machine."""
     for one in page.entries:
-        connection.execute(_PUT, (one.slot, node, _session_id(connection, one.agent, one.session), one.model, one.project, one.micro, one.tokens, one.unpriced, 0, 0))
+        connection.execute(
+            _PUT,
+            (
+                one.slot,
+                node,
+                _session_id(connection, one.agent, one.session),
+                one.model,
+                one.project,
+                one.micro,
+                one.tokens,
+                one.unpriced,
+                0,
+                0,
+            ),
+        )
     connection.execute("REPLACE INTO serials VALUES(?,?)", (node, page.serial))
     sum_days(connection, calendar, (one.slot for one in page.entries))
 
@@ -108,24 +132,32 @@ def put_heard(connection: Connection, calendar: Calendar, node: bytes, page: Ent
 def own_after(connection: Connection, serial: int) -> Entries:
     """Return the next entries of this machine."""
     rows: list[Any] = connection.execute(
-        "SELECT agent, s.session, slot, model, project, micro, tokens, unpriced, serial FROM entries e JOIN sessions s ON s.id=e.session "
+        "SELECT agent, s.session, slot, model, project, micro, tokens, unpriced, serial FROM entries e JOIN sessions "
+        "s ON s.id=e.session "
         "WHERE serial>0 AND serial>? ORDER BY serial LIMIT ?",
         (serial, PAGE_ENTRIES_MAX),
     ).fetchall()
-    entries = tuple(Entry(a, s, slot, m, p, micro, tokens, bool(unpriced)) for a, s, slot, m, p, micro, tokens, unpriced, _ in rows)
+    entries = tuple(
+        Entry(a, s, slot, m, p, micro, tokens, bool(unpriced)) for a, s, slot, m, p, micro, tokens, unpriced, _ in rows
+    )
     return Entries(entries, rows[-1][8] if rows else serial_of(connection, HERE))
 
 
 def unpriced_here(connection: Connection) -> list[tuple[str, str]]:
     """List the sessions of this machine that lack a price."""
-    return list(connection.execute("SELECT agent, session FROM sessions WHERE id IN (SELECT session FROM entries WHERE serial>0 AND unpriced)"))
+    return list(
+        connection.execute(
+            "SELECT agent, session FROM sessions WHERE id IN (SELECT session FROM entries WHERE serial>0 AND unpriced)"
+        )
+    )
 
 
 def sum_days(connection: Connection, calendar: Calendar, slots: Iterable[int]) -> None:
     """Derive the sums of the days in which some slots lie."""
     for day in set(map(calendar.day_of, set(slots))):
         connection.execute(
-            "REPLACE INTO days SELECT ?, node, project, model, sum(micro), sum(tokens), max(unpriced), group_concat(DISTINCT session) "
+            "REPLACE INTO days SELECT ?, node, project, model, sum(micro), sum(tokens), max(unpriced), "
+            "group_concat(DISTINCT session) "
             "FROM entries WHERE slot>=? AND slot<? GROUP BY node, project, model",
             (day.isoformat(), calendar.first_slot(day), calendar.first_slot(day + timedelta(1))),
         )
@@ -144,14 +176,23 @@ def sum_all_days(connection: Connection, calendar: Calendar) -> None:
 
 def prune(connection: Connection, calendar: Calendar) -> None:
     """Delete the oldest entries beyond ENTRIES_MAX."""
-    if (slot := connection.execute("SELECT slot FROM entries ORDER BY slot DESC LIMIT 1 OFFSET ?", (ENTRIES_MAX,)).get) is not None:
-        connection.execute("DELETE FROM entries WHERE slot<=?; DELETE FROM days WHERE day<=?", (slot, calendar.day_of(slot).isoformat()))
-        connection.execute("DELETE FROM sessions WHERE NOT EXISTS(SELECT 1 FROM entries WHERE entries.session=sessions.id)")
+    if (
+        slot := connection.execute("SELECT slot FROM entries ORDER BY slot DESC LIMIT 1 OFFSET ?", (ENTRIES_MAX,)).get
+    ) is not None:
+        connection.execute(
+            "DELETE FROM entries WHERE slot<=?; DELETE FROM days WHERE day<=?",
+            (slot, calendar.day_of(slot).isoformat()),
+        )
+        connection.execute(
+            "DELETE FROM sessions WHERE NOT EXISTS(SELECT 1 FROM entries WHERE entries.session=sessions.id)"
+        )
         sum_days(connection, calendar, [slot])
 
 
 def totals(connection: Connection, *, here: bool) -> tuple[float, float]:
-    """Return all millionths of dollars and tokens that were ever stored, of this machine or of the others; pruning lowers neither."""
+    """Return all millionths of dollars and tokens that were ever stored, of this machine or of the others; pruning
+    lowers neither.
+    """
     micro, tokens = connection.execute("SELECT micro, tokens FROM totals WHERE here=?", (here,)).get
     return micro, tokens
 
@@ -163,19 +204,26 @@ def of_sessions(connection: Connection, agent: str, first: str, last: str) -> Su
         "WHERE agent=? AND s.session BETWEEN ? AND ? GROUP BY model",
         (agent, first, last),
     ).fetchall()
-    return Sum("", sum(row[1] for row in rows), sum(row[2] for row in rows), frozenset(row[0] for row in rows if row[3]), 1)
+    return Sum(
+        "", sum(row[1] for row in rows), sum(row[2] for row in rows), frozenset(row[0] for row in rows if row[3]), 1
+    )
 
 
 def by_project(connection: Connection, node: bytes, first: int, end: int) -> list[Any]:
-    """List one machine's use in a range of slots: project, cost, tokens, whether unpriced, last slot, last serial number."""
+    """List one machine's use in a range of slots: project, cost, tokens, whether unpriced, last slot, last serial
+    number.
+    """
     return connection.execute(
-        "SELECT project, sum(micro), sum(tokens), max(unpriced), max(slot), max(serial) FROM entries WHERE slot>=? AND slot<? AND node=? "
+        "SELECT project, sum(micro), sum(tokens), max(unpriced), max(slot), max(serial) FROM entries WHERE slot>=? "
+        "AND slot<? AND node=? "
         "GROUP BY project ORDER BY 2 DESC, 3 DESC, 1",
         (first, end, node),
     ).fetchall()
 
 
-def sums(connection: Connection, calendar: Calendar, by: str, first: int, last_day: date, project: str | None) -> list[Sum]:
+def sums(
+    connection: Connection, calendar: Calendar, by: str, first: int, last_day: date, project: str | None
+) -> list[Sum]:
     """Sum up the use from a slot to the end of a day.
 
     Args:
@@ -190,14 +238,30 @@ def sums(connection: Connection, calendar: Calendar, by: str, first: int, last_d
     day = calendar.day_of(first)
     whole = day if calendar.first_slot(day) == first else day + timedelta(1)
     rows = connection.execute(
-        f"SELECT {by or 'NULL'}, sum(micro), sum(tokens), group_concat(DISTINCT iif(unpriced, hex(model), NULL)), {'group_concat(sessions)' if by else 'NULL'} "
+        f"SELECT {by or 'NULL'}, sum(micro), sum(tokens), group_concat(DISTINCT iif(unpriced, hex(model), NULL)), "
+        f"{'group_concat(sessions)' if by else 'NULL'} "
         "FROM (SELECT * FROM days WHERE day BETWEEN ?1 AND ?2 UNION ALL "
         "SELECT ?3, node, project, model, micro, tokens, unpriced, session FROM entries WHERE slot>=?4 AND slot<?5) "
-        f"WHERE ?6 IS NULL OR project IN (?6, ?7) OR project GLOB ?6 || '--{'[0-9a-f]' * 8}' {f'GROUP BY {by}' if by else ''}",
-        (whole.isoformat(), last_day.isoformat(), day.isoformat(), first, calendar.first_slot(whole), project, project and former_name(project)),
+        f"WHERE ?6 IS NULL OR project IN (?6, ?7) OR project GLOB ?6 || '--{'[0-9a-f]' * 8}' "
+        f"{f'GROUP BY {by}' if by else ''}",
+        (
+            whole.isoformat(),
+            last_day.isoformat(),
+            day.isoformat(),
+            first,
+            calendar.first_slot(whole),
+            project,
+            project and former_name(project),
+        ),
     )
     return [
-        Sum(key, micro, tokens, frozenset(bytes.fromhex(one).decode() for one in models.split(",")) if models else frozenset(), len(set(ids.split(","))) if ids else 0)
+        Sum(
+            key,
+            micro,
+            tokens,
+            frozenset(bytes.fromhex(one).decode() for one in models.split(",")) if models else frozenset(),
+            len(set(ids.split(","))) if ids else 0,
+        )
         for key, micro, tokens, models, ids in rows
         if micro is not None
     ]

@@ -11,23 +11,23 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
-from node.agents.catalog import CODEX
-from node.agents.event_stream import Event, EventParser, ModelReply
-from node.agents.pricing import ModelTotal
-from node.journal.journal import Journal
-from node.journal.store import Entry
+from node.base.agents.catalog import CODEX
+from node.base.agents.event_stream import Event, EventParser, ModelReply
+from node.base.agents.pricing import ModelTotal
+from node.base.journal.journal import Journal
+from node.base.journal.store import Entry
+from node.base.messages.agents import AgentReport
+from node.base.supervisor import contained, run_supervised
 from node.limits.spend import store
 from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
 from node.limits.spend.sandbox_meter import PERIOD_S, read_home
-from node.messages.agents import AgentReport
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.store import ReadPosition
 from node.sessions.transcripts.workspace import Workspace
-from node.supervisor import contained, run_supervised
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import REPLIES_MAX
-from node.tasks.api import Tasks
 from node.tasks.executor.output_log import STDOUT
+from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame
 from node.tasks.state.task import WORKED, Key, Task
 
@@ -54,12 +54,19 @@ class TaskTally:
                 if len(self._replies) < REPLIES_MAX or reply.message in self._replies:
                     self._replies[reply.message] = new
                 model = reply.model if reply.model in self._models or len(self._models) < MODELS_MAX else "unknown"
-                self._models[model] = [total + high - low for total, high, low in zip(self._models.get(model, [0] * 5), new, old, strict=True)]
+                self._models[model] = [
+                    total + high - low
+                    for total, high, low in zip(self._models.get(model, [0] * 5), new, old, strict=True)
+                ]
         return any(isinstance(event, ModelReply) for event in events)
 
     def totals(self, report: AgentReport | None, model: str) -> list[ModelTotal]:
-        """Return the tokens; those that only the final report has count for the most used model, else for the given one."""
-        found = [ModelTotal(name, one[0], one[4], one[1], one[2], one[3]) for name, one in self._models.items() if any(one)]
+        """Return the tokens; those that only the final report has count for the most used model, else for the given
+        one.
+        """
+        found = [
+            ModelTotal(name, one[0], one[4], one[1], one[2], one[3]) for name, one in self._models.items() if any(one)
+        ]
         found.sort(key=lambda one: -(one.input + one.cache_read + one.write_5m + one.write_1h))
         if report is None:
             return found
@@ -84,14 +91,17 @@ class _Watch:
     def read_transcripts(self) -> list[Event]:
         """Return the task's new replies, from its home and from the copy that outlives it; blocks.
 
-        The output of Codex names neither the model nor the tokens of a reply. Earlier replies are those of the task that it continues.
+        The output of Codex names neither the model nor the tokens of a reply. Earlier replies are those of the task
+        that it continues.
         """
         readings, self.positions, _ = read_home(self.agent, self.folder / "home", "", self.positions)
         replies = [(usage, one.times) for one in readings for usage in one.usages]
         if self.task.final:
             with contained("reading a transcript", but=(OSError,)):
                 copy = TranscriptFile(str(self.folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
-                if read := read_new(copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)):
+                if read := read_new(
+                    copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)
+                ):
                     replies += [(usage, read.times) for usage in read.usages]
         since_ms = self.task.started_ms or 0 if self.task.spec.agent and self.task.spec.agent.continues else 0
         return [
@@ -104,8 +114,8 @@ class _Watch:
 class TaskMeter:
     """Follows the output of each agent's task, and books its use."""
 
-    def __init__(self, ledger: FleetLedger, runs: Tasks, journal: Journal) -> None:
-        self._ledger, self._runs, self._journal = ledger, runs, journal
+    def __init__(self, ledger: FleetLedger, tasks: Tasks, journal: Journal) -> None:
+        self._ledger, self._tasks, self._journal = ledger, tasks, journal
         self._followed: set[Key] = set()
         self._watches: dict[Key, _Watch] = {}
         self._listening = trio.CancelScope()
@@ -131,7 +141,7 @@ class TaskMeter:
                     await trio.sleep(RETRY_S)
 
     def _start_stored(self, nursery: trio.Nursery, since_ms: int) -> None:
-        for task in self._runs.context.store.recent(since_ms):
+        for task in self._tasks.context.store.recent(since_ms):
             if task.spec.agent and not self._is_settled(task):
                 self._start(nursery, task)
 
@@ -147,11 +157,16 @@ class TaskMeter:
         await trio.lowlevel.checkpoint()
         for entry in entries:
             if entry.event.startswith("task.") and entry.fields.get("side") == WORKED:
-                for task in self._runs.context.store.find(str(entry.fields.get("task"))):
+                for task in self._tasks.context.store.find(str(entry.fields.get("task"))):
                     self._start(nursery, task)
 
     def _start(self, nursery: trio.Nursery, task: Task) -> None:
-        if task.key.side == WORKED and task.spec.agent and task.started_ms is not None and task.key not in self._followed:
+        if (
+            task.key.side == WORKED
+            and task.spec.agent
+            and task.started_ms is not None
+            and task.key not in self._followed
+        ):
             self._followed.add(task.key)
             nursery.start_soon(run_supervised, "counting the spending", self._follow, task.key)
 
@@ -159,9 +174,16 @@ class TaskMeter:
         """Return whether the ledger has all that the report of an ended task says, with a price."""
         if not task.final or task.agent is None:
             return False
-        booked = self._ledger.database.read(lambda connection: store.booked(connection, TASK, f"{task.text_id} {task.key.attempt}")).values()
-        is_paid = sum(one.micro for one in booked) >= (task.agent.cost_micro or 1) and not any(one.unpriced for one in booked)
-        return is_paid and (task.agent.cost_micro is not None or sum(one.tokens for one in booked) >= task.agent.input_tokens + task.agent.output_tokens > 0)
+        booked = self._ledger.database.read(
+            lambda connection: store.booked(connection, TASK, f"{task.text_id} {task.key.attempt}")
+        ).values()
+        is_paid = sum(one.micro for one in booked) >= (task.agent.cost_micro or 1) and not any(
+            one.unpriced for one in booked
+        )
+        return is_paid and (
+            task.agent.cost_micro is not None
+            or sum(one.tokens for one in booked) >= task.agent.input_tokens + task.agent.output_tokens > 0
+        )
 
     async def _follow(self, key: Key) -> None:
         source = f"task {key.task.hex()}"
@@ -179,31 +201,38 @@ class TaskMeter:
         self._followed.discard(key)
 
     async def _count(self, key: Key, source: str) -> None:
-        task = self._runs.context.store.get(key)
+        task = self._tasks.context.store.get(key)
         if task is None or task.spec.agent is None:
             return
-        watch = self._watches[key] = _Watch(task, task.spec.agent.agent, task.spec.agent.model, self._runs.context.folder_of(key))
+        watch = self._watches[key] = _Watch(
+            task, task.spec.agent.agent, task.spec.agent.model, self._tasks.context.folder_of(key)
+        )
         try:
             await self._read_to_end(watch, source)
         except (MeshError, OSError):
-            task = self._runs.context.store.get(key)
+            task = self._tasks.context.store.get(key)
             if task is not None and not task.final:  # Else its report is all that is left.
                 raise
         finally:
             del self._watches[key]
-        watch.task = self._runs.context.store.get(key) or watch.task
+        watch.task = self._tasks.context.store.get(key) or watch.task
         await self._book(watch)
 
     async def _read_to_end(self, watch: _Watch, source: str) -> None:
         if watch.agent == CODEX:
-            while (task := self._runs.context.store.get(watch.task.key)) is not None and not task.final:
+            while (task := self._tasks.context.store.get(watch.task.key)) is not None and not task.final:
                 await self._book(watch)
                 self._ledger.troubles.pop(source, None)
                 await trio.sleep(PERIOD_S)
             return
         parser = EventParser(watch.agent)
-        async for piece in self._runs.follow(watch.task.key):
-            if isinstance(piece, Frame) and piece.stream == STDOUT and watch.tally.take(parser.take_untrusted(piece.data)) and not watch.task.final:
+        async for piece in self._tasks.follow(watch.task.key):
+            if (
+                isinstance(piece, Frame)
+                and piece.stream == STDOUT
+                and watch.tally.take(parser.take_untrusted(piece.data))
+                and not watch.task.final
+            ):
                 await self._book(watch)
                 self._ledger.troubles.pop(source, None)
 
@@ -219,4 +248,11 @@ class TaskMeter:
                 watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts))
             task, report = watch.task, watch.task.agent
             at_ms, totals = task.ended_ms or self._ledger.clock().wall_ms, watch.tally.totals(report, watch.model)
-            await self._ledger.book_task(task.text_id, task.key.attempt, task.spec.project, at_ms, totals, report.cost_micro or 0 if report else 0)
+            await self._ledger.book_task(
+                task.text_id,
+                task.key.attempt,
+                task.spec.project,
+                at_ms,
+                totals,
+                report.cost_micro or 0 if report else 0,
+            )

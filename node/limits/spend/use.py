@@ -8,7 +8,7 @@ from typing import Literal, Protocol
 
 import trio
 
-from node.messages.spend import FleetUse
+from node.base.messages.spend import FleetUse
 
 Period = Literal["day", "week", "ever"]
 """The calendar day or the week from Monday, in this machine's time zone, or all time."""
@@ -41,7 +41,8 @@ class Ledger(Protocol):
     """Answers from this machine's database, without waiting for any other machine.
 
     Attributes:
-        limits: Returns the ``limits`` of ``spend --json``; it gets the project of a calling agent, or None for a person.
+        limits: Returns the ``limits`` of ``spend --json``; it gets the project of a calling agent, or None for a
+            person.
     """
 
     limits: Callable[[str | None], list[dict[str, object]]]

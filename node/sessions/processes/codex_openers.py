@@ -1,7 +1,8 @@
-"""Finds the terminal that opened a session of Codex, where several terminals share one folder and one background server.
+"""Finds the terminal that opened a session of Codex, where several terminals share one folder and one background
+server.
 
-Observed with Codex 0.177.3: nothing names that terminal. But a session's id holds the time of its creation, and just after it the
-terminal's process logs that the session has connected to it. The log is written with a delay.
+Observed with Codex 0.177.3: nothing names that terminal. But a session's id holds the time of its creation, and just
+after it the terminal's process logs that the session has connected to it. The log is written with a delay.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ APART_MS = 300
 _CONNECTIONS = """
 SELECT ts * 1000 + ts_nanos / 1000000 AS at_ms, CAST(process_uuid AS TEXT) FROM logs WHERE ts BETWEEN ?1 / 1000 AND ?2 / 1000 AND at_ms BETWEEN ?1 AND ?2
 AND target = 'rmcp::transport::streamable_http_server::session::local' AND feedback_log_body LIKE 'create new session%' ORDER BY at_ms LIMIT 8
-"""
+"""  # noqa: E501
 _ID = re.compile(r"([0-9a-f]{8})-([0-9a-f]{4})-7[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}(?=(\.jsonl)?\Z)")
 _PID = re.compile(r"pid:([0-9]{1,9}):")
 
@@ -41,7 +42,9 @@ class Openers:
         self._known: dict[str, int | None] = {}
 
     def read(self, look: ProcessLook, now_ms: int) -> dict[str, int | None]:
-        """Return the terminals' process ids by session: None while the log may still show one, and 0 if it does not. Blocks."""
+        """Return the terminals' process ids by session: None while the log may still show one, and 0 if it does not.
+        Blocks.
+        """
         folders = Counter(one.cwd for one in look.terminals if one.agent == "codex" and not one.standalone)
         if max(folders.values(), default=0) < 2:
             return {}
@@ -50,7 +53,9 @@ class Openers:
         self._known = {session: self._known.get(session) for session in created}
         for session in (session for session in created if self._known[session] is None):
             pid = self._opener(created[session])
-            self._known[session] = 0 if pid is None and not 0 <= now_ms - created[session] + CONNECT_MS < LOGGED_MS + CONNECT_MS else pid
+            self._known[session] = (
+                0 if pid is None and not 0 <= now_ms - created[session] + CONNECT_MS < LOGGED_MS + CONNECT_MS else pid
+            )
         return dict(self._known)
 
     def _opener(self, created_ms: int) -> int | None:

@@ -1,4 +1,6 @@
-"""Retries of Codex after a failed request. It writes them only to its log database, every few seconds, and fires no hook."""
+"""Retries of Codex after a failed request. It writes them only to its log database, every few seconds, and fires no
+hook.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ READ_MS_MAX = 50
 """Time for reading one log; after it no retries are shown."""
 _LATEST = """
 SELECT ts * 1000 + ts_nanos / 1000000 FROM logs WHERE thread_id = ? AND target = 'codex_core::responses_retry' ORDER BY ts DESC LIMIT 1
-"""
+"""  # noqa: E501
 
 
 def newest_log(folder: Path) -> Path | None:

@@ -1,4 +1,6 @@
-"""Assignment of the agents' processes to sessions: by status file, open transcript, hook event or terminal, in that order."""
+"""Assignment of the agents' processes to sessions: by status file, open transcript, hook event or terminal, in that
+order.
+"""
 
 from __future__ import annotations
 
@@ -8,10 +10,10 @@ from dataclasses import replace
 
 from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, ProcessLook
 from node.sessions.processes.terminals import Assignment, assign
-from node.sessions.status.file_status import SETTLE_MS, Life
 from node.sessions.status.fold import fold
 from node.sessions.status.hook_state import MAIN
 from node.sessions.status.session_list import Candidate, Listing
+from node.sessions.status.status_rules import SETTLE_MS, Life
 from node.sessions.transcripts.store import Key
 
 _CLOSED = Life("gone", "no terminal shows it; Codex still has the session loaded")
@@ -49,8 +51,12 @@ class RunningSessions:
                 found[key] = process
         for key, process in found.items():
             if process.agent == "codex":
-                commands = {MAIN if thread == key[1] else thread: at_ms for thread, at_ms in process.life.commands.items()}
-                found[key] = replace(process, life=replace(process.life, commands=commands, retry_ms=look.retries.get(key[1], 0)))
+                commands = {
+                    MAIN if thread == key[1] else thread: at_ms for thread, at_ms in process.life.commands.items()
+                }
+                found[key] = replace(
+                    process, life=replace(process.life, commands=commands, retry_ms=look.retries.get(key[1], 0))
+                )
         self.processes = self._in_terminals(found, look, now_ms)
 
     def _has_left(self, process: AgentProcess, look: ProcessLook, now_ms: int) -> bool:
@@ -62,11 +68,19 @@ class RunningSessions:
         return replaced or (process.server and evidence.seen.turn_over)
 
     def _with_openers(self, candidates: list[Candidate], look: ProcessLook) -> list[Candidate]:
-        """Add each session's first terminal, and leave out those that wait for it: a wrong guess would end another session."""
+        """Add each session's first terminal, and leave out those that wait for it: a wrong guess would end another
+        session.
+        """
         folders = Counter(one.cwd for one in look.terminals if one.agent == "codex")
-        openers = {one.key: look.openers.get(one.key[1], 0) for one in candidates if one.key not in self._assigned and folders[one.cwd or ""] > 1}
+        openers = {
+            one.key: look.openers.get(one.key[1], 0)
+            for one in candidates
+            if one.key not in self._assigned and folders[one.cwd or ""] > 1
+        }
         self.unplaced = {key for key, pid in openers.items() if pid is None}
-        self.guessed = (self.guessed & self._assigned.keys()) | {one.key for one in candidates if one.pid is None and openers.get(one.key) == 0}
+        self.guessed = (self.guessed & self._assigned.keys()) | {
+            one.key for one in candidates if one.pid is None and openers.get(one.key) == 0
+        }
         return [replace(one, opener=openers.get(one.key)) for one in candidates if one.key not in self.unplaced]
 
     def _in_terminals(self, found: dict[Key, AgentProcess], look: ProcessLook, now_ms: int) -> dict[Key, AgentProcess]:
@@ -83,7 +97,9 @@ class RunningSessions:
         for key, (pid, _) in self._assigned.items():
             if pid is not None:
                 process = loaded.pop(key, None) or AgentProcess(*key, pid, terminals[pid].life)
-                found[key] = replace(process, life=replace(process.life, terminal_pid=pid, typing=terminals[pid].life.typing))
+                found[key] = replace(
+                    process, life=replace(process.life, terminal_pid=pid, typing=terminals[pid].life.typing)
+                )
         for key, process in loaded.items():
             if key not in self.unplaced and self._listing.knows(key) and self._listing.folders(key):
                 evidence = replace(self._listing.evidence(key), life=process.life)

@@ -1,4 +1,5 @@
-"""Finds running agents: Claude Code by its status files, Codex by its open transcripts, others by their programs, and those named by hooks.
+"""Finds running agents: Claude Code by its status files, Codex by its open transcripts, others by their programs, and
+those named by hooks.
 
 A process is identified by its id and start time, so that a later process with the same id is not mistaken for it. No
 signals are sent.
@@ -13,22 +14,22 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.base.clock import Now
-from node.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
-from node.agents.transcript import ProcessNote
-from node.control.caller import ProcessKey
+from node.base.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
+from node.base.agents.transcript import ProcessNote
+from node.base.operations.caller import ProcessKey
+from node.base.system.files import read_plain
+from node.base.system.process_table import ProcessFacts, ProcessTable, process_table
+from node.base.system.processes import start_time
+from node.base.system.terminal_input import is_typing
 from node.sessions.processes.terminals import AgentTerminal
-from node.sessions.status.file_status import Life
+from node.sessions.status.status_rules import Life
 from node.sessions.transcripts.store import Key
-from node.system.files import read_plain
-from node.system.process_table import ProcessFacts, ProcessTable, process_table
-from node.system.processes import start_time
-from node.system.terminal_input import is_typing
 
 NOTES_MAX = 500
 """Status files of Claude Code read at one time; those with the highest process ids come first."""
 RECHECK_S_MAX = 60.0
-"""Longest time until a process that was not an agent is checked again, because it can start another program. The pause is as long
-as it has been something else."""
+"""Longest time until a process that was not an agent is checked again, because it can start another program. The pause
+is as long as it has been something else."""
 SAMPLE_S = 30.0
 QUIET_SHARE = 0.005
 """Share of a processor core below which a process counts as idle between two samples."""
@@ -41,7 +42,9 @@ _THREAD = "CODEX_THREAD_ID"
 _RESUME = frozenset({"resume", "--resume", "-r", "--continue", "--session"})
 _SERVER = "app-server"
 _MANAGED = "--managed-daemon"
-"""Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the editor."""
+"""Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the
+editor.
+"""
 _NOTE = re.compile(r"[0-9]{1,10}\.json\Z")
 
 
@@ -81,7 +84,8 @@ class ProcessLook:
         hooked: The processes named by hooks that still run.
         terminals: The agents' processes whose session is not certain.
         retries: Time of the latest retry of some sessions of Codex.
-        openers: The terminal that opened each session of Codex, if several could have; None while that is not known yet, 0 if never.
+        openers: The terminal that opened each session of Codex, if several could have; None while that is not known
+            yet, 0 if never.
     """
 
     found: list[AgentProcess] = field(default_factory=list)
@@ -132,7 +136,9 @@ class AgentProcesses:
             if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
                 arguments = self._table.command(pid)[0]
                 life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None)
-                look.hooked.append(AgentProcess(*key, pid, life, served=_MANAGED in arguments, server=_SERVER in arguments))
+                look.hooked.append(
+                    AgentProcess(*key, pid, life, served=_MANAGED in arguments, server=_SERVER in arguments)
+                )
         pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
         self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
         self._last_notes = {path: note for path, note in self._last_notes.items() if note.pid in pids}
@@ -157,7 +163,8 @@ class AgentProcesses:
 
     def _read_note(self, path: Path) -> ProcessNote | None:
         data = read_plain(path, NOTE_BYTES_MAX + 1)
-        note = None if data is None else parse_note_untrusted(data) or self._last_notes.get(path)  # It is rewritten in place.
+        # It is rewritten in place.
+        note = None if data is None else parse_note_untrusted(data) or self._last_notes.get(path)
         if note is None or f"{note.pid}.json" != path.name:
             return None
         self._last_notes[path] = note
@@ -173,12 +180,15 @@ class AgentProcesses:
         facts = self._table.facts(note.pid)
         if facts is None or facts.start != note.start:
             return Life("gone", f"process {note.pid} has ended", word=word, word_ms=note.word_ms)
-        return replace(self._alive("claude", note.pid, facts, now), word=word, waiting_for=note.waiting_for, word_ms=note.word_ms)
+        return replace(
+            self._alive("claude", note.pid, facts, now), word=word, waiting_for=note.waiting_for, word_ms=note.word_ms
+        )
 
     def _alive(self, agent: str, pid: int, facts: ProcessFacts, now: Now) -> Life:
         table = self._table
         children = sorted((found.started_ms, child) for child in table.children(pid) if (found := table.facts(child)))
-        tools = [at_ms for at_ms, child in children if agent != _CODEX or not table.name(child).startswith(_CODEX)]  # Not its helpers.
+        # Not its helpers.
+        tools = [at_ms for at_ms, child in children if agent != _CODEX or not table.name(child).startswith(_CODEX)]
         return Life(
             "alive",
             f"process {pid}",
@@ -188,7 +198,11 @@ class AgentProcesses:
             pid=pid,
             terminal_pid=pid if facts.in_terminal else None,
             started_ms=facts.started_ms,
-            commands={thread: at_ms for at_ms, child in children if agent == _CODEX and (thread := table.variable(child, _THREAD))},
+            commands={
+                thread: at_ms
+                for at_ms, child in children
+                if agent == _CODEX and (thread := table.variable(child, _THREAD))
+            },
             typing=facts.in_terminal and is_typing(pid),
         )
 
@@ -241,7 +255,9 @@ class AgentProcesses:
         life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
         look.found.extend(AgentProcess(agent, "", pid, life, path, served=_MANAGED in arguments) for path in paths)
         if terminal and folder:
-            look.terminals.append(AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths)))
+            look.terminals.append(
+                AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths))
+            )
 
 
 def _domain() -> str:

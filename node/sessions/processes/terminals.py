@@ -1,7 +1,8 @@
 """Assignment of sessions to the agents' processes in terminals, where nothing on the disk names the process.
 
-That is so for Gemini CLI, opencode, and Codex, whose background server keeps a session loaded after its terminal was closed. A terminal
-shows one session at a time. The assignment is inferred from folders and times, and is kept until the terminal ends or gets a new session.
+That is so for Gemini CLI, opencode, and Codex, whose background server keeps a session loaded after its terminal was
+closed. A terminal shows one session at a time. The assignment is inferred from folders and times, and is kept until the
+terminal ends or gets a new session.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from node.sessions.status.file_status import Life
 from node.sessions.status.session_list import Candidate
+from node.sessions.status.status_rules import Life
 from node.sessions.transcripts.store import Key
 
 START_SLACK_MS = 1_000
@@ -42,7 +43,9 @@ class Assignment(NamedTuple):
     prompt_ms: int
 
 
-def assign(before: Mapping[Key, Assignment], sessions: Iterable[Candidate], terminals: Sequence[AgentTerminal]) -> dict[Key, Assignment]:
+def assign(
+    before: Mapping[Key, Assignment], sessions: Iterable[Candidate], terminals: Sequence[AgentTerminal]
+) -> dict[Key, Assignment]:
     """Assign sessions to terminals, given the previous result."""
     ordered = sorted(sessions, key=lambda session: session.prompt_ms)
     running = {terminal.pid for terminal in terminals}
@@ -51,9 +54,14 @@ def assign(before: Mapping[Key, Assignment], sessions: Iterable[Candidate], term
         old = before.get(session.key)
         if session.ended or session in shown.values() or (old is not None and old.prompt_ms >= session.prompt_ms):
             continue
-        possible = [one for one in terminals if _fits(one, session) and one.life.started_ms <= session.prompt_ms + START_SLACK_MS]
+        possible = [
+            one
+            for one in terminals
+            if _fits(one, session) and one.life.started_ms <= session.prompt_ms + START_SLACK_MS
+        ]
         near = [one for one in possible if one.cwd == session.cwd or one.pid == session.pid]
-        elsewhere = possible if session.key[0] == "codex" and session.cwd and not old else []  # As after `codex -C FOLDER`.
+        # As after `codex -C FOLDER`.
+        elsewhere = possible if session.key[0] == "codex" and session.cwd and not old else []
         free = [one for one in near or elsewhere if one.pid not in shown]
         older = [one for one in near if one.pid in shown and shown[one.pid].prompt_ms <= session.prompt_ms]
         if old is None and session.opener in {one.pid for one in possible}:
@@ -64,11 +72,17 @@ def assign(before: Mapping[Key, Assignment], sessions: Iterable[Candidate], term
             shown[max(older, key=lambda one: shown[one.pid].prompt_ms).pid] = session
     for terminal in terminals:
         if terminal.pid not in shown and (terminal.resumes or terminal.standalone):
-            earlier = [one for one in ordered if _fits(terminal, one) and (one.pid or one.cwd == terminal.cwd) and one not in shown.values()]
+            earlier = [
+                one
+                for one in ordered
+                if _fits(terminal, one) and (one.pid or one.cwd == terminal.cwd) and one not in shown.values()
+            ]
             if earlier:
                 shown[terminal.pid] = earlier[-1]
     pids = {session.key: pid for pid, session in shown.items()}
-    return {one.key: Assignment(pids.get(one.key), one.prompt_ms) for one in ordered if one.key in pids or one.key in before}
+    return {
+        one.key: Assignment(pids.get(one.key), one.prompt_ms) for one in ordered if one.key in pids or one.key in before
+    }
 
 
 def _fits(terminal: AgentTerminal, session: Candidate) -> bool:

@@ -12,12 +12,12 @@ from typing import Any
 from mesh.base.clock import rfc3339
 from mesh.base.db import Connection
 from mesh.base.errors import Usage
-from node.agents.pricing import ModelTotal, PriceTable, cost_of
-from node.agents.transcript import Kind, Row, StatedCost, one_line
+from node.base.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.base.agents.transcript import Kind, Row, StatedCost, one_line
+from node.base.messages.sessions import EVENT_BYTES_MAX, EVENTS_MAX
 from node.hooks.protocol import MAIL_SENTENCE
-from node.messages.sessions import EVENT_BYTES_MAX, EVENTS_MAX
 from node.sessions.show.turns import NOTICES
-from node.sessions.status.file_status import Life
+from node.sessions.status.status_rules import Life
 from node.sessions.status.summary import SessionBody, SessionState, fleet_row
 from node.sessions.transcripts import store
 from node.sessions.transcripts.reader import last_rows
@@ -61,14 +61,18 @@ def pick(connection: Connection, prefix: str, listed: Iterable[str] = ()) -> sto
         Usage: No session, or several, have an id with this prefix.
     """
     rows = store.sessions_like(connection, prefix, CANDIDATES_MAX + 1) if prefix else []
-    names = dict.fromkeys([row.session for row in rows] + [name for name in listed if prefix and name.startswith(prefix)])
+    names = dict.fromkeys(
+        [row.session for row in rows] + [name for name in listed if prefix and name.startswith(prefix)]
+    )
     if len(names) == 1 or prefix in names:
         return next((row for row in rows if row.session == prefix or len(names) == 1), None)
     shown = one_line(prefix, 40)
     if not names:
         raise NoSuchSession(f"no session has an id that starts with {shown!r}", hint="list them: hivemesh fleet --all")
     some = ", ".join(list(names)[:CANDIDATES_MAX])
-    raise Usage(f"several sessions have an id that starts with {shown!r}: {some}", hint="give more characters of the id")
+    raise Usage(
+        f"several sessions have an id that starts with {shown!r}: {some}", hint="give more characters of the id"
+    )
 
 
 def unstored_row(body: SessionBody) -> store.SessionRow:
@@ -84,7 +88,9 @@ def load(connection: Connection, row: store.SessionRow) -> SessionDetail:
     return SessionDetail(row, position, deleted, totals, store.files_of(connection, row.agent, row.session, FILES_MAX))
 
 
-def describe(loaded: SessionDetail, state: SessionState | None, life: Life, prices: PriceTable, redact: Redact) -> dict[str, Any]:
+def describe(
+    loaded: SessionDetail, state: SessionState | None, life: Life, prices: PriceTable, redact: Redact
+) -> dict[str, Any]:
     """Describe a session; blocks while it reads the end of the transcript.
 
     Args:
@@ -116,7 +122,9 @@ def describe(loaded: SessionDetail, state: SessionState | None, life: Life, pric
         "unpriced_models": [one_line(model, 64) for model in cost.unpriced],
         "prices_of": prices.dated,
         "files": [_file(file, redact) for file in loaded.files],
-        "recent": [] if loaded.deleted or loaded.position is None else recent_events(row.agent, loaded.position.path, redact),
+        "recent": []
+        if loaded.deleted or loaded.position is None
+        else recent_events(row.agent, loaded.position.path, redact),
     }
 
 
@@ -153,7 +161,10 @@ def recent_events(agent: str, path: str, redact: Redact) -> list[dict[str, Any]]
 def events_of(rows: Iterable[Row], redact: Redact) -> list[dict[str, Any]]:
     """Describe the last EVENTS_MAX events as ``{at, kind, text}``, oldest first, each in one line without secrets."""
     events = [(row, text) for row in rows if (text := _event_text(row))][-EVENTS_MAX:]
-    return [{"at": rfc3339(row.at_ms), "kind": row.kind.value, "text": one_line(redact(text), EVENT_BYTES_MAX)} for row, text in events]
+    return [
+        {"at": rfc3339(row.at_ms), "kind": row.kind.value, "text": one_line(redact(text), EVENT_BYTES_MAX)}
+        for row, text in events
+    ]
 
 
 _PLAIN = {Kind.ENDED: "the turn ended", **NOTICES}

@@ -13,10 +13,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from node.agents.calls import tool_call
-from node.agents.transcript import NAME_CHARS_MAX, Kind, Row, ToolCall, ToolResult
+from node.base.agents.calls import tool_call
+from node.base.agents.transcript import NAME_CHARS_MAX, Kind, Row, ToolCall, ToolResult
+from node.base.messages.sessions import ARGUMENTS_MAX
 from node.hooks.event import HookEvent
-from node.messages.sessions import ARGUMENTS_MAX
 from node.sessions.show.turns import argument_text
 from node.sessions.transcripts.store import Key
 
@@ -51,7 +51,9 @@ class HookRows:
 
 
 def _joined(rows: Iterable[Row]) -> Iterator[Row]:
-    """Keep each call only in the first of its events; one without an id belongs to the open call with its tool and subject."""
+    """Keep each call only in the first of its events; one without an id belongs to the open call with its tool and
+    subject.
+    """
     open_calls: list[ToolCall] = []
     for number, row in enumerate(rows):
         if not row.calls:
@@ -78,9 +80,15 @@ def _row_of(event: HookEvent) -> Row | None:
     call = tool_call(event.call_id, event.tool, _arguments(event.tool_input))
     if event.name in ("PreToolUse", "PermissionRequest"):
         denied = (event.decision or {}).get("verdict") == "deny"
-        return replace(row, calls=(call,), results=(ToolResult(call.call_id, failed=True, text="denied by the gate"),) if denied else ())
+        return replace(
+            row,
+            calls=(call,),
+            results=(ToolResult(call.call_id, failed=True, text="denied by the gate"),) if denied else (),
+        )
     if event.name in ("PostToolUse", "PostToolUseFailure"):
-        return replace(row, calls=(call,), results=(ToolResult(event.call_id, failed=event.name != "PostToolUse", text=text),))
+        return replace(
+            row, calls=(call,), results=(ToolResult(event.call_id, failed=event.name != "PostToolUse", text=text),)
+        )
     if event.name == "SubagentStart":
         # The event does not say which call started the sub-agent, so it is a part of its own.
         call = ToolCall(event.subagent, event.name, event.subagent_type)

@@ -17,10 +17,9 @@ from hive.observation.text import without_split_secrets
 from hive.redaction.redact import strip_hidden
 from mesh.base.clock import rfc3339
 from mesh.base.codec import encode
-from node.agents.calls import diff_of
-from node.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
-from node.hooks.protocol import MAIL_SENTENCE
-from node.messages.sessions import (
+from node.base.agents.calls import diff_of
+from node.base.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
+from node.base.messages.sessions import (
     ARGUMENT_BYTES_MAX,
     ARGUMENTS_MAX,
     DIFF_BYTES_MAX,
@@ -32,6 +31,7 @@ from node.messages.sessions import (
     Argument,
     TurnPart,
 )
+from node.hooks.protocol import MAIL_SENTENCE
 from node.sessions.transcripts.transcript_state import Redact
 
 SECRET_CHARS_MAX = 200
@@ -44,10 +44,13 @@ NOTICES = {
     Kind.LIMIT: "the quota is used up",
 }
 _CODEX_HEAD = re.compile(
-    r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: 0|Script \w+)\n)+Output:\n*)+"
+    r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: "
+    r"0|Script \w+)\n)+Output:\n*)+"
 )
 """Bookkeeping that Codex puts before the output of a call, and that would fill its folded lines."""
-_STYLE = re.compile(r"(?:\x1b|\\u001b)(?:\[[0-?]{0,64}[@-~]|\([B0]|\]8;[!-~]{0,2000}?(?:\x07|\x1b\\|\\u0007|\\u001b\\\\))")
+_STYLE = re.compile(
+    r"(?:\x1b|\\u001b)(?:\[[0-?]{0,64}[@-~]|\([B0]|\]8;[!-~]{0,2000}?(?:\x07|\x1b\\|\\u0007|\\u001b\\\\))"
+)
 """Colours, cursor movements and links of a terminal, also within JSON, which would hide a secret that they stand in."""
 _BACKGROUND_NEWS = "<task-notification>"
 """Start of the prompt with which Claude Code tells its model that a background task has ended."""
@@ -63,10 +66,14 @@ class _Part:
     result: ToolResult | None = None
 
     def add_result(self, new: ToolResult) -> None:
-        """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate lines."""
+        """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate
+        lines.
+        """
         old = self.result or new
         failed = old.failed or new.failed or new.verdict == "deny"
-        self.result = replace(new, failed=failed, text=old.text or new.text, output="", subagent=old.subagent or new.subagent)
+        self.result = replace(
+            new, failed=failed, text=old.text or new.text, output="", subagent=old.subagent or new.subagent
+        )
 
 
 @dataclass(slots=True)
@@ -86,7 +93,14 @@ class _Conversation:
 
     def add(self, row: Row) -> None:
         if row.kind is Kind.PROMPT and (MAIL_SENTENCE in row.text or row.text.startswith(_BACKGROUND_NEWS)):
-            self._append(_Part("notice", row.at_ms, "woken for mail" if MAIL_SENTENCE in row.text else "a background task has ended"), "running")
+            self._append(
+                _Part(
+                    "notice",
+                    row.at_ms,
+                    "woken for mail" if MAIL_SENTENCE in row.text else "a background task has ended",
+                ),
+                "running",
+            )
         elif row.kind is Kind.PROMPT and row.text:
             self._end()
             if not (self.turns and self.turns[-1].role == "user" and self.turns[-1].parts[0].text == row.text):
@@ -102,7 +116,9 @@ class _Conversation:
             self._append(notice, {Kind.INTERRUPTED: "interrupted", Kind.RETRY: "running"}.get(row.kind, "failed"))
         for result in row.results:
             # A command that a script ran has an id of its own, so it is found by its text.
-            part = self._calls.get(result.call_id) or (self._scripted.pop(row.text, None) if row.kind is Kind.RAN else None)
+            part = self._calls.get(result.call_id) or (
+                self._scripted.pop(row.text, None) if row.kind is Kind.RAN else None
+            )
             if part is not None:
                 part.add_result(result)
 
@@ -141,7 +157,11 @@ class _Conversation:
             if not turn.parts:
                 del self.turns[0]
             if part.call:
-                for table, key in ((self._calls, part.call.call_id), (self._calls, part.call.call_id.partition("#")[0]), (self._scripted, part.text)):
+                for table, key in (
+                    (self._calls, part.call.call_id),
+                    (self._calls, part.call.call_id.partition("#")[0]),
+                    (self._scripted, part.text),
+                ):
                     if table.get(key) is part:
                         del table[key]
             yield turn, part
@@ -172,8 +192,11 @@ def all_parts(rows: Iterable[Row], redact: Redact, period_ms: range) -> Iterator
         last_turn = found[0] if found else last_turn
 
 
-def last_highlights(rows: Iterable[Row], redact: Redact, period_ms: range, count: int) -> Iterator[TurnPart | int | None]:
-    """Yield like ``all_parts`` the last prompts, edits, commands, failures and final replies, and before them the number of earlier ones.
+def last_highlights(
+    rows: Iterable[Row], redact: Redact, period_ms: range, count: int
+) -> Iterator[TurnPart | int | None]:
+    """Yield like ``all_parts`` the last prompts, edits, commands, failures and final replies, and before them the
+    number of earlier ones.
 
     Only those are redacted, which takes far longer than reading.
     """
@@ -197,16 +220,33 @@ def last_highlights(rows: Iterable[Row], redact: Redact, period_ms: range, count
 
 def _is_work(part: _Part) -> bool:
     call, failed = part.call, part.result is not None and part.result.failed
-    return call is None or failed or bool(call.edits) or call.tool in _AGENT_TOOLS or not {"command", "cmd"}.isdisjoint(call.input)
+    return (
+        call is None
+        or failed
+        or bool(call.edits)
+        or call.tool in _AGENT_TOOLS
+        or not {"command", "cmd"}.isdisjoint(call.input)
+    )
 
 
-def _made(turn: _Turn, part: _Part, subagents: Mapping[str, str], redact: Redact, *, first: bool, state: str) -> TurnPart:
+def _made(
+    turn: _Turn, part: _Part, subagents: Mapping[str, str], redact: Redact, *, first: bool, state: str
+) -> TurnPart:
     at_ms = part.at_ms if part.at_ms is not None and 0 <= part.at_ms <= TIME_MS_MAX else None
-    made = TurnPart(first, turn.role, state, at_ms, part.kind, _clean(part.text, ARGUMENT_BYTES_MAX if part.call else PROSE_BYTES_MAX, redact))
+    made = TurnPart(
+        first,
+        turn.role,
+        state,
+        at_ms,
+        part.kind,
+        _clean(part.text, ARGUMENT_BYTES_MAX if part.call else PROSE_BYTES_MAX, redact),
+    )
     return _with_call(made, part.call, part.result, subagents, redact) if part.call else made
 
 
-def last_parts(rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact, *, count: int, open_state: str) -> list[TurnPart]:
+def last_parts(
+    rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact, *, count: int, open_state: str
+) -> list[TurnPart]:
     """Return the last parts of a conversation, oldest first, with at most TURNS_BYTES_MAX in all.
 
     Args:
@@ -223,7 +263,14 @@ def last_parts(rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact
     left_bytes = TURNS_BYTES_MAX
     newest_first = ((turn, part) for turn in reversed(conversation.turns) for part in reversed(turn.parts))
     for turn, part in itertools.islice(newest_first, count):
-        made = _made(turn, part, subagents, redact, first=part is turn.parts[0], state=open_state if turn.state == "running" else turn.state)
+        made = _made(
+            turn,
+            part,
+            subagents,
+            redact,
+            first=part is turn.parts[0],
+            state=open_state if turn.state == "running" else turn.state,
+        )
         left_bytes -= len(encode(made))
         if left_bytes < 0:
             break
@@ -231,14 +278,18 @@ def last_parts(rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact
     return found[::-1]
 
 
-def _with_call(part: TurnPart, call: ToolCall, result: ToolResult | None, subagents: Mapping[str, str], redact: Redact) -> TurnPart:
+def _with_call(
+    part: TurnPart, call: ToolCall, result: ToolResult | None, subagents: Mapping[str, str], redact: Redact
+) -> TurnPart:
     subagent = subagents.get(call.call_id) or (result.subagent if result else None)
     diff = diff_of(call.tool, _without_secrets(call.input, redact)) if call.edits else None
     return replace(
         part,
         kind="agent" if subagent or call.tool in _AGENT_TOOLS else "call",
         tool=one_line(redact(call.tool), NAME_BYTES_MAX),
-        input=tuple(_argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)),
+        input=tuple(
+            _argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)
+        ),
         diff=_clean(diff, DIFF_BYTES_MAX, redact) if diff else None,
         result=_CODEX_HEAD.sub("", _clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
         ok=not result.failed if result else None,
@@ -247,13 +298,17 @@ def _with_call(part: TurnPart, call: ToolCall, result: ToolResult | None, subage
 
 
 def _without_secrets(edit: dict[str, Any], redact: Redact, *, nested: bool = False) -> dict[str, Any]:
-    """Redact the texts of an edit before they are compared, because a diff may leave out the line that marks a private key."""
+    """Redact the texts of an edit before they are compared, because a diff may leave out the line that marks a private
+    key.
+    """
     found: dict[str, Any] = {}
     for name, value in itertools.islice(edit.items(), ARGUMENTS_MAX):
         if type(value) is str:
             found[name] = _clean(value, DIFF_BYTES_MAX, redact)
         elif type(value) is list and name == "edits" and not nested:
-            found[name] = [_without_secrets(one, redact, nested=True) for one in value[:ARGUMENTS_MAX] if type(one) is dict]
+            found[name] = [
+                _without_secrets(one, redact, nested=True) for one in value[:ARGUMENTS_MAX] if type(one) is dict
+            ]
     return found
 
 
@@ -287,8 +342,17 @@ def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
         if part.first or not turns:
             turns.append({"turn": len(turns) + 1, "role": part.role, "at": at, "state": part.state, "parts": []})
         arguments = None if part.tool is None else {argument.name: argument.value for argument in part.input}
-        turns[-1]["parts"].append({
-            "kind": part.kind, "at": at, "text": part.text, "tool": part.tool, "input": arguments, "diff": part.diff,
-            "result": part.result, "ok": part.ok, "agent": part.agent,
-        })  # fmt: skip
+        turns[-1]["parts"].append(
+            {
+                "kind": part.kind,
+                "at": at,
+                "text": part.text,
+                "tool": part.tool,
+                "input": arguments,
+                "diff": part.diff,
+                "result": part.result,
+                "ok": part.ok,
+                "agent": part.agent,
+            }
+        )
     return turns

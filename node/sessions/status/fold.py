@@ -1,7 +1,7 @@
 """The fold of all evidence about a session into its status.
 
-Hooks come first. Some things fire no hook, and events are lost while the node is down, so the agent's own files overrule a hook
-event if they are newer and say otherwise. The end of the process overrules both.
+Hooks come first. Some things fire no hook, and events are lost while the node is down, so the agent's own files
+overrule a hook event if they are newer and say otherwise. The end of the process overrules both.
 """
 
 from __future__ import annotations
@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from node.agents.transcript import Kind
-from node.sessions.status.file_status import (
+from node.base.agents.transcript import Kind
+from node.sessions.status.hook_state import MAIN, Actor, HookCall, HookState
+from node.sessions.status.status_rules import (
     LIMIT_UNKNOWN_MS,
     SETTLE_MS,
     UNKNOWN_MS,
@@ -23,7 +24,6 @@ from node.sessions.status.file_status import (
     stuck_if_idle,
     without_process,
 )
-from node.sessions.status.hook_state import MAIN, Actor, HookCall, HookState
 from node.sessions.transcripts.store import StoredSubagent
 from node.sessions.transcripts.transcript_state import TranscriptState
 
@@ -75,7 +75,9 @@ def fold(evidence: Evidence, now_ms: int, before: Status | None = None) -> Statu
 
 
 def answered_at(life: Life, actor: str, asked_ms: int) -> int | None:
-    """Return when an actor's dialog was answered in its terminal: the agent no longer waits, or the command has started."""
+    """Return when an actor's dialog was answered in its terminal: the agent no longer waits, or the command has
+    started.
+    """
     if life.word not in (None, "waiting") and (life.word_ms or 0) > asked_ms:
         return life.word_ms
     started_ms = life.commands.get(actor, 0)
@@ -90,13 +92,20 @@ def _running(evidence: Evidence, now_ms: int) -> Status:
     if status.word == "your_turn" and status.source == "hook" and hooks.background and not subagents:
         status = replace(status, word="working")
     if status.source == "hook" and _agent_disagrees(status, life, hooks):
-        status = _with_subagents(by_files(seen, life, evidence.last_active_ms, now_ms), [sub.status for sub in subagents])
+        status = _with_subagents(
+            by_files(seen, life, evidence.last_active_ms, now_ms), [sub.status for sub in subagents]
+        )
     if status.word == "your_turn" and life.word and _hands_over(hooks, now_ms):
         status = replace(status, word="working", source="hook")
     if status.word == "your_turn" or status.source == "transcript":
         if limit_reached(seen, now_ms):
             status = Status("limited", seen.event_ms or evidence.last_active_ms)
-        elif hooks.failure == "rate_limit" and status.source == "hook" and not seen.quota and now_ms - hooks.last_ms < LIMIT_UNKNOWN_MS:
+        elif (
+            hooks.failure == "rate_limit"
+            and status.source == "hook"
+            and not seen.quota
+            and now_ms - hooks.last_ms < LIMIT_UNKNOWN_MS
+        ):
             status = replace(status, word="limited")
     if status.word == "working":
         status = stuck_if_idle(status, seen, life, evidence.last_active_ms, now_ms)
@@ -117,10 +126,14 @@ def _by_hooks(actor: Actor | None, seen: TranscriptState) -> Status | None:
     if unheard or (newer and (seen.turn_over or seen.event == Kind.LIMIT.value)):
         return None
     # The newest dialog surely still stands; an older one may have been answered with a Yes, which fires no hook.
-    if asking := max((call for call in calls if call.asked_ms is not None), key=lambda call: call.asked_ms or 0, default=None):
+    if asking := max(
+        (call for call in calls if call.asked_ms is not None), key=lambda call: call.asked_ms or 0, default=None
+    ):
         request = f"{'question' if asking.question else 'permission'}: {asking.tool} {asking.subject}"
         return Status("needs_you", asking.asked_ms, request, source="hook")
-    return Status("working", actor.since_ms, source="hook", doing=f"{calls[-1].tool} {calls[-1].subject}" if calls else None)
+    return Status(
+        "working", actor.since_ms, source="hook", doing=f"{calls[-1].tool} {calls[-1].subject}" if calls else None
+    )
 
 
 def _has_ended(call: HookCall, seen: TranscriptState) -> bool:
@@ -142,11 +155,16 @@ def _agent_disagrees(status: Status, life: Life, hooks: HookState) -> bool:
 
 
 def _hands_over(hooks: HookState, now_ms: int) -> bool:
-    """Return whether a sub-agent has just ended after the turn; Claude Code is idle for a moment before it takes the result."""
+    """Return whether a sub-agent has just ended after the turn; Claude Code is idle for a moment before it takes the
+    result.
+    """
     main = hooks.actors.get(MAIN)
     if main is None or main.working:
         return False
-    return any(sub.role and not sub.working and sub.last_ms > max(main.last_ms, now_ms - SETTLE_MS) for sub in hooks.actors.values())
+    return any(
+        sub.role and not sub.working and sub.last_ms > max(main.last_ms, now_ms - SETTLE_MS)
+        for sub in hooks.actors.values()
+    )
 
 
 def _with_subagents(own: Status, subagents: Sequence[Status]) -> Status:
@@ -165,7 +183,11 @@ def _with_subagents(own: Status, subagents: Sequence[Status]) -> Status:
 def _subagents(evidence: Evidence, now_ms: int) -> tuple[Subagent, ...]:
     stored = {sub.id: sub for sub in evidence.subagents}
     for name, actor in evidence.hooks.actors.items():
-        if name != MAIN and name not in stored and (actor.role is not None or any(call.asked_ms for call in actor.calls)):
+        if (
+            name != MAIN
+            and name not in stored
+            and (actor.role is not None or any(call.asked_ms for call in actor.calls))
+        ):
             stored[name] = StoredSubagent(name, None, None, None, _NO_TRANSCRIPT, ended=False)
     return tuple(_subagent(sub, evidence, now_ms) for sub in stored.values())
 
@@ -189,12 +211,19 @@ def _without_subagents(evidence: Evidence) -> Iterator[int]:
     """List times at which no sub-agent ran; one that was killed leaves no trace of its end."""
     life, hooks = evidence.life, evidence.hooks
     yield max(hooks.started_ms, life.started_ms - SETTLE_MS)
-    if life.word == "idle" and life.word_ms is not None and not (hooks.background and life.word_ms < hooks.last_ms + SETTLE_MS):
+    if (
+        life.word == "idle"
+        and life.word_ms is not None
+        and not (hooks.background and life.word_ms < hooks.last_ms + SETTLE_MS)
+    ):
         yield life.word_ms
 
 
 def _stopped(subagents: Sequence[Subagent], word: str) -> tuple[Subagent, ...]:
-    return tuple(sub if sub.status.word == "ended" else replace(sub, status=Status(word, sub.status.since_ms)) for sub in subagents)
+    return tuple(
+        sub if sub.status.word == "ended" else replace(sub, status=Status(word, sub.status.since_ms))
+        for sub in subagents
+    )
 
 
 def _failure(evidence: Evidence) -> tuple[str, ...]:
@@ -205,7 +234,9 @@ def _failure(evidence: Evidence) -> tuple[str, ...]:
 
 
 def _gone_ms(evidence: Evidence) -> int:
-    """Return when the process was found to have ended; without that, or after a later turn, the time of the last activity."""
+    """Return when the process was found to have ended; without that, or after a later turn, the time of the last
+    activity.
+    """
     gone_ms = evidence.life.gone_ms
     return gone_ms if gone_ms and gone_ms >= (evidence.seen.turn_ms or 0) else evidence.last_active_ms
 
@@ -220,20 +251,35 @@ def _ended(evidence: Evidence, at_ms: int, source: str, now_ms: int) -> Status:
     idle = life.word == "idle" and (life.word_ms or 0) > max(hooks.last_ms, seen.event_ms or 0)
     cut_off = not seen.closed and any(sub.status.word != "ended" for sub in subagents)
     died = (cut_off or (mid_turn and not idle)) and hooks.end_reason not in _ORDERLY_ENDS
-    return Status("ended", at_ms, health=("died",) if died else _failure(evidence), source=source, subagents=_stopped(subagents, "ended"))
+    return Status(
+        "ended",
+        at_ms,
+        health=("died",) if died else _failure(evidence),
+        source=source,
+        subagents=_stopped(subagents, "ended"),
+    )
 
 
 def _continued(before: Status, status: Status, evidence: Evidence, now_ms: int) -> Status:
     """Keep the time of a status that lasts, since each source has its own time for one change."""
     if before.since_ms is None or status.since_ms is None or before.source == "age" or before.since_ms > now_ms:
         return status
-    if before.word == "needs_you" and status.word in ("unknown", "working") and _is_unanswered(before.since_ms, status, evidence):
+    if (
+        before.word == "needs_you"
+        and status.word in ("unknown", "working")
+        and _is_unanswered(before.since_ms, status, evidence)
+    ):
         return replace(before, subagents=status.subagents)
     if before.word != status.word:
-        return status if status.since_ms >= before.since_ms else replace(status, since_ms=_change_ms(before, status, now_ms))
+        return (
+            status
+            if status.since_ms >= before.since_ms
+            else replace(status, since_ms=_change_ms(before, status, now_ms))
+        )
     if status.word == "needs_you":
         anew = status.since_ms > before.since_ms + (0 if status.source == before.source else SETTLE_MS)
-        if status.source == "hook" and status.waiting_for == before.waiting_for:  # The kept time may be that of the status file.
+        # The kept time may be that of the status file.
+        if status.source == "hook" and status.waiting_for == before.waiting_for:
             anew = anew and evidence.hooks.answered_ms > before.since_ms
     elif status.word == "working":
         anew = not evidence.hooks.actors and (evidence.seen.turn_ms or 0) > before.since_ms + SETTLE_MS
@@ -249,5 +295,7 @@ def _is_unanswered(asked_ms: int, status: Status, evidence: Evidence) -> bool:
 
 
 def _change_ms(before: Status, status: Status, now_ms: int) -> int | None:
-    """Return the time of a change that has none of its own; an end while the node was down is dated by the last sign of life."""
+    """Return the time of a change that has none of its own; an end while the node was down is dated by the last sign of
+    life.
+    """
     return before.since_ms if status.word == "ended" else now_ms

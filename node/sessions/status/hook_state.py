@@ -1,10 +1,12 @@
 """State of a session according to its hook events.
 
-Each hook is a process of its own, so events can overtake each other. The latest ones are kept and applied in the order of their times.
+Each hook is a process of its own, so events can overtake each other. The latest ones are kept and applied in the order
+of their times.
 
-Observed with Claude Code 2.1.357 and Codex 0.177.3: a Yes in the dialog fires nothing before the tool has ended. Claude Code fires
-nothing for a No or Esc, and ``SubagentStop`` without a type for its internal helpers. Codex fires nothing for a failed patch, a failed
-API, or a closed terminal. :mod:`node.sessions.status.fold` fills these gaps from other evidence.
+Observed with Claude Code 2.1.357 and Codex 0.177.3: a Yes in the dialog fires nothing before the tool has ended. Claude
+Code fires nothing for a No or Esc, and ``SubagentStop`` without a type for its internal helpers. Codex fires nothing
+for a failed patch, a failed API, or a closed terminal. :mod:`node.sessions.status.fold` fills these gaps from other
+evidence.
 """
 
 from __future__ import annotations
@@ -15,9 +17,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import reduce
 
-from node.agents.calls import tool_call
-from node.agents.transcript import fit
-from node.control.caller import ProcessKey
+from node.base.agents.calls import tool_call
+from node.base.agents.transcript import fit
+from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
 from node.hooks.protocol import MAIL_SENTENCE
 from node.sessions.transcripts.transcript_state import EDITS_MAX, PENDING_MAX, Edit, Redact
@@ -166,7 +168,9 @@ class HookLog:
         if signal.at_ms < self._before.last_ms:
             return
         bisect.insort(self._latest, signal, key=lambda kept: kept.at_ms)
-        self.state = _apply(self.state, signal) if self._latest[-1] is signal else reduce(_apply, self._latest, self._before)
+        self.state = (
+            _apply(self.state, signal) if self._latest[-1] is signal else reduce(_apply, self._latest, self._before)
+        )
         if len(self._latest) > REORDERED_MAX:
             self._before = _apply(self._before, self._latest.pop(0))
 
@@ -174,14 +178,18 @@ class HookLog:
 def _signal_of(event: HookEvent, redact: Redact) -> Signal:
     call = tool_call(event.call_id, event.tool, dict(event.tool_input))
     edited = call.edits[:EDITS_MAX] if event.name == "PostToolUse" else ()
+    # Claude Code fires no Stop when the gate ends its turn, and in a sandbox no other evidence is read.
+    is_ended = event.agent == "claude" and event.decision is not None and event.decision.get("ends_turn") is True
     return Signal(
-        event.name,
+        "Interrupt" if is_ended else event.name,
         event.at_ms,
         actor=event.subagent,
         role=event.subagent_type,
         call_id=event.call_id,
         tool=event.tool,
-        text=fit(redact(call.subject if event.tool else "" if MAIL_SENTENCE in event.text else event.text), TEXT_BYTES_MAX),
+        text=fit(
+            redact(call.subject if event.tool else "" if MAIL_SENTENCE in event.text else event.text), TEXT_BYTES_MAX
+        ),
         reason=event.reason,
         question=call.question and event.interactive is not False,
         denied=event.decision is not None and event.decision.get("verdict") == "deny",
@@ -223,22 +231,39 @@ def _moved(state: HookState, signal: Signal, *, working: bool, calls: tuple[Hook
 def _start(state: HookState, signal: Signal) -> HookState:
     if signal.reason == "compact" or signal.actor != MAIN:
         return state
-    anew = replace(state, actors={}, started_ms=signal.at_ms, ended_ms=None, end_reason="", failure=None, background=False, wake_ups=())
+    anew = replace(
+        state,
+        actors={},
+        started_ms=signal.at_ms,
+        ended_ms=None,
+        end_reason="",
+        failure=None,
+        background=False,
+        wake_ups=(),
+    )
     return _moved(anew, signal, working=signal.prompted)
 
 
 def _end(state: HookState, signal: Signal) -> HookState:
-    return replace(state, ended_ms=signal.at_ms, end_reason=signal.reason) if signal.actor == MAIN else _rest(state, signal)
+    return (
+        replace(state, ended_ms=signal.at_ms, end_reason=signal.reason)
+        if signal.actor == MAIN
+        else _rest(state, signal)
+    )
 
 
 def _prompt(state: HookState, signal: Signal) -> HookState:
     if signal.actor == MAIN:
-        state = replace(state, ended_ms=None, end_reason="", failure=None, used=True, title=state.title or signal.text or None)
+        state = replace(
+            state, ended_ms=None, end_reason="", failure=None, used=True, title=state.title or signal.text or None
+        )
     return _moved(state, signal, working=True)
 
 
 def _call_begins(state: HookState, signal: Signal) -> HookState:
-    calls = tuple(call for call in _calls(state, signal) if call.tool and not (call.call_id and call.call_id == signal.call_id))
+    calls = tuple(
+        call for call in _calls(state, signal) if call.tool and not (call.call_id and call.call_id == signal.call_id)
+    )
     if not signal.denied:
         asked_ms = signal.at_ms if signal.question else None
         calls += (HookCall(signal.call_id, signal.tool, signal.text, signal.at_ms, signal.question, asked_ms),)
@@ -248,7 +273,11 @@ def _call_begins(state: HookState, signal: Signal) -> HookState:
 def _call_asks(state: HookState, signal: Signal) -> HookState:
     """Mark a call as waiting; the event has no id, so it is found by tool and subject."""
     calls = _calls(state, signal)
-    same = [call for call in calls if (call.tool, call.subject) == (signal.tool, signal.text) and (call.question or not call.asked_ms)]
+    same = [
+        call
+        for call in calls
+        if (call.tool, call.subject) == (signal.tool, signal.text) and (call.question or not call.asked_ms)
+    ]
     found = same[-1] if same else HookCall("", signal.tool, signal.text, signal.at_ms, signal.question)
     calls = (*(call for call in calls if call is not found), replace(found, asked_ms=found.asked_ms or signal.at_ms))
     return _moved(replace(state, used=True), signal, working=True, calls=calls)
@@ -263,8 +292,13 @@ def _call_ends(state: HookState, signal: Signal) -> HookState:
             return call.call_id == signal.call_id
         return not call.tool or (call.tool == signal.tool and (call.question or signal.text in ("", call.subject)))
 
-    edits = (*(edit for edit in state.edits if edit.path not in signal.edits), *(Edit(path, signal.at_ms) for path in signal.edits))
-    state = replace(state, used=True, errors=state.errors + (signal.name == "PostToolUseFailure"), edits=edits[-EDITS_MAX:])
+    edits = (
+        *(edit for edit in state.edits if edit.path not in signal.edits),
+        *(Edit(path, signal.at_ms) for path in signal.edits),
+    )
+    state = replace(
+        state, used=True, errors=state.errors + (signal.name == "PostToolUseFailure"), edits=edits[-EDITS_MAX:]
+    )
     actor = state.actors.get(signal.actor)
     if actor is not None and not actor.working:
         return state  # A command in the background can end after its turn.
@@ -284,7 +318,13 @@ def _rest(state: HookState, signal: Signal) -> HookState:
 def _stop(state: HookState, signal: Signal) -> HookState:
     if signal.actor == MAIN:
         failure = (signal.reason or "unknown") if signal.name == "StopFailure" else None
-        state = replace(state, failure=failure, background=signal.background, used=True, wake_ups=state.wake_ups if failure else signal.wake_ups)
+        state = replace(
+            state,
+            failure=failure,
+            background=signal.background,
+            used=True,
+            wake_ups=state.wake_ups if failure else signal.wake_ups,
+        )
         state = replace(state, last_words=signal.text, words_ms=signal.at_ms) if signal.text else state
     return _rest(state, signal)
 
@@ -303,7 +343,9 @@ def _notification(state: HookState, signal: Signal) -> HookState:
     main = state.actors.get(MAIN)
     if signal.reason == "idle_prompt" and (main is None or main.working):
         return _rest(state, signal)
-    if signal.reason not in ("permission_prompt", "elicitation_dialog") or any(_asking(actor.calls) for actor in state.actors.values()):
+    if signal.reason not in ("permission_prompt", "elicitation_dialog") or any(
+        _asking(actor.calls) for actor in state.actors.values()
+    ):
         return state
     may_be_late = signal.reason == "permission_prompt" or any(actor.calls for actor in state.actors.values())
     if may_be_late and signal.at_ms - state.answered_ms < NOTIFICATION_MS:

@@ -11,15 +11,15 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 
-from node.agents.pricing import PriceTable
-from node.agents.transcript import ProcessNote
-from node.control.caller import ProcessKey
+from node.base.agents.pricing import PriceTable
+from node.base.agents.transcript import ProcessNote
+from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
-from node.sessions.status import checks
-from node.sessions.status.file_status import SETTLE_MS, UNKNOWN_MS, Life, Status
+from node.sessions.status import health_checks
+from node.sessions.status.conflicts_and_unguarded import CONFLICT_MS, FileEdit, GuardCheck, conflicts
 from node.sessions.status.fold import Evidence, answered_at, fold
-from node.sessions.status.health import CONFLICT_MS, FileEdit, GuardCheck, conflicts
 from node.sessions.status.hook_state import HookLog, HookState
+from node.sessions.status.status_rules import SETTLE_MS, UNKNOWN_MS, Life, Status
 from node.sessions.status.summary import SessionFacts, SessionState, context_pct, newest_first, state_of
 from node.sessions.transcripts.store import Key, StoredSession
 from node.sessions.transcripts.transcript_state import Redact, TranscriptState
@@ -55,7 +55,9 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Recalled:
-    """A session's last row in the journal; the fields are those of :class:`node.sessions.status.summary.SessionState`."""
+    """A session's last row in the journal; the fields are those of
+    :class:`node.sessions.status.summary.SessionState`.
+    """
 
     status: Status
     pid: int | None
@@ -106,8 +108,8 @@ class _Session:
     settled: bool = False
     used_before: bool = False
     repriced: bool = False
-    symptoms: list[checks.Symptom] | None = None
-    debounce: checks.Debounce = field(default_factory=checks.Debounce)
+    symptoms: list[health_checks.Symptom] | None = None
+    debounce: health_checks.Debounce = field(default_factory=health_checks.Debounce)
 
     @property
     def alive(self) -> bool:
@@ -125,7 +127,9 @@ class _Session:
     def ended_ms(self) -> int:
         """Time at which it was seen to end; 0 if it was not."""
         status = self.status
-        return (status.since_ms or 0) if status and status.word == "ended" and status.source in ("hook", "process") else 0
+        return (
+            (status.since_ms or 0) if status and status.word == "ended" and status.source in ("hook", "process") else 0
+        )
 
     @property
     def cwd(self) -> str | None:
@@ -154,7 +158,8 @@ class Listing:
         listed_h: Hours after its last activity during which a session without a process is listed.
 
     Attributes:
-        kept_since_ms: Sessions that were active or ended after this time are listed beyond ``listed_h``, as ``overdue``.
+        kept_since_ms: Sessions that were active or ended after this time are listed beyond ``listed_h``, as
+            ``overdue``.
     """
 
     def __init__(self, prices: PriceTable, redact: Redact, listed_h: int) -> None:
@@ -180,23 +185,27 @@ class Listing:
         session.stored, session.settled, session.symptoms = stored, False, None
 
     def recall(self, key: Key, recalled: Recalled) -> None:
-        """Restore what was known of a session before the node's start; if its process is not found again, it has ended."""
+        """Restore what was known of a session before the node's start; if its process is not found again,
+        it has ended.
+        """
         status, pid = recalled.status, recalled.pid
         if recalled.hooks_only and key not in self._sessions:
             self._add(key, TranscriptState(project=recalled.project), status.since_ms or 0).used_before = True
             pid = None  # Without files its process may not be found although it runs.
         if (session := self._sessions.get(key)) is None:
             return
-        session.recalled = session.status = replace(status, health=tuple(code for code in status.health if code in ("died", "api_error")))
+        session.recalled = session.status = replace(
+            status, health=tuple(code for code in status.health if code in ("died", "api_error"))
+        )
         if pid is not None or session.ended_ms:
             session.life = Life("gone", _GONE, gone_ms=session.ended_ms or None, pid=pid)
         if "unguarded" in status.health:
             self.guard.mark(key, session.active_ms)
 
-    def recall_findings(self, key: Key, findings: Iterable[checks.Finding]) -> None:
+    def recall_findings(self, key: Key, findings: Iterable[health_checks.Finding]) -> None:
         """Restore the checks that were on before the node's start."""
         if key in self._sessions:
-            self._sessions[key].debounce = checks.Debounce(findings)
+            self._sessions[key].debounce = health_checks.Debounce(findings)
 
     def observe(self, event: HookEvent) -> None:
         """Add a hook event; its process counts as running until the next check."""
@@ -228,9 +237,15 @@ class Listing:
         for key, one in self._sessions.items():
             if one.alive and one.life.pid is not None and one.hooks.ended_ms is None:
                 hooks, status = one.hooks, one.status
-                in_turn = any(actor.working for actor in hooks.actors.values()) if status is None else status.word not in ("your_turn", "limited", "ended")
+                in_turn = (
+                    any(actor.working for actor in hooks.actors.values())
+                    if status is None
+                    else status.word not in ("your_turn", "limited", "ended")
+                )
                 threads = frozenset((*hooks.actors, *(sub.id for sub in (status.subagents if status else ())))) - {""}
-                yield RunningSession(key, one.life.pid, one.folder or "", one.life.terminal_pid, hooks.started_ms, in_turn, threads)
+                yield RunningSession(
+                    key, one.life.pid, one.folder or "", one.life.terminal_pid, hooks.started_ms, in_turn, threads
+                )
 
     def log(self, key: Key) -> HookLog | None:
         """Return a session's hook events."""
@@ -274,7 +289,15 @@ class Listing:
                 life = old
             elif life.state != "alive" and old.state == "alive":
                 last = life if life.word else old
-                life = replace(old, state="gone", why=life.why or _GONE, word=last.word, word_ms=last.word_ms, gone_ms=now_ms, typing=False)
+                life = replace(
+                    old,
+                    state="gone",
+                    why=life.why or _GONE,
+                    word=last.word,
+                    word_ms=last.word_ms,
+                    gone_ms=now_ms,
+                    typing=False,
+                )
             session.life, session.settled = life, session.settled and life is old
             if session.log and session.alive:
                 session.log.answer(partial(answered_at, life))
@@ -288,7 +311,9 @@ class Listing:
         return _folders(session for session in self._sessions.values() if session.alive)
 
     def recent_edits(self, now_ms: int) -> Iterator[tuple[FileEdit, str | None]]:
-        """List the edits that can be part of a conflict, each with its session's folder; links in their paths are not resolved."""
+        """List the edits that can be part of a conflict, each with its session's folder; links in their paths are not
+        resolved.
+        """
         since_ms = now_ms - 2 * CONFLICT_MS
         for key, session in self._sessions.items():
             if session.active_ms < since_ms:
@@ -297,7 +322,12 @@ class Listing:
             writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
             for edit in chain(stored.seen.edits, hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
                 if edit.at_ms >= since_ms:
-                    yield FileEdit(edit.path, edit.at_ms, key, writer, edit.at_ms < max(hooks.started_ms, life.started_ms)), session.folder
+                    yield (
+                        FileEdit(
+                            edit.path, edit.at_ms, key, writer, edit.at_ms < max(hooks.started_ms, life.started_ms)
+                        ),
+                        session.folder,
+                    )
 
     def note_edits(self, edits: Iterable[FileEdit], now_ms: int) -> None:
         """Find the conflicts among the recent edits."""
@@ -311,7 +341,9 @@ class Listing:
         """Return the sessions of the last :meth:`update`."""
         return self._listed
 
-    def update(self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None, besides: Collection[Key] = ()) -> bool:
+    def update(
+        self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None, besides: Collection[Key] = ()
+    ) -> bool:
         """Compute the state of every session, or of one.
 
         Args:
@@ -327,7 +359,9 @@ class Listing:
             self._build(key, self._sessions[key], places, now_ms)
         if only is None:
             oldest_ms = self.oldest_ms(now_ms)
-            self._drop([key for key, one in self._sessions.items() if not one.alive and self._latest_ms(one) < oldest_ms])
+            self._drop(
+                [key for key, one in self._sessions.items() if not one.alive and self._latest_ms(one) < oldest_ms]
+            )
             self._trim(KEPT_MAX)
         listed = newest_first(session.built[1] for session in self._sessions.values() if session.built)
         changed = listed != self._listed
@@ -345,7 +379,11 @@ class Listing:
 
     def _trim(self, count: int) -> None:
         if len(self._sessions) > count:
-            self._drop(sorted(self._sessions, key=lambda key: (self._sessions[key].alive, self._sessions[key].active_ms))[:-count])
+            self._drop(
+                sorted(self._sessions, key=lambda key: (self._sessions[key].alive, self._sessions[key].active_ms))[
+                    :-count
+                ]
+            )
 
     def _drop(self, keys: Iterable[Key]) -> None:
         for key in keys:
@@ -364,26 +402,41 @@ class Listing:
             status = replace(recalled, subagents=status.subagents)
         session.status = status
         findings = session.debounce.look(self._symptoms(key, session, status, now_ms), now_ms)
-        session.settled = status.word == "ended" and not findings and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
-        if not (session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))):
+        session.settled = (
+            status.word == "ended" and not findings and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
+        )
+        if not (
+            session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))
+        ):
             session.built = None
             return
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
-        facts = _facts(session, replace(status, health=(*status.health, *(code for code in found if found[code]))), places, overdue=overdue)
+        facts = _facts(
+            session,
+            replace(status, health=(*status.health, *(code for code in found if found[code]))),
+            places,
+            overdue=overdue,
+        )
         facts = replace(facts, findings=findings) if findings else facts
         if session.built is None or session.repriced or session.built[0] != facts:
             session.built, session.repriced = (facts, state_of(facts, self._prices, self._redact)), False
 
-    def _symptoms(self, key: Key, session: _Session, status: Status, now_ms: int) -> list[checks.Symptom]:
+    def _symptoms(self, key: Key, session: _Session, status: Status, now_ms: int) -> list[health_checks.Symptom]:
         other = self._conflicts.get(key)
-        found = [checks.conflict(other.path, other.session[1])] if other else []
+        found = [health_checks.conflict(other.path, other.session[1])] if other else []
         if status.word == "ended":
             return found
         if session.symptoms is None:
-            session.symptoms = checks.measure(session.stored, self._prices)
+            session.symptoms = health_checks.measure(session.stored, self._prices)
         seen = session.stored.seen
-        found += checks.current(session.symptoms, seen.turn_ms if status.word in ("working", "stuck") else None, now_ms)
-        return found + checks.context(context_pct(seen, self._prices)) + [checks.STUCK] * (status.word == "stuck")
+        found += health_checks.current(
+            session.symptoms, seen.turn_ms if status.word in ("working", "stuck") else None, now_ms
+        )
+        return (
+            found
+            + health_checks.context(context_pct(seen, self._prices))
+            + [health_checks.STUCK] * (status.word == "stuck")
+        )
 
 
 def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *, overdue: bool) -> SessionFacts:

@@ -12,16 +12,18 @@ from typing import Annotated, Any
 
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
-from node.agents.pricing import ModelTotal, PriceTable, cost_of
-from node.agents.transcript import fit, one_line
-from node.sessions.status.checks import TEXT_BYTES_MAX, Finding
-from node.sessions.status.file_status import STATUSES, Status, Subagent
+from node.base.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.base.agents.transcript import fit, one_line
+from node.sessions.status.health_checks import TEXT_BYTES_MAX, Finding
+from node.sessions.status.status_rules import STATUSES, Status, Subagent
 from node.sessions.transcripts.transcript_state import Quota, Redact, TranscriptState
 
 BODY_BYTES_MAX = 2_048
 """Bytes of an encoded session; a larger one from another machine is ignored. Sub-agents get the room that is left."""
 HEALTH_MAX = 8
-"""Health codes in a session's record, which is all that older versions read; those of further checks follow from its findings."""
+"""Health codes in a session's record, which is all that older versions read; those of further checks follow from its
+findings.
+"""
 FINDINGS_MAX = 16
 """Checks that are on in a session's record; a record with more is ignored."""
 ENDED_PUBLISHED_MAX = 50
@@ -41,9 +43,20 @@ NO_PROJECT = "-"
 _TIME = Range(0, (1 << 47) - 1)
 _TOKENS = Range(0, 1 << 53)
 _BOUNDS = {
-    "session": 64, "agent": 16, "project": 64, "cwd": 256, "branch": 128, "model": 64, "title": 120, "waiting": 240,
-    "doing": 120, "words": 240, "kind": 32, "brief": 60, "finding": TEXT_BYTES_MAX,
-}  # fmt: skip
+    "session": 64,
+    "agent": 16,
+    "project": 64,
+    "cwd": 256,
+    "branch": 128,
+    "model": 64,
+    "title": 120,
+    "waiting": 240,
+    "doing": 120,
+    "words": 240,
+    "kind": 32,
+    "brief": 60,
+    "finding": TEXT_BYTES_MAX,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,14 +112,14 @@ class SessionBody:
 
     Attributes:
         session: The agent's id of the session.
-        status: One of :data:`node.sessions.status.file_status.STATUSES`; an unknown value from a newer version is shown as
-            ``unknown``.
+        status: One of :data:`node.sessions.status.status_rules.STATUSES`; an unknown value from a newer version is
+            shown as ``unknown``.
         waiting_for: The question or permission request for the user, in one line.
         input: Tokens neither read from nor written to a cache.
         cost_micro: Cost in millionths of a dollar.
         context_pct: Percentage of the model's context that is used.
         task: The delegated run that this session belongs to.
-        source: Evidence that the status is based on; see :class:`node.sessions.status.file_status.Status`.
+        source: Evidence that the status is based on; see :class:`node.sessions.status.status_rules.Status`.
         doing: The tool call that is running, in one line.
         last_words: Start of the agent's last message.
         subagents: Its sub-agents, each after its parent.
@@ -255,7 +268,10 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         errors=facts.errors,
         typing=facts.typing,
         overdue=facts.overdue,
-        findings=tuple(replace(one, text=text(one.text, "finding") or "", since_ms=_time(one.since_ms) or 0) for one in facts.findings),
+        findings=tuple(
+            replace(one, text=text(one.text, "finding") or "", since_ms=_time(one.since_ms) or 0)
+            for one in facts.findings
+        ),
         repository=facts.repository,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
@@ -268,11 +284,15 @@ def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None])
     status = sub.status
     ids = _shown(sub.id, "session") or "?", _shown(sub.parent, "session") or None
     doing = text(status.waiting_for or status.doing, "brief")
-    return SubagentBody(*ids, text(sub.kind, "kind"), text(sub.title, "brief"), status.word, _time(status.since_ms), doing)
+    return SubagentBody(
+        *ids, text(sub.kind, "kind"), text(sub.title, "brief"), status.word, _time(status.since_ms), doing
+    )
 
 
 def _with_subagents(body: SessionBody, subagents: Sequence[SubagentBody], count: int) -> SessionBody:
-    """Give a session some of its sub-agents, each after its parent: those that wait or run come first, with their parents."""
+    """Give a session some of its sub-agents, each after its parent: those that wait or run come first, with their
+    parents.
+    """
     left = {sub.id: sub for sub in subagents}
     picked: list[SubagentBody] = []
     for wanted in sorted(subagents, key=lambda sub: (STATUSES.index(sub.status), -(sub.since_ms or 0), sub.id)):
@@ -288,14 +308,21 @@ def _with_subagents(body: SessionBody, subagents: Sequence[SubagentBody], count:
 
 
 def encode_body(body: SessionBody) -> bytes:
-    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit; without any, its findings' sentences are cut."""
+    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit; without any, its findings'
+    sentences are cut.
+    """
     if body.claimed and len(encode(body)) > BODY_BYTES_MAX:  # Other machines can ask for the paths.
         body = replace(body, claimed=(replace(body.claimed[0], branch="", paths=(), more=True),))
     while len(data := encode(body)) > BODY_BYTES_MAX and body.subagents:
         body = _with_subagents(body, body.subagents, len(body.subagents) - 1)
     for bytes_max in (80, 40, 4, 0):
         if len(data) > BODY_BYTES_MAX:
-            data = encode(replace(body, findings=tuple(replace(one, text=fit(one.text, bytes_max)) for one in body.findings if bytes_max)))
+            data = encode(
+                replace(
+                    body,
+                    findings=tuple(replace(one, text=fit(one.text, bytes_max)) for one in body.findings if bytes_max),
+                )
+            )
     return data
 
 
@@ -335,7 +362,12 @@ def health_words(body: SessionBody) -> list[str]:
 
 def finding_row(finding: Finding) -> dict[str, Any]:
     """Return a check that is on as JSON."""
-    return {"check": one_line(finding.check, 16), "score": finding.score, "since": rfc3339(finding.since_ms), "text": _shown(finding.text, "finding")}
+    return {
+        "check": one_line(finding.check, 16),
+        "score": finding.score,
+        "since": rfc3339(finding.since_ms),
+        "text": _shown(finding.text, "finding"),
+    }
 
 
 def body_untrusted(data: bytes) -> SessionBody:
@@ -355,7 +387,10 @@ def body_untrusted(data: bytes) -> SessionBody:
 
 def newest_first(states: Iterable[SessionState]) -> list[SessionState]:
     """Order the sessions of the list: running ones first, then those that were active or ended last."""
-    return sorted(states, key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.agent, s.body.session))
+    return sorted(
+        states,
+        key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.agent, s.body.session),
+    )
 
 
 def published(listed: Iterable[SessionState]) -> list[SessionState]:
@@ -369,7 +404,9 @@ def published(listed: Iterable[SessionState]) -> list[SessionState]:
     return found[:PUBLISHED_MAX]
 
 
-def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | None, stale: bool, now_ms: int) -> dict[str, Any]:
+def fleet_row(
+    body: SessionBody, *, node: str, node_name: str, heard_ms: int | None, stale: bool, now_ms: int
+) -> dict[str, Any]:
     """Return one session as a row of ``fleet --json``.
 
     Control characters are removed from the texts again, because they may come from another machine.
@@ -415,7 +452,8 @@ def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | N
         },
         "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
         "context_pct": body.context_pct,
-        "limit": limit and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
+        "limit": limit
+        and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
         "health": [one_line(word, 32) for word in health_words(body)],
         "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
@@ -436,14 +474,16 @@ def _subagent_rows(subagents: Iterable[SubagentBody]) -> list[dict[str, Any]]:
     for sub in subagents:
         parent = sub.parent if sub.parent in depths else None
         depths[sub.id] = depths.get(parent, 0) + 1
-        rows.append({
-            "id": _shown(sub.id, "session"),
-            "parent": _shown(parent, "session"),
-            "depth": depths[sub.id],
-            "kind": _shown(sub.kind, "kind"),
-            "title": _shown(sub.title, "brief"),
-            "status": sub.status if sub.status in STATUSES else "unknown",
-            "since": rfc3339(sub.since_ms),
-            "doing": _shown(sub.doing, "brief"),
-        })  # fmt: skip
+        rows.append(
+            {
+                "id": _shown(sub.id, "session"),
+                "parent": _shown(parent, "session"),
+                "depth": depths[sub.id],
+                "kind": _shown(sub.kind, "kind"),
+                "title": _shown(sub.title, "brief"),
+                "status": sub.status if sub.status in STATUSES else "unknown",
+                "since": rfc3339(sub.since_ms),
+                "doing": _shown(sub.doing, "brief"),
+            }
+        )
     return rows

@@ -6,16 +6,18 @@ import functools
 import posixpath
 from collections.abc import Iterable
 
-from hive.commands.pattern import tool_name
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import Change, Tracker, TrackerState
-from node.agents.calls import replaced_text
-from node.agents.transcript import ToolCall, ToolResult, fit
+from hive.shell.pattern import tool_name
+from node.base.agents.calls import replaced_text
+from node.base.agents.transcript import ToolCall, ToolResult, fit
+from node.sessions.transcripts.activity import NO_ACTIVITY, Activity, ActivityRecorder
 from node.sessions.transcripts.stored_paths import concealed
-from node.sessions.transcripts.vitals import NO_VITALS, Vitals, VitalsRecorder
 
 PATCH_SINCE = "patch since "
-"""Start of the id for a patch whose hooks got an id that is not in the transcript; the time of its call follows (Codex)."""
+"""Start of the id for a patch whose hooks got an id that is not in the transcript; the time of its call follows
+(Codex).
+"""
 
 
 @functools.lru_cache(1024)
@@ -38,9 +40,9 @@ class CallTracker(Tracker):
         unattributed: Calls about which a person may have been asked, while the transcript does not say who decided.
     """
 
-    def __init__(self, state: TrackerState, vitals: Vitals = NO_VITALS) -> None:
+    def __init__(self, state: TrackerState, activity: Activity = NO_ACTIVITY) -> None:
         super().__init__(state)
-        self.vitals = VitalsRecorder(vitals)
+        self.activity = ActivityRecorder(activity)
         self.unattributed: set[str] = set()
 
     def finished(self, tool: str, subject: str, result: ToolResult, at_ms: int, cwd: str | None) -> None:
@@ -53,10 +55,10 @@ class CallTracker(Tracker):
             self.called(result.call_id, at_ms, result.failed)
 
     def followed(self, tool: str, subject: str, mark: int, result: ToolResult, at_ms: int, cwd: str | None) -> None:
-        """Take the result of a call, also for the vitals; ``mark`` is the checksum of its subject before redaction."""
+        """Take the result of a call; ``mark`` is the checksum of its subject before redaction."""
         self.finished(tool, subject, result, at_ms, cwd)
         if result.complete and result.verdict != "deny":
-            self.vitals.called(tool, subject, mark, result, at_ms, bool(self._errors & 1))
+            self.activity.called(tool, subject, mark, result, at_ms, bool(self._errors & 1))
 
     def patch_ended(self, called_ms: int, result: ToolResult, at_ms: int) -> None:
         """Take the end of a patch about which a person may have been asked."""

@@ -1,4 +1,6 @@
-"""Rows of deleted transcripts in ``sessions.db``: their usage still counts, but no copy of their words outlives them."""
+"""Rows of deleted transcripts in ``sessions.db``: their usage still counts, but no copy of their words
+outlives them.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +27,7 @@ def drop_kept_texts(connection: Connection) -> None:
 
 def _drop_texts(connection: Connection, rows: Sequence[Any]) -> None:
     for file_id, fold in rows:
-        with suppress(Malformed):  # A state that cannot be read is not shown either, and must not hold up the other files.
+        # A state that cannot be read is not shown either, and must not hold up the other files.
+        with suppress(Malformed):
             if (bare := encode_state(decode_state(fold).without_texts())) != fold:
                 connection.execute("UPDATE files SET fold=? WHERE id=?", (bare, file_id))

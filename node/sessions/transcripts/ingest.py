@@ -1,7 +1,7 @@
 """Incremental reading of the agents' transcripts into ``sessions.db``.
 
-Each pass finds changed files, reads a limited number of new bytes in a worker thread, and stores the results with the new
-offsets in one transaction.
+Each pass finds changed files, reads a limited number of new bytes in a worker thread, and stores the results with the
+new offsets in one transaction.
 """
 
 from __future__ import annotations
@@ -19,12 +19,13 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.printable import escaped
-from node.agents.transcript import fit
-from node.sessions.transcripts import charges, deleted_files, store
+from node.base.agents.transcript import fit
+from node.base.supervisor import contained
+from node.sessions.transcripts import deleted_files, store, token_usage
+from node.sessions.transcripts.failures_and_corrections import CallOutcome, Origin
 from node.sessions.transcripts.read_ahead import ReadAhead
 from node.sessions.transcripts.reader import ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
-from node.sessions.transcripts.sightings import CallOutcome, Origin
 from node.sessions.transcripts.store import (
     FileReading,
     Key,
@@ -36,7 +37,6 @@ from node.sessions.transcripts.store import (
 from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
 from node.sessions.transcripts.transcript_state import VERSION, Redact
 from node.sessions.transcripts.workspace import read_place
-from node.supervisor import contained
 
 PASS_BYTES_MAX = 48 << 20
 """Bytes of transcripts read in one pass; the rest is read in the next."""
@@ -106,7 +106,9 @@ class Transcripts:
     ) -> None:
         self._database = database
         self._redact = redact
-        self._scan = TranscriptScan(roots(claude_dirs, codex_dirs, gemini_dirs, opencode_dirs), store.known_files(database.reader))
+        self._scan = TranscriptScan(
+            roots(claude_dirs, codex_dirs, gemini_dirs, opencode_dirs), store.known_files(database.reader)
+        )
         self._next_prune_s = float("-inf")
         self._left_out: dict[str, str] = {}
         self._reported: dict[str, str] = {}
@@ -124,7 +126,9 @@ class Transcripts:
         return next(iter(self._left_out.values()), "") or self._scan.trouble
 
     async def cancel_on_change(self, pause: trio.CancelScope) -> None:
-        """End a pause when the system reports a change; not every change is reported, so passes must also run periodically."""
+        """End a pause when the system reports a change; not every change is reported, so passes must also run
+        periodically.
+        """
         if self._scan.watches.handle >= 0:
             await trio.lowlevel.wait_readable(self._scan.watches.handle)
             await trio.sleep(GATHER_S)
@@ -147,9 +151,13 @@ class Transcripts:
         if position.state.version != VERSION and not deleted:
             self._outdated.add(position.path)
         subagents = tuple(
-            StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None) for one in found if one.id
+            StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None)
+            for one in found
+            if one.id
         )
-        return StoredSession(*key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents)
+        return StoredSession(
+            *key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents
+        )
 
     async def read(self, now: Now) -> ReadPass:
         """Run one pass: find changes, read new lines, store the results. Passes must not overlap.
@@ -165,9 +173,18 @@ class Transcripts:
         work = [(found, self._position_for(found)) for found in files]
         later = [found for found in later if store.is_unread(self._database.reader, found.path)]
         tried = {*gone, *(found.path for found, _ in work)}
-        self._reported, self._left_out = self._left_out, {path: text for path, text in self._left_out.items() if path not in tried}
-        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, later, now) if work else ([], [], [])
-        moved = [(position.path, found.path) for found, position in work if position is not None and position.path != found.path]
+        self._reported, self._left_out = (
+            self._left_out,
+            {path: text for path, text in self._left_out.items() if path not in tried},
+        )
+        readings, reads, unreadable = (
+            await trio.to_thread.run_sync(self._read_batch, work, later, now) if work else ([], [], [])
+        )
+        moved = [
+            (position.path, found.path)
+            for found, position in work
+            if position is not None and position.path != found.path
+        ]
         decisions = 0
         if readings or gone or moved or now.steady_s >= self._next_prune_s:
             decisions = await self._store(readings, gone, moved, now)
@@ -201,7 +218,11 @@ class Transcripts:
         position = store.position_of(self._database.reader, found.path)
         if position is None and found.inode:
             before = store.position_by_inode(self._database.reader, found.device, found.inode)
-            if before is not None and Path(before.path).name != Path(found.path).name and before.mtime_ns != found.mtime_ns:
+            if (
+                before is not None
+                and Path(before.path).name != Path(found.path).name
+                and before.mtime_ns != found.mtime_ns
+            ):
                 before = None  # The inode of a deleted transcript was used again.
             if before is None and found.path.endswith(".zst"):
                 before = store.position_of(self._database.reader, found.path.removesuffix(".zst"))
@@ -225,7 +246,8 @@ class Transcripts:
             if budget_bytes <= 0:
                 break
             with contained(_READING, but=_STORAGE) as failure:
-                if position is None or (position.size == 0 and position.state.version != VERSION):  # New, or after an upgrade.
+                # New, or after an upgrade.
+                if position is None or (position.size == 0 and position.state.version != VERSION):
                     read = ready.get(found)
                     if read is None or (position and position.state.project not in (None, read.position.state.project)):
                         read = self._first_reader(budget_bytes, old_ms)(found, position, place_of=self._place_of)
@@ -246,7 +268,9 @@ class Transcripts:
 
     def _first_reader(self, budget_bytes: int, old_ms: int, old_later: int = 0) -> Callable[..., ReadOutcome | None]:
         brief_before_ms = old_ms if self._old_files + old_later >= BRIEF_AFTER else 0
-        return functools.partial(read_first, budget_bytes=budget_bytes, redact=self._redact, brief_before_ms=brief_before_ms)
+        return functools.partial(
+            read_first, budget_bytes=budget_bytes, redact=self._redact, brief_before_ms=brief_before_ms
+        )
 
     def _leave_out(self, path: str, error: MeshError) -> None:
         """Report a transcript whose content causes an error; the node goes on without it until the file changes."""
@@ -259,10 +283,22 @@ class Transcripts:
         position, state = read.position, read.position.state
         if state.project is None:
             return FileReading(position, read.fresh, read.usages, (), times=read.times, more=read.more)
-        origin = Origin(position.agent, position.session, state.project, self._place_of(state.folder).top or state.folder or "")
+        origin = Origin(
+            position.agent, position.session, state.project, self._place_of(state.folder).top or state.folder or ""
+        )
         outcomes = [CallOutcome(position.agent, position.session, *outcome) for outcome in read.outcomes]
         decisions, fixes = tuple(self._decisions_of(read, state.project)), [origin.fix(fix) for fix in read.fixes]
-        return FileReading(position, read.fresh, read.usages, decisions, origin.stored(read.sightings), fixes, outcomes, read.times, read.more)
+        return FileReading(
+            position,
+            read.fresh,
+            read.usages,
+            decisions,
+            origin.stored(read.observations),
+            fixes,
+            outcomes,
+            read.times,
+            read.more,
+        )
 
     def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
         outcomes = {one[0]: one[1] for one in read.outcomes}
@@ -282,7 +318,9 @@ class Transcripts:
                 cost_micro=answer.cost_micro,
                 errors=answer.errors,
                 outcome=outcomes.get(answer.hook_id, ""),
-                former_id=b"" if answer.call_id == answer.hook_id else store.source_id(read.position.agent, answer.call_id),
+                former_id=b""
+                if answer.call_id == answer.hook_id
+                else store.source_id(read.position.agent, answer.call_id),
             )
 
     async def _store(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:
@@ -297,7 +335,9 @@ class Transcripts:
                 self._leave_out(reading.position.path, failure.error)
         return found
 
-    async def _commit(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:
+    async def _commit(
+        self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now
+    ) -> int:
         prune = now.steady_s >= self._next_prune_s
 
         def work(connection: Connection) -> tuple[int, set[Key]]:
@@ -307,8 +347,8 @@ class Transcripts:
             deleted_files.note_gone(connection, [path for path in gone if path not in renamed], now.wall_ms)
             if prune:
                 store.prune(connection, now.wall_ms)
-                charges.prune(connection, now.wall_ms)
-            charges.charge(connection, readings, self.arrived_ms, now.wall_ms)
+                token_usage.prune(connection, now.wall_ms)
+            token_usage.charge(connection, readings, self.arrived_ms, now.wall_ms)
             return store.commit_readings(connection, readings, now.wall_ms)
 
         found, losers = await self._database.write(work)

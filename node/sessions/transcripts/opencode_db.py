@@ -1,7 +1,8 @@
 """Reads sessions from opencode's database, read-only and while opencode writes it.
 
-A session counts as a transcript with the path ``DATABASE/ID``. Only the tables of sessions, messages and parts are queried;
-others hold the user's credentials. Columns are read as bytes, since they need not be UTF-8. All functions block.
+A session counts as a transcript with the path ``DATABASE/ID``. Only the tables of sessions, messages and parts are
+queried; others hold the user's credentials. Columns are read as bytes, since they need not be UTF-8. All functions
+block.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ from typing import Any, TypeVar
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from mesh.base.readonly_db import WholeFile
-from node.agents.opencode import transcript as opencode
-from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, instant_ms
+from node.base.agents.opencode import transcript as opencode
+from node.base.agents.transcript import LINE_BYTES_MAX, BadLine, Row, instant_ms
 
 AGENT = "opencode"
 READ_MS_MAX = 20_000
@@ -39,7 +40,10 @@ Cursor = tuple[int, bytes]
 
 _ID = re.compile(rb"[\w-]{1,64}\Z")
 _DATA = f"iif(octet_length(data) <= {LINE_BYTES_MAX}, CAST(data AS BLOB), x'')"
-_MESSAGES = "SELECT time_created, CAST(id AS BLOB) FROM message WHERE session_id=? AND typeof(time_created)='integer' AND length(id) <= 200"
+_MESSAGES = (
+    "SELECT time_created, CAST(id AS BLOB) FROM message WHERE session_id=? AND typeof(time_created)='integer' AND "
+    "length(id) <= 200"
+)
 _AFTER = " AND (time_created, id) > (?, CAST(? AS TEXT)) ORDER BY time_created, id LIMIT ?"
 _SESSIONS = """
     SELECT CAST(s.id AS BLOB), s.parent_id IS NOT NULL, s.updated, (
@@ -47,7 +51,7 @@ _SESSIONS = """
             + (SELECT total(time_updated + octet_length(data)) FROM part WHERE message_id=m.id))
         FROM (SELECT * FROM message WHERE session_id=s.id ORDER BY time_created DESC, id DESC LIMIT 8) m)
     FROM (SELECT id, parent_id, CAST(time_updated AS INTEGER) AS updated FROM session ORDER BY time_updated DESC LIMIT ?) s
-"""
+"""  # noqa: E501
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +158,9 @@ def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row
 
 
 def _is_settled(connection: Connection, message: opencode.Message, later: list[Cursor]) -> bool:
-    """Return whether a message is final. Prompts may queue up behind an incomplete reply; another reply means it was abandoned."""
+    """Return whether a message is final. Prompts may queue up behind an incomplete reply; another reply means it was
+    abandoned.
+    """
     if message.complete or not message.reply:
         return message.complete or bool(later)
     return any(_message(connection, key, MessagesRead(key)).reply for key in later)
@@ -165,7 +171,9 @@ def last_rows(path: str, bytes_max: int) -> list[Row]:
     database, session = os.path.split(path)
 
     def work(connection: Connection) -> list[Row]:
-        keys: list[Any] = connection.execute(_MESSAGES + " ORDER BY time_created DESC, id DESC LIMIT ?", (session, MESSAGES_MAX)).fetchall()
+        keys: list[Any] = connection.execute(
+            _MESSAGES + " ORDER BY time_created DESC, id DESC LIMIT ?", (session, MESSAGES_MAX)
+        ).fetchall()
         read = MessagesRead((0, b""))
         messages = [_message(connection, key, read) for key in keys if read.bytes_read < bytes_max]
         return [row for message in reversed(messages) for row in message.rows]
@@ -197,13 +205,19 @@ def each_row(path: str) -> Iterator[Row]:
 
 
 def _session_rows(connection: Connection, session: str) -> list[Row]:
-    texts = ", ".join(f"CAST(substr(coalesce({name}, ''), 1, 4096) AS BLOB)" for name in ("directory", "title", "permission"))
-    row = connection.execute(f"SELECT {texts}, CAST(time_created AS INTEGER) FROM session WHERE id=? LIMIT 1", (session,)).get
+    texts = ", ".join(
+        f"CAST(substr(coalesce({name}, ''), 1, 4096) AS BLOB)" for name in ("directory", "title", "permission")
+    )
+    row = connection.execute(
+        f"SELECT {texts}, CAST(time_created AS INTEGER) FROM session WHERE id=? LIMIT 1", (session,)
+    ).get
     if row is None:
         return []
     lineage = [session]
     while len(lineage) <= LINEAGE_MAX:
-        parent = connection.execute("SELECT CAST(parent_id AS BLOB) FROM session WHERE id=? LIMIT 1", (lineage[-1],)).get
+        parent = connection.execute(
+            "SELECT CAST(parent_id AS BLOB) FROM session WHERE id=? LIMIT 1", (lineage[-1],)
+        ).get
         if not _ID.match(parent or b"") or parent.decode() in lineage:
             break
         lineage.append(parent.decode())
@@ -215,10 +229,14 @@ def _message(connection: Connection, key: Cursor, read: MessagesRead, *, copied:
     """Read a message, then its parts: if it is complete, so are they."""
 
     def records(table: str, column: str) -> Iterator[bytes]:
-        for (data,) in connection.execute(f"SELECT {_DATA} FROM {table} WHERE {column}=CAST(? AS TEXT) ORDER BY id LIMIT ?", (key[1], PARTS_MAX)):
+        for (data,) in connection.execute(
+            f"SELECT {_DATA} FROM {table} WHERE {column}=CAST(? AS TEXT) ORDER BY id LIMIT ?", (key[1], PARTS_MAX)
+        ):
             read.bytes_read += len(data)
             yield data
 
     read.messages += 1
     data = b"".join(records("message", "id"))
-    return opencode.parse_message_untrusted(key[1].decode(errors="replace"), data, records("part", "message_id"), copied=copied)
+    return opencode.parse_message_untrusted(
+        key[1].decode(errors="replace"), data, records("part", "message_id"), copied=copied
+    )

@@ -46,7 +46,9 @@ class ReadAhead:
         self._opened = ExitStack()
         weakref.finalize(self, self._opened.close)
 
-    def exchange(self, files: Sequence[TranscriptFile], read: Callable[..., ReadOutcome | None]) -> dict[TranscriptFile, ReadOutcome]:
+    def exchange(
+        self, files: Sequence[TranscriptFile], read: Callable[..., ReadOutcome | None]
+    ) -> dict[TranscriptFile, ReadOutcome]:
         """Name the files of the next pass, and return those of the last call that have been read since.
 
         Args:
@@ -77,7 +79,9 @@ class ReadAhead:
         self._opened.enter_context(ours).settimeout(ANSWER_S)
         with theirs:
             argv = [sys.executable, "-I", "-S", "-c", _CODE, *filter(None, sys.path)]
-            process = subprocess.Popen(argv, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            process = subprocess.Popen(
+                argv, stdin=theirs.fileno(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+            )
         self._opened.callback(self._opened.enter_context(process).kill)
         return ours
 
@@ -89,11 +93,17 @@ def _receive(connection: socket.socket) -> Any:
 
 
 def serve(version: int) -> None:
-    """Answer each request but the first with the results so far, then read its files until the next one arrives; the process's main function."""
+    """Answer each request but the first with the results so far, then read its files until the next one arrives; the
+    process's main function.
+    """
     done: list[bytes] | None = None
     gc.freeze()
     place_of = functools.lru_cache(500)(read_place)
-    with socket.socket(fileno=0) as connection, connection.makefile("rb", buffering=1) as requests, suppress(EOFError, OSError):
+    with (
+        socket.socket(fileno=0) as connection,
+        connection.makefile("rb", buffering=1) as requests,
+        suppress(EOFError, OSError),
+    ):
         while version == VERSION:  # They differ if the program was updated under a running node.
             files, read = pickle.load(requests)  # Nothing is buffered, so select sees the next one.
             if done is not None:

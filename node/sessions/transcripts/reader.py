@@ -24,10 +24,11 @@ import msgspec
 from hive.observation.tracker import Fix, Sighting
 from hive.unit import Outcome
 from mesh.base.clock import parse_rfc3339_ms
-from node.agents.claude.transcript import Skimmer
-from node.agents.formats import FORMATS
-from node.agents.pricing import PRICES, ModelTotal, cost_of
-from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
+from node.base.agents.claude.transcript import Skimmer
+from node.base.agents.formats import FORMATS
+from node.base.agents.pricing import PRICES, ModelTotal, cost_of
+from node.base.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
+from node.base.system.files import open_plain, read_plain
 from node.sessions.transcripts import opencode_db
 from node.sessions.transcripts.store import ReadPosition
 from node.sessions.transcripts.transcript_state import (
@@ -40,7 +41,6 @@ from node.sessions.transcripts.transcript_state import (
     TranscriptState,
 )
 from node.sessions.transcripts.workspace import Workspace, read_place
-from node.system.files import open_plain, read_plain
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -58,9 +58,12 @@ SIDECAR_BYTES_MAX = 128 << 10
 PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
 AHEAD_MS_MAX = 86_400_000
-"""Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session listed."""
+"""Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session
+listed.
+"""
 BRIEF_BYTES_MAX = 256 << 10
-"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
+"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed.
+"""
 
 PlaceOf = Callable[[str | None], Workspace]
 _Freeze = Callable[[TranscriptReducer], TranscriptState]
@@ -105,7 +108,7 @@ class ReadOutcome:
     bytes_read: int
     lines: int
     more: bool
-    sightings: Sequence[Sighting] = ()
+    observations: Sequence[Sighting] = ()
     fixes: Sequence[Fix] = ()
     outcomes: Sequence[tuple[str, Outcome, int, bool]] = ()
     times: Mapping[str, int] = field(default_factory=dict, compare=False)
@@ -164,7 +167,9 @@ class _Progress:
             known = self.usages.get(usage.message_id)
             self.times[usage.message_id] = row.at_ms or self.reducer.last_ms or 0
             if known is None or usage.output >= known.output:
-                self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
+                self.usages[usage.message_id] = (
+                    usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
+                )
 
     def count(self, usage: TokenUsage) -> None:
         """Process a reply that differs from the last event only in its id and usage."""
@@ -180,9 +185,13 @@ class _Progress:
     def _cost_micro(self) -> int | None:
         """Return the cost of the replies of this reading so far."""
         new = itertools.islice(reversed(self.usages.values()), len(self.usages) - self.priced)
-        cost = cost_of([ModelTotal(u.model, u.input, u.output, u.cache_read, u.write_5m, u.write_1h) for u in new], PRICES).micro
+        cost = cost_of(
+            [ModelTotal(u.model, u.input, u.output, u.cache_read, u.write_5m, u.write_1h) for u in new], PRICES
+        ).micro
         self.priced = len(self.usages)
-        self.cost_micro = None if cost is None or self.cost_micro is None or self.reducer.totals else self.cost_micro + cost
+        self.cost_micro = (
+            None if cost is None or self.cost_micro is None or self.reducer.totals else self.cost_micro + cost
+        )
         return self.cost_micro
 
     def outcome(self, position: ReadPosition, fresh: bool, bytes_read: int, lines: int, more: bool) -> ReadOutcome:
@@ -194,7 +203,19 @@ class _Progress:
             if outcome != "ok" or call_id in answered or not self.skimmer
         ]
         usages, answers = tuple(self.usages.values()), tuple(self.answers)
-        return ReadOutcome(position, fresh, usages, answers, bytes_read, lines, more, tracker.sightings, tracker.fixes, outcomes, self.times)
+        return ReadOutcome(
+            position,
+            fresh,
+            usages,
+            answers,
+            bytes_read,
+            lines,
+            more,
+            tracker.sightings,
+            tracker.fixes,
+            outcomes,
+            self.times,
+        )
 
     def skip(self, ends: bytes) -> None:
         """Count a line that is too long; its time is read if it is near the start or end of the line."""
@@ -267,7 +288,7 @@ def read_new(
         redact: Removes secrets and personal data from stored texts.
         place_of: Finds the project of a folder.
         brief: Leave out of the state what only the list of sessions needs.
-        old_ms: A transcript that ends before this time gets no vitals from this reading.
+        old_ms: A transcript that ends before this time gets no activity from this reading.
 
     Returns:
         The result, or None if the file cannot be opened or is not a regular file.
@@ -279,7 +300,7 @@ def read_new(
         before = position.state.project if position and position.state.folder == reducer.folder else None
         reducer.project = place.project if place.present else before or place.project
         if (reducer.last_ms or 0) < old_ms:
-            reducer.tracker.vitals.discard()
+            reducer.tracker.activity.discard()
         return reducer.freeze(redact, brief=brief)
 
     if found.agent == opencode_db.AGENT:
@@ -292,9 +313,17 @@ def read_new(
 
 
 def read_first(
-    found: TranscriptFile, outdated: ReadPosition | None = None, *, budget_bytes: int, redact: Redact, place_of: PlaceOf, brief_before_ms: int
+    found: TranscriptFile,
+    outdated: ReadPosition | None = None,
+    *,
+    budget_bytes: int,
+    redact: Redact,
+    place_of: PlaceOf,
+    brief_before_ms: int,
 ) -> ReadOutcome | None:
-    """Read a transcript from its start; briefly if it is small and older than a time, since redacting texts takes as long as the rest."""
+    """Read a transcript from its start; briefly if it is small and older than a time, since redacting texts takes as
+    long as the rest.
+    """
     if brief_before_ms and found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst"):
         read = read_new(found, outdated, budget_bytes, redact, place_of, brief=True)
         if read is not None and read.position.last_ms < brief_before_ms:
@@ -338,7 +367,9 @@ def read_end(path: str, bytes_max: int) -> bytes:
         return b""
 
 
-def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze) -> ReadOutcome | None:
+def _read_messages(
+    found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze
+) -> ReadOutcome | None:
     """Read on in a session of opencode's database; offset and tail are the time and id of its last settled message."""
     fresh = position is None or position.state.version != VERSION
     start = _START if fresh or position is None else position
@@ -347,14 +378,33 @@ def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_
     if read is None:
         return None
     position = ReadPosition(
-        found.path, found.agent, *_session_of(found, progress.reducer), 0, 0, 0 if read.more else found.size, found.mtime_ns,
-        read.cursor[0], False, 0, b"", read.cursor[1], start.bad + read.bad, 0, progress.reducer.last_ms or 0, freeze(progress.reducer),
-    )  # fmt: skip
+        found.path,
+        found.agent,
+        *_session_of(found, progress.reducer),
+        0,
+        0,
+        0 if read.more else found.size,
+        found.mtime_ns,
+        read.cursor[0],
+        False,
+        0,
+        b"",
+        read.cursor[1],
+        start.bad + read.bad,
+        0,
+        progress.reducer.last_ms or 0,
+        freeze(progress.reducer),
+    )
     return progress.outcome(position, fresh, read.bytes_read, read.messages, read.more)
 
 
 def _read(
-    file: BinaryIO, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze, brief: bool
+    file: BinaryIO,
+    found: TranscriptFile,
+    position: ReadPosition | None,
+    budget_bytes: int,
+    freeze: _Freeze,
+    brief: bool,
 ) -> ReadOutcome:
     status = os.fstat(file.fileno())
     head = _at(file, 0, HEAD_BYTES)
@@ -375,7 +425,10 @@ def _read(
     if sidecar:
         progress.apply(sidecar)
     more = more and not (offset >= PACKED_BYTES_MAX and isinstance(file, zstd.ZstdFile))
-    moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0, skimmer.last_ms() if skimmer else 0) or status.st_mtime_ns // 1_000_000
+    moment_ms = (
+        max(start.last_ms, progress.last_ms, reducer.last_ms or 0, skimmer.last_ms() if skimmer else 0)
+        or status.st_mtime_ns // 1_000_000
+    )
     session, helper = _session_of(found, reducer)
     tail_bytes = min(offset, TAIL_BYTES)
     position = ReadPosition(
@@ -472,7 +525,9 @@ def _take_last(rest: bytes, progress: _Progress) -> bool:
 
 
 def _session_of(found: TranscriptFile, reducer: TranscriptReducer) -> tuple[str, bool]:
-    """Return the session that a file belongs to, and whether it is a helper's; from the path if possible, else from its lines."""
+    """Return the session that a file belongs to, and whether it is a helper's; from the path if possible, else from its
+    lines.
+    """
     session = reducer.parent or found.session or reducer.session
     if not session and found.agent == "gemini":
         session = reducer.session = _resumed_session(found.path)
@@ -480,7 +535,9 @@ def _session_of(found: TranscriptFile, reducer: TranscriptReducer) -> tuple[str,
 
 
 def _resumed_session(path: str) -> str | None:
-    """Find the session of a log that Gemini CLI began without a first line while it resumed; the names of its logs end alike."""
+    """Find the session of a log that Gemini CLI began without a first line while it resumed; the names of its logs end
+    alike.
+    """
     for other in glob.iglob(f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"):
         with suppress(BadLine):
             rows = FORMATS["gemini"].parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])

@@ -1,8 +1,8 @@
 """Finds the agents' transcripts and their changes, without following symbolic links.
 
-On Linux, inotify reports changes at once. Polling finds them without it: a quick check covers recently changed files and
-folders, and a full scan finds the rest; the longer that takes, the less often it runs. Only transcripts are listed, so the key
-files beside Claude Code's status files are never opened.
+On Linux, inotify reports changes at once. Polling finds them without it: a quick check covers recently changed files
+and folders, and a full scan finds the rest; the longer that takes, the less often it runs. Only transcripts are listed,
+so the key files beside Claude Code's status files are never opened.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from pathlib import Path
 
 from mesh.base.clock import Now
 from mesh.base.printable import escaped
-from node.agents.claude.transcript import SIDECAR_SUFFIX
-from node.agents.formats import FORMATS
-from node.agents.opencode.transcript import DATABASE
-from node.agents.transcript import BadLine, Owner
+from node.base.agents.claude.transcript import SIDECAR_SUFFIX
+from node.base.agents.formats import FORMATS
+from node.base.agents.opencode.transcript import DATABASE
+from node.base.agents.transcript import BadLine, Owner
+from node.base.system.inotify import FolderWatches
 from node.sessions.transcripts import opencode_db
 from node.sessions.transcripts.reader import TranscriptFile
-from node.system.inotify import FolderWatches
 
 DEPTH_MAX = 5
 """Depth of folders below an agent's transcript folder that are scanned; deeper ones are ignored."""
@@ -34,11 +34,14 @@ FILES_MAX = 400_000
 FOLDERS_MAX = 200_000
 """Folders of transcripts that are tracked; further ones are ignored, with a warning."""
 HOT_FILES_MAX = 100
-"""Most recently changed transcripts that are polled, in every pass unless they are watched; others are polled in the next full scan."""
+"""Most recently changed transcripts that are polled, in every pass unless they are watched; others are polled in the
+next full scan.
+"""
 HOT_FOLDERS_MAX = 50
 """Most recently changed folders that are polled for new files; others are polled in the next full scan."""
 HOT_SESSIONS_MAX = 32
-"""Most recently updated sessions of opencode that are checked when its database changes; others in the next full scan."""
+"""Most recently updated sessions of opencode that are checked when its database changes; others in the next full scan.
+"""
 WATCHES_MAX = 4_096
 """Folders that are watched with inotify, those of projects and the newest first; others are only polled."""
 WALK_PERIOD_S = 5.0
@@ -56,11 +59,16 @@ log = logging.getLogger(__name__)
 
 
 def roots(
-    claude_dirs: Iterable[Path], codex_dirs: Iterable[Path], gemini_dirs: Iterable[Path] = (), opencode_dirs: Iterable[Path] = ()
+    claude_dirs: Iterable[Path],
+    codex_dirs: Iterable[Path],
+    gemini_dirs: Iterable[Path] = (),
+    opencode_dirs: Iterable[Path] = (),
 ) -> tuple[Root, ...]:
     """Return the transcript folders with their agents, with symbolic links resolved and each folder once."""
     homes = {"claude": claude_dirs, "codex": codex_dirs, "gemini": gemini_dirs}
-    found = [(agent, home / name) for agent, folders in homes.items() for home in folders for name in FORMATS[agent].folders]
+    found = [
+        (agent, home / name) for agent, folders in homes.items() for home in folders for name in FORMATS[agent].folders
+    ]
     found += [(opencode_db.AGENT, home / DATABASE) for home in opencode_dirs]
     return tuple(dict.fromkeys((agent, os.path.realpath(folder)) for agent, folder in found))
 
@@ -137,15 +145,21 @@ class TranscriptScan:
             begun_s, self.watches.overflowed = time.thread_time(), False
             self._scan_all()
             watched = all(path in self.watches.watched or path in self._roots for path in self._folders)
-            self._next_walk_s = now.steady_s + max(WALK_PERIOD_S, WALK_REST * (4 if watched else 1) * (time.thread_time() - begun_s))
-        elif now.steady_s >= self._next_poll_s:  # Network disks accept watches, but do not report other machines' changes.
+            self._next_walk_s = now.steady_s + max(
+                WALK_PERIOD_S, WALK_REST * (4 if watched else 1) * (time.thread_time() - begun_s)
+            )
+        elif now.steady_s >= self._next_poll_s:
+            # Network disks accept watches, but do not report other machines' changes.
             self._next_poll_s = now.steady_s + WALK_PERIOD_S
             self._poll(notified, ())
         else:
             self._poll(notified, self.watches.watched)
         if self.watches.limit and not self._warned:
             self._warned = True
-            log.warning("the system's limit %s is reached; some transcripts are polled, so changes show later", self.watches.limit)
+            log.warning(
+                "the system's limit %s is reached; some transcripts are polled, so changes show later",
+                self.watches.limit,
+            )
         return list(self._gone)
 
     def _take_notifications(self) -> set[str]:
@@ -165,7 +179,11 @@ class TranscriptScan:
         return {folder for folder, _, _ in changes}
 
     def _poll(self, notified: set[str], skipped: Container[str]) -> None:
-        for path in {*self._roots, *notified.intersection(self._folders), *(path for path in self._hot_folders if path not in skipped)}:
+        for path in {
+            *self._roots,
+            *notified.intersection(self._folders),
+            *(path for path in self._hot_folders if path not in skipped),
+        }:
             if self._roots.get(path) == opencode_db.AGENT:
                 self._list_database(path, HOT_SESSIONS_MAX)
                 continue
@@ -174,7 +192,9 @@ class TranscriptScan:
             if folder and status and path in notified:
                 folder.mtime_ns = mtime_ns
             elif mtime_ns != (folder.mtime_ns if folder else None):
-                self._hot_folders.extend([inner for inner in self._walk(path, again=False) if inner not in self._hot_folders])
+                self._hot_folders.extend(
+                    [inner for inner in self._walk(path, again=False) if inner not in self._hot_folders]
+                )
         for path in {*(path for _, path in self._hot if path.rpartition("/")[0] not in skipped), *self.live}:
             if path.endswith(_SUFFIXES):
                 self._check(path)
@@ -191,9 +211,13 @@ class TranscriptScan:
         for path in self._folders.keys() - seen:
             self._drop(path)
         newest = {path: folder.mtime_ns for path, folder in self._folders.items() if folder.mtime_ns is not None}
-        self._hot_folders = deque(reversed(heapq.nlargest(HOT_FOLDERS_MAX, newest, key=newest.__getitem__)), HOT_FOLDERS_MAX)
+        self._hot_folders = deque(
+            reversed(heapq.nlargest(HOT_FOLDERS_MAX, newest, key=newest.__getitem__)), HOT_FOLDERS_MAX
+        )
         if len(newest) > WATCHES_MAX * 3 // 4:  # The rest is room for new folders.
-            wanted = heapq.nlargest(WATCHES_MAX * 3 // 4, newest, key=lambda path: (len(self._parts(path)[1]) < 2, newest[path]))
+            wanted = heapq.nlargest(
+                WATCHES_MAX * 3 // 4, newest, key=lambda path: (len(self._parts(path)[1]) < 2, newest[path])
+            )
             for path in (self.watches.watched.keys() & newest.keys()).difference(wanted):
                 self.watches.remove(path)
             for path in wanted:
@@ -208,7 +232,9 @@ class TranscriptScan:
             if not agent or len(parts) > DEPTH_MAX or (len(parts) > 1 and parts[-1] in _NO_TRANSCRIPTS):
                 continue
             if path not in self._folders and len(self._folders) >= FOLDERS_MAX:
-                self._troubles["folders"] = f"the agents have more than {FOLDERS_MAX} folders; further ones are left out"
+                self._troubles["folders"] = (
+                    f"the agents have more than {FOLDERS_MAX} folders; further ones are left out"
+                )
                 continue
             try:
                 inner = self._list(path)
@@ -216,7 +242,11 @@ class TranscriptScan:
                 self._drop(path)
                 continue
             listed.append(path)
-            pending += [folder for folder in inner if again or folder not in self._folders or self._folders[folder].mtime_ns is None]
+            pending += [
+                folder
+                for folder in inner
+                if again or folder not in self._folders or self._folders[folder].mtime_ns is None
+            ]
         return listed
 
     def _list(self, path: str) -> list[str]:
@@ -233,7 +263,9 @@ class TranscriptScan:
                     name = entry.name
                     if entry.is_dir(follow_symlinks=False):
                         inner.append(f"{path}/{name}")
-                    elif name.endswith(_SUFFIXES) and (status := _status(name, handle)) and stat.S_ISREG(status.st_mode):
+                    elif (
+                        name.endswith(_SUFFIXES) and (status := _status(name, handle)) and stat.S_ISREG(status.st_mode)
+                    ):
                         missing.discard(name)
                         self._consider(path, name, (status.st_size, status.st_mtime_ns, status.st_ino & _INODE_MASK))
                         self._heat(path, name, status.st_mtime_ns)
@@ -243,7 +275,9 @@ class TranscriptScan:
         return inner
 
     def _list_database(self, path: str, limit: int) -> None:
-        """Check opencode's newest sessions if its database has changed, and once more: a write is visible only after its commit."""
+        """Check opencode's newest sessions if its database has changed, and once more: a write is visible only after
+        its commit.
+        """
         stamp = opencode_db.stamp(path)
         if self._stamps.get(path) == (stamp, True):
             return
@@ -257,7 +291,16 @@ class TranscriptScan:
         self._troubles.pop(path, None)
         files = self._folder(path).files
         for one in sessions:
-            found = TranscriptFile(f"{path}/{one.session}", opencode_db.AGENT, one.session, one.helper, 0, 0, one.checksum, one.updated_ms * 10**6)
+            found = TranscriptFile(
+                f"{path}/{one.session}",
+                opencode_db.AGENT,
+                one.session,
+                one.helper,
+                0,
+                0,
+                one.checksum,
+                one.updated_ms * 10**6,
+            )
             self._consider(path, one.session, (found.size, found.mtime_ns, 0))
             if one.session in files:
                 self._sessions[found.path] = found
@@ -291,8 +334,13 @@ class TranscriptScan:
 
     def _heat(self, folder: str, name: str, mtime_ns: int) -> None:
         """Add a file to those that are polled in every pass, if it is among the newest."""
-        if (len(self._hot) < HOT_FILES_MAX or mtime_ns > self._hot[0][0]) and (mtime_ns, f"{folder}/{name}") not in self._hot:
-            (heapq.heappush if len(self._hot) < HOT_FILES_MAX else heapq.heapreplace)(self._hot, (mtime_ns, f"{folder}/{name}"))
+        if (len(self._hot) < HOT_FILES_MAX or mtime_ns > self._hot[0][0]) and (
+            mtime_ns,
+            f"{folder}/{name}",
+        ) not in self._hot:
+            (heapq.heappush if len(self._hot) < HOT_FILES_MAX else heapq.heapreplace)(
+                self._hot, (mtime_ns, f"{folder}/{name}")
+            )
 
     def _lose(self, folder: str, names: Iterable[str]) -> None:
         files = self._folders[folder].files if folder in self._folders else {}
@@ -328,7 +376,9 @@ class TranscriptScan:
         if owner is None or status is None or not stat.S_ISREG(status.st_mode):
             return self._sessions.get(path)
         inode = status.st_ino & _INODE_MASK
-        return TranscriptFile(path, agent, owner.session, owner.helper, status.st_dev, inode, status.st_size, status.st_mtime_ns)
+        return TranscriptFile(
+            path, agent, owner.session, owner.helper, status.st_dev, inode, status.st_size, status.st_mtime_ns
+        )
 
     def next_files(self, limit: int, bytes_max: float = float("inf")) -> list[TranscriptFile]:
         """Return the files to read next, most recently changed first; they stay queued until :meth:`note_read`."""

@@ -49,7 +49,7 @@ SCHEMA = (
         seq INTEGER PRIMARY KEY AUTOINCREMENT, agent TEXT NOT NULL, session TEXT NOT NULL, call_id TEXT NOT NULL, outcome TEXT NOT NULL,
         at_ms INTEGER NOT NULL, unattributed INTEGER NOT NULL) STRICT;
     UPDATE files SET size=0 WHERE gone_ms IS NULL;
-    """,
+    """,  # noqa: E501
     """
     CREATE TABLE accounts(
         id INTEGER PRIMARY KEY, agent TEXT NOT NULL, session TEXT NOT NULL, project TEXT NOT NULL DEFAULT '',
@@ -71,9 +71,10 @@ SCHEMA = (
         FROM settled JOIN accounts a USING(agent, session) GROUP BY a.id, slot, model;
     DROP VIEW settled;
     UPDATE files SET size=0, head=x'' WHERE gone_ms IS NULL AND inode!=0;
-    """,
+    """,  # noqa: E501
 )
 """The second step resets the sizes, so that all transcripts are read again for what they teach.
 
-The third has them read again for the times of their replies. Those that cannot be read again count at their transcript's end.
+The third has them read again for the times of their replies. Those that cannot be read again count at their
+transcript's end.
 """

@@ -1,4 +1,5 @@
-"""Database ``sessions.db``: read positions of transcripts, token usage, and the user's answers not yet stored by the hive.
+"""Database ``sessions.db``: read positions of transcripts, token usage, and the user's answers not yet stored by the
+hive.
 
 The new position in a transcript is stored in one transaction with the results of the lines before it, so after a crash
 a reading is either complete or repeated. A reply counts once, for the session where it was read first, even if other
@@ -19,9 +20,9 @@ from typing import Any
 from hive.unit import Outcome
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
-from node.agents.pricing import PRICES, ModelTotal, cost_of
-from node.agents.transcript import Kind, TokenUsage, fit
-from node.sessions.transcripts import schema, sightings
+from node.base.agents.pricing import PRICES, ModelTotal, cost_of
+from node.base.agents.transcript import Kind, TokenUsage, fit
+from node.sessions.transcripts import failures_and_corrections, schema
 from node.sessions.transcripts.stored_paths import concealed, revealed
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, VERSION, TranscriptState
 from node.sessions.transcripts.workspace import read_place
@@ -114,9 +115,9 @@ class FileReading:
     fresh: bool
     usages: tuple[TokenUsage, ...]
     decisions: tuple[PromptDecision, ...]
-    seen: Sequence[sightings.Stored] = ()
+    seen: Sequence[failures_and_corrections.Stored] = ()
     fixes: Sequence[tuple[bytes, str, str]] = ()
-    outcomes: Sequence[sightings.CallOutcome] = ()
+    outcomes: Sequence[failures_and_corrections.CallOutcome] = ()
     times: Mapping[str, int] = field(default_factory=dict)
     more: bool = False
 
@@ -238,7 +239,12 @@ def decode_state(stored: bytes) -> TranscriptState:
     if "<" not in f"{state.cwd}{state.folder}{state.project}":
         return state
     cwd, folder = (path and revealed(path) for path in (state.cwd, state.folder))
-    return replace(state, cwd=cwd, folder=folder, project=read_place(folder).project if "<" in (state.project or "") else state.project)
+    return replace(
+        state,
+        cwd=cwd,
+        folder=folder,
+        project=read_place(folder).project if "<" in (state.project or "") else state.project,
+    )
 
 
 def encode_state(state: TranscriptState) -> bytes:
@@ -266,7 +272,9 @@ def _position(row: Sequence[object]) -> ReadPosition:
 
 
 def position_of(connection: Connection, path: str) -> ReadPosition | None:
-    """Return the read position of a file; if the stored state cannot be decoded, the file is read again from the start."""
+    """Return the read position of a file; if the stored state cannot be decoded, the file is read again
+    from the start.
+    """
     row = connection.execute(f"SELECT {_POSITION_COLUMNS} FROM files WHERE path=?", (stored_path(path),)).get
     return _position(row) if row else None
 
@@ -278,7 +286,9 @@ def is_unread(connection: Connection, path: str) -> bool:
 
 def position_by_inode(connection: Connection, device: int, inode: int) -> ReadPosition | None:
     """Return the read position of a file by its inode, in case it was renamed."""
-    row = connection.execute(f"SELECT {_POSITION_COLUMNS} FROM files WHERE inode=? AND device=? LIMIT 1", (inode, device)).get
+    row = connection.execute(
+        f"SELECT {_POSITION_COLUMNS} FROM files WHERE inode=? AND device=? LIMIT 1", (inode, device)
+    ).get
     return _position(row) if row else None
 
 
@@ -294,16 +304,20 @@ def main_position(connection: Connection, agent: str, session: str) -> ReadPosit
     A session of which only helpers' transcripts were ever read has the position of one of those.
     """
     row = connection.execute(
-        f"SELECT {_POSITION_COLUMNS} FROM files WHERE agent=? AND session=? ORDER BY helper, gone_ms IS NULL DESC, last_ms DESC LIMIT 1",
+        f"SELECT {_POSITION_COLUMNS} FROM files WHERE agent=? AND session=? ORDER BY helper, gone_ms IS NULL DESC, "
+        "last_ms DESC LIMIT 1",
         (agent, session),
     ).get
     return _position(row) if row else None
 
 
-def files_of(connection: Connection, agent: str, session: str, limit: int) -> list[tuple[str, bool, int, int, int, int, int | None]]:
+def files_of(
+    connection: Connection, agent: str, session: str, limit: int
+) -> list[tuple[str, bool, int, int, int, int, int | None]]:
     """List a session's files, its own first: path to display, helper, size, offset, bad, oversized, gone_ms."""
     rows = connection.execute(
-        "SELECT path, helper, size, offset, bad, oversized, gone_ms FROM files WHERE agent=? AND session=? ORDER BY helper, path LIMIT ?",
+        "SELECT path, helper, size, offset, bad, oversized, gone_ms FROM files WHERE agent=? AND session=? ORDER BY "
+        "helper, path LIMIT ?",
         (agent, session, limit),
     )
     return [(row[0], bool(row[1]), *row[2:]) for row in rows]
@@ -313,11 +327,19 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
     """List the sub-agents of a session whose transcripts exist, the most recently active first."""
     rows = connection.execute(
         f"SELECT {_POSITION_COLUMNS} FROM files WHERE id IN "
-        "(SELECT id FROM files WHERE agent=? AND session=? AND helper=1 AND gone_ms IS NULL ORDER BY last_ms DESC LIMIT ?) ORDER BY last_ms DESC",
+        "(SELECT id FROM files WHERE agent=? AND session=? AND helper=1 AND gone_ms IS NULL ORDER BY last_ms DESC "
+        "LIMIT ?) ORDER BY last_ms DESC",
         (agent, session, limit),
     )
     return [
-        Subagent(state.subagent or "", state.started_by, found.path, found.last_ms, found.last_ms if _has_ended(state) else None, state)
+        Subagent(
+            state.subagent or "",
+            state.started_by,
+            found.path,
+            found.last_ms,
+            found.last_ms if _has_ended(state) else None,
+            state,
+        )
         for found in map(_position, rows)
         if (state := found.state).subagent is not None or state.version != VERSION
     ]
@@ -325,7 +347,11 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
 
 def _has_ended(subagent: TranscriptState) -> bool:
     """Return whether a sub-agent is done; its last reply does not always say that it is the last."""
-    return subagent.turn_over or subagent.event == Kind.LIMIT or (subagent.closed and subagent.event == Kind.REPLY and not subagent.open_calls)
+    return (
+        subagent.turn_over
+        or subagent.event == Kind.LIMIT
+        or (subagent.closed and subagent.event == Kind.REPLY and not subagent.open_calls)
+    )
 
 
 def session_row(connection: Connection, agent: str, session: str) -> SessionRow | None:
@@ -348,7 +374,8 @@ def sessions_since(connection: Connection, since_ms: int, limit: int) -> list[Se
 def sessions_like(connection: Connection, prefix: str, limit: int) -> list[SessionRow]:
     """List the sessions whose id has a prefix, newest first."""
     rows = connection.execute(
-        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE substr(session, 1, ?)=? ORDER BY last_ms DESC, session LIMIT ?",
+        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE substr(session, 1, "
+        "?)=? ORDER BY last_ms DESC, session LIMIT ?",
         (len(prefix), prefix, limit),
     )
     return [SessionRow(*row) for row in rows]
@@ -357,7 +384,8 @@ def sessions_like(connection: Connection, prefix: str, limit: int) -> list[Sessi
 def totals_of(connection: Connection, agent: str, session: str) -> tuple[ModelTotal, ...]:
     """Return a session's tokens by model."""
     rows = connection.execute(
-        "SELECT model, input, output, cache_read, write_5m, write_1h FROM totals WHERE agent=? AND session=?", (agent, session)
+        "SELECT model, input, output, cache_read, write_5m, write_1h FROM totals WHERE agent=? AND session=?",
+        (agent, session),
     )
     return tuple(ModelTotal(*row) for row in rows)
 
@@ -379,7 +407,9 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
         The number of new decisions, and the sessions whose replies turned out to belong to another one.
     """
     outcomes = (outcome for one in readings for outcome in one.outcomes)
-    sightings.put_outcomes(connection, [one for one in outcomes if one.at_ms > now_ms - LIVE_MS or _amends(connection, one)])
+    failures_and_corrections.put_outcomes(
+        connection, [one for one in outcomes if one.at_ms > now_ms - LIVE_MS or _amends(connection, one)]
+    )
     found = 0
     losers: set[Key] = set()
     replies: list[_Reply] = []
@@ -387,7 +417,9 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
         replies += _put_file(connection, reading)
         for decision in reading.decisions:
             found += put_decision(connection, decision if reading.fresh else with_stored_cost(connection, decision))
-    sightings.put_sightings(connection, [row for one in readings for row in one.seen], [fix for one in readings for fix in one.fixes])
+    failures_and_corrections.put_observations(
+        connection, [row for one in readings for row in one.seen], [fix for one in readings for fix in one.fixes]
+    )
     for reply in _put_new_usages(connection, replies):
         losers |= _put_usage(connection, *reply)
     if found:
@@ -398,21 +430,49 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
 def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
     """Store a file's position; returns its replies that are still to be counted."""
     position = reading.position
-    old = connection.execute("SELECT id, agent, session, helper, bad, oversized FROM files WHERE path=?", (stored_path(position.path),)).get
+    old = connection.execute(
+        "SELECT id, agent, session, helper, bad, oversized FROM files WHERE path=?", (stored_path(position.path),)
+    ).get
     if old:
         _count_session(connection, old[1], old[2], 0, -bool(old[3]), -(old[4] + old[5]))
     values = (
-        stored_path(position.path), position.agent, position.session, int(position.helper), position.device, position.inode, position.size, position.mtime_ns,
-        position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
+        stored_path(position.path),
+        position.agent,
+        position.session,
+        int(position.helper),
+        position.device,
+        position.inode,
+        position.size,
+        position.mtime_ns,
+        position.offset,
+        int(position.skipping),
+        position.head_bytes,
+        position.head,
+        position.tail,
+        position.bad,
+        position.oversized,
+        position.last_ms,
         encode_state(position.state),
-    )  # fmt: skip
+    )
     connection.execute(_PUT_FILE, values)
     file_id = old[0] if old else connection.last_insert_rowid()
-    _count_session(connection, position.agent, position.session, position.last_ms, int(position.helper), position.bad + position.oversized)
+    _count_session(
+        connection,
+        position.agent,
+        position.session,
+        position.last_ms,
+        int(position.helper),
+        position.bad + position.oversized,
+    )
     assert isinstance(file_id, int)
-    replies = [(message_key(position.agent, position.session, usage.message_id), file_id, position, usage) for usage in reading.usages]
+    replies = [
+        (message_key(position.agent, position.session, usage.message_id), file_id, position, usage)
+        for usage in reading.usages
+    ]
     if old and reading.fresh:
-        if set(connection.execute("SELECT * FROM messages WHERE file=?", (file_id,))) == set(map(_message_row, replies)):
+        if set(connection.execute("SELECT * FROM messages WHERE file=?", (file_id,))) == set(
+            map(_message_row, replies)
+        ):
             return []  # As for nearly all files that an upgrade reads again.
         _forget_usage(connection, file_id)
     return replies
@@ -460,7 +520,8 @@ def _put_usage(connection: Connection, key: bytes, file_id: int, position: ReadP
     session = usage.session or position.session
     new = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
     rows: list[Any] = connection.execute(
-        "SELECT agent, session, model, input, output, cache_read, write_5m, write_1h, file FROM messages WHERE id=?", (key,)
+        "SELECT agent, session, model, input, output, cache_read, write_5m, write_1h, file FROM messages WHERE id=?",
+        (key,),
     ).fetchall()
     old = rows[0][:8]
     losers: set[Key] = set()
@@ -486,7 +547,8 @@ def _last_ms(connection: Connection, file_id: int) -> int:
 
 def _add_total(connection: Connection, key: Sequence[str], counts: Sequence[int]) -> None:
     connection.execute(
-        "INSERT INTO totals VALUES(?1,?2,?3,?4,?5,?6,?7,?8) ON CONFLICT DO UPDATE SET input=input+?4, output=output+?5, "
+        "INSERT INTO totals VALUES(?1,?2,?3,?4,?5,?6,?7,?8) ON CONFLICT DO UPDATE SET input=input+?4, "
+        "output=output+?5, "
         "cache_read=cache_read+?6, write_5m=write_5m+?7, write_1h=write_1h+?8",
         (*key, *counts),
     )
@@ -501,11 +563,15 @@ def _forget_usage(connection: Connection, file_id: int) -> None:
     ).fetchall()
     for row in rows:
         _add_total(connection, row[:3], [-count for count in row[3:]])
-        connection.execute("DELETE FROM totals WHERE agent=? AND session=? AND input+output+cache_read+write_5m+write_1h=0", row[:2])
+        connection.execute(
+            "DELETE FROM totals WHERE agent=? AND session=? AND input+output+cache_read+write_5m+write_1h=0", row[:2]
+        )
     connection.execute("DELETE FROM messages WHERE file=?", (file_id,))
 
 
-_DECISION_COLUMNS = "source, agent, session, project, cwd, tool, subject, verdict, at_ms, call_id, branch, cost_micro, errors, outcome"
+_DECISION_COLUMNS = (
+    "source, agent, session, project, cwd, tool, subject, verdict, at_ms, call_id, branch, cost_micro, errors, outcome"
+)
 
 
 def has_decision(connection: Connection, source: bytes) -> bool:
@@ -513,23 +579,43 @@ def has_decision(connection: Connection, source: bytes) -> bool:
     return bool(connection.execute("SELECT 1 FROM decisions WHERE source=?", (source,)).get)
 
 
-def _amends(connection: Connection, one: sightings.CallOutcome) -> bool:
+def _amends(connection: Connection, one: failures_and_corrections.CallOutcome) -> bool:
     return one.outcome != "ok" and has_decision(connection, source_id(one.agent, one.call_id))
 
 
 def with_stored_cost(connection: Connection, decision: PromptDecision) -> PromptDecision:
     """Add the cost of the replies that are stored for its session to that of a decision."""
     stored = cost_of(totals_of(connection, decision.agent, decision.session), PRICES).micro
-    return replace(decision, cost_micro=None if stored is None or decision.cost_micro is None else stored + decision.cost_micro)
+    return replace(
+        decision, cost_micro=None if stored is None or decision.cost_micro is None else stored + decision.cost_micro
+    )
 
 
 def put_decision(connection: Connection, one: PromptDecision) -> int:
     """Store a decision; returns 0 if its call has one already, else 1."""
     if one.former_id and has_decision(connection, one.former_id):
         return 0
-    head = (one.source_id, one.agent, one.session, sightings.redacted_project(one.project), concealed(one.cwd), one.tool, one.subject)
-    context = (one.verdict, one.at_ms, one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors, one.outcome)
-    connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 14)})", (*head, *context))
+    head = (
+        one.source_id,
+        one.agent,
+        one.session,
+        failures_and_corrections.redacted_project(one.project),
+        concealed(one.cwd),
+        one.tool,
+        one.subject,
+    )
+    context = (
+        one.verdict,
+        one.at_ms,
+        one.call_id,
+        one.branch,
+        one.cost_micro and min(one.cost_micro, 1 << 53),
+        one.errors,
+        one.outcome,
+    )
+    connection.execute(
+        f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 14)})", (*head, *context)
+    )
     new = connection.changes()
     if new and one.verdict and one.call_id and one.agent == "codex":
         connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (unidentified(one), one.at_ms))
@@ -540,12 +626,16 @@ def put_decision(connection: Connection, one: PromptDecision) -> int:
 
 
 def unidentified(one: PromptDecision) -> bytes:
-    """Return the id of the mark that cancels a session's next answer, because the node answered a call without an id (Codex)."""
+    """Return the id of the mark that cancels a session's next answer, because the node answered a call without an id
+    (Codex).
+    """
     return source_id(one.agent, f"{one.session} unidentified")
 
 
 def _bound_decisions(connection: Connection, now_ms: int) -> None:
-    """Drop the oldest decisions over the limit; they are marked as taken, so that a copy of a transcript does not restore them."""
+    """Drop the oldest decisions over the limit; they are marked as taken, so that a copy of a transcript does not
+    restore them.
+    """
     connection.execute(
         "UPDATE decisions SET taken_ms=?, subject='' WHERE taken_ms IS NULL AND seq NOT IN "
         "(SELECT seq FROM decisions WHERE taken_ms IS NULL ORDER BY seq DESC LIMIT ?)",
@@ -555,7 +645,9 @@ def _bound_decisions(connection: Connection, now_ms: int) -> None:
 
 def decisions_waiting(connection: Connection, limit: int) -> list[PromptDecision]:
     """List the decisions that the hive has not stored yet, oldest first."""
-    rows = connection.execute(f"SELECT {_DECISION_COLUMNS} FROM decisions WHERE taken_ms IS NULL ORDER BY seq LIMIT ?", (limit,))
+    rows = connection.execute(
+        f"SELECT {_DECISION_COLUMNS} FROM decisions WHERE taken_ms IS NULL ORDER BY seq LIMIT ?", (limit,)
+    )
     return [replace(PromptDecision(*row), cwd=revealed(row[4])) for row in rows]
 
 
@@ -569,11 +661,13 @@ def take_decisions(connection: Connection, source_ids: Iterable[bytes], now_ms: 
 
 def rename_file(connection: Connection, old_path: str, new_path: str) -> None:
     """Change the path of a renamed file."""
-    connection.execute("UPDATE files SET path=?, gone_ms=NULL WHERE path=?", (stored_path(new_path), stored_path(old_path)))
+    connection.execute(
+        "UPDATE files SET path=?, gone_ms=NULL WHERE path=?", (stored_path(new_path), stored_path(old_path))
+    )
 
 
 def prune(connection: Connection, now_ms: int) -> None:
-    """Delete sessions whose last transcript was deleted KEEP_D days ago, with their decisions, and old sightings."""
+    """Delete sessions whose last transcript was deleted KEEP_D days ago, with their decisions, and old observations."""
     for (path,) in list(connection.execute("SELECT path FROM files WHERE size=0")):  # As an older version stored them.
         if concealed(path) != path:
             connection.execute("UPDATE OR IGNORE files SET path=? WHERE path=?", (concealed(path), path))
@@ -581,7 +675,8 @@ def prune(connection: Connection, now_ms: int) -> None:
     old = connection.execute("SELECT DISTINCT agent, session FROM files WHERE gone_ms < ?", (limit_ms,)).fetchall()
     for agent, session in old:
         if connection.execute(
-            "SELECT count(*) FROM files WHERE agent=? AND session=? AND (gone_ms IS NULL OR gone_ms>=?)", (agent, session, limit_ms)
+            "SELECT count(*) FROM files WHERE agent=? AND session=? AND (gone_ms IS NULL OR gone_ms>=?)",
+            (agent, session, limit_ms),
         ).get:
             continue
         connection.execute(
@@ -589,5 +684,8 @@ def prune(connection: Connection, now_ms: int) -> None:
         )
         for table in ("files", "sessions", "totals"):
             connection.execute(f"DELETE FROM {table} WHERE agent=? AND session=?", (agent, session))
-    connection.execute("DELETE FROM decisions WHERE taken_ms < ? AND (agent, session) NOT IN (SELECT agent, session FROM sessions)", (limit_ms,))
-    sightings.prune(connection, limit_ms)
+    connection.execute(
+        "DELETE FROM decisions WHERE taken_ms < ? AND (agent, session) NOT IN (SELECT agent, session FROM sessions)",
+        (limit_ms,),
+    )
+    failures_and_corrections.prune(connection, limit_ms)

@@ -1,4 +1,6 @@
-"""Paths as ``sessions.db`` stores them: a name with a secret gives way to its checksum, by which it is found again in its folder."""
+"""Paths as ``sessions.db`` stores them: a name with a secret gives way to its checksum, by which it is found again in
+its folder.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,11 @@ def _concealed_name(name: str) -> str:
     if _HARMLESS.fullmatch(name):
         return name
     # Claude Code names a transcript's folder after the working folder, with dashes for underscores.
-    return _mark(name) if contains_secret(name) or (_FOLDED.search(name) and contains_secret(name.replace("-", "_"))) else name
+    return (
+        _mark(name)
+        if contains_secret(name) or (_FOLDED.search(name) and contains_secret(name.replace("-", "_")))
+        else name
+    )
 
 
 def _mark(name: str) -> str:
@@ -43,5 +49,7 @@ def revealed(path: str) -> str:
     for at, name in enumerate(names):
         if _MARK.fullmatch(name):
             with suppress(OSError, ValueError, StopIteration), os.scandir("/".join([*names[:at], ""])) as entries:
-                names[at] = next(one.name for one in itertools.islice(entries, NAMES_SEARCHED_MAX) if _mark(one.name) == name)
+                names[at] = next(
+                    one.name for one in itertools.islice(entries, NAMES_SEARCHED_MAX) if _mark(one.name) == name
+                )
     return "/".join(names)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 
 from hive.observation.text import without_split_secrets
-from node.agents.transcript import TEXT_CHARS_MAX, fit, one_line
+from node.base.agents.transcript import TEXT_CHARS_MAX, fit, one_line
 
 SUBJECT_BYTES_MAX = 2_048
 """Bytes of the command, path or URL of an open tool call; the rest is cut off."""
@@ -27,7 +27,9 @@ def title_of(prompt: str) -> str:
 
 
 def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: Callable[[str], str]) -> str | None:
-    """Return the start of a text as one redacted line; redaction sees more than is kept, so no half of a secret stays."""
+    """Return the start of a text as one redacted line; redaction sees more than is kept, so no half of a
+    secret stays.
+    """
     if text is None or text is stored:
         return text
     seen = bytes_max + _SECRET_CHARS
@@ -35,7 +37,9 @@ def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: 
 
 
 def redacted_start(text: str, chars_max: int, redact: Callable[[str], str]) -> str:
-    """Redact the start of a text; one that reaches the limit may be cut inside a secret, so its end gives way to an ellipsis."""
+    """Redact the start of a text; one that reaches the limit may be cut inside a secret, so its end gives way to an
+    ellipsis.
+    """
     shown = redact(without_split_secrets(text[:chars_max]))
     return shown if len(text) < chars_max else shown[:-_SECRET_CHARS] + "…"
 

@@ -14,7 +14,7 @@ from typing import Annotated
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import LATER, Count, Range, Size
-from node.agents.transcript import (
+from node.base.agents.transcript import (
     MODELS_MAX,
     TOKENS_MAX,
     Kind,
@@ -26,6 +26,7 @@ from node.agents.transcript import (
     fit,
 )
 from node.hooks.protocol import MAIL_SENTENCE
+from node.sessions.transcripts.activity import NO_ACTIVITY, Activity
 from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums
 from node.sessions.transcripts.stored_text import (
     SUBJECT_BYTES_MAX,
@@ -35,7 +36,6 @@ from node.sessions.transcripts.stored_text import (
     title_of,
     without_notes,
 )
-from node.sessions.transcripts.vitals import NO_VITALS, Vitals
 
 Redact = Callable[[str], str]
 """Function that removes secrets and personal data from a text."""
@@ -52,9 +52,11 @@ STATE_BYTES_MAX = 256 << 10
 """Bytes of the stored state of one transcript; if it is larger or unreadable, it is dropped and the transcript is read
 again from the start."""
 WAITED_MS_MIN = 250
-"""Least wait before a Codex command, in milliseconds, that shows that a person approved it; a shorter one means a rule."""
+"""Least wait before a Codex command, in milliseconds, that shows that a person approved it; a shorter one means a rule.
+"""
 VERSION = 2
-"""Version of the state; a transcript whose stored state is older or brief is read again when it is listed or changes."""
+"""Version of the state; a transcript whose stored state is older or brief is read again when it is listed or changes.
+"""
 
 TIME = Range(0, (1 << 47) - 1)
 TOKENS = Range(0, 1 << 53)
@@ -197,11 +199,22 @@ class TranscriptState:
     named: bool = False
     version: Annotated[int, TOKENS] = 0
     tracker: TrackerState = field(default=NEW, metadata=LATER)
-    vitals: Vitals = field(default=NO_VITALS, metadata=LATER)
+    vitals: Activity = field(default=NO_ACTIVITY, metadata=LATER)  # The stored name of the activity.
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
-        return replace(self, title=None, named=False, last_words=None, failure=None, pending=(), finished=(), tracker=NEW, vitals=NO_VITALS, version=0)
+        return replace(
+            self,
+            title=None,
+            named=False,
+            last_words=None,
+            failure=None,
+            pending=(),
+            finished=(),
+            tracker=NEW,
+            vitals=NO_ACTIVITY,
+            version=0,
+        )
 
     @property
     def turn_over(self) -> bool:
@@ -266,8 +279,18 @@ class TranscriptReducer:
         self.totals, self.forked = state.totals, state.forked
         self.asked, self.reviewed, self.ruled = state.asked, state.reviewed, state.ruled
         self.folder, self.project, self.costs = state.folder or state.cwd, state.project, state.costs
-        self.helper, self.subagent, self.started_by, self.started_in = helper, state.subagent, state.started_by, state.started_in
-        self.last_words, self.errors, self.closed, self.failure = state.last_words, state.errors, state.closed, state.failure
+        self.helper, self.subagent, self.started_by, self.started_in = (
+            helper,
+            state.subagent,
+            state.started_by,
+            state.started_in,
+        )
+        self.last_words, self.errors, self.closed, self.failure = (
+            state.last_words,
+            state.errors,
+            state.closed,
+            state.failure,
+        )
         self.finished = {call.call_id: call for call in state.finished}
         self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
         self._stored = state
@@ -323,7 +346,12 @@ class TranscriptReducer:
         self.role, self.asked = row.role or self.role, row.asked or self.asked
         self.reviewed = self.reviewed if row.reviewed is None else row.reviewed
         self.ruled = self.ruled or bool(row.ruled)
-        if row.kind in (Kind.TITLE, Kind.START) and row.text and (row.helper or not self.helper) and (row.named or not self.named):
+        if (
+            row.kind in (Kind.TITLE, Kind.START)
+            and row.text
+            and (row.helper or not self.helper)
+            and (row.named or not self.named)
+        ):
             self.title, self.named = row.text, row.named
         self.costs = _with_cost(self.costs, row.cost) if row.cost else row.costs or self.costs
 
@@ -335,32 +363,50 @@ class TranscriptReducer:
         if row.usage is not None and self.totals is None:
             self.totals = row.total
         if row.usage is not None and own and row.total == self.totals:
-            self.tracker.vitals.usages.append((row.at_ms, row.usage, self.model, row.total))
+            self.tracker.activity.usages.append((row.at_ms, row.usage, self.model, row.total))
         if row.limit is not None:
             # Codex states the reset in the line before its refusal.
             stated = self.quota and self.quota.used_pct == 100 and (self.quota.resets_at_ms or 0) > (row.at_ms or 0)
-            self.quota = self.quota if stated and row.limit.window is None and row.limit.resets_at_ms is None else _quota(row.limit)
+            self.quota = (
+                self.quota
+                if stated and row.limit.window is None and row.limit.resets_at_ms is None
+                else _quota(row.limit)
+            )
         elif self.quota and row.kind is Kind.REPLY and self.agent != "codex":
             self.quota = None
 
     def counts(self, row: Row) -> bool:
-        """Return whether a line's usage counts: running totals only in files without others, and never those of a fork."""
+        """Return whether a line's usage counts: running totals only in files without others, and never
+        those of a fork.
+        """
         return row.usage is not None and row.total == bool(self.totals) and not (row.total and self.forked)
 
     def _update_calls(self, row: Row) -> PromptOutcome | None:
         for call in row.calls:
             self._open(call, row.at_ms or 0)
         if row.kind not in _EVENT_KINDS:
-            self.tracker.outcomes.update((one.call_id, ("", row.at_ms or 0)) for one in row.results if one.verdict == "deny")
-            return self._note_ran(row) if row.kind is Kind.RAN else self._note_patched(row) if row.kind is Kind.PATCHED else None
+            self.tracker.outcomes.update(
+                (one.call_id, ("", row.at_ms or 0)) for one in row.results if one.verdict == "deny"
+            )
+            return (
+                self._note_ran(row)
+                if row.kind is Kind.RAN
+                else self._note_patched(row)
+                if row.kind is Kind.PATCHED
+                else None
+            )
         answer = None
         for result in row.results:
             self._finish(self.pending.get(result.call_id), result, row.at_ms or 0)
-            for call_id in [call_id for call_id in self.pending if result.call_id in (call_id, call_id.partition("#")[0])]:
+            for call_id in [
+                call_id for call_id in self.pending if result.call_id in (call_id, call_id.partition("#")[0])
+            ]:
                 asked = self.pending.pop(call_id)
                 if row.ran_ms is not None and row.at_ms is not None:
                     asked = replace(asked, ran=True, waited_ms=row.at_ms - asked.at_ms - row.ran_ms)
-                if self.asks_person and (result.verdict if asked.tool == "apply_patch" else asked.subject.startswith("apply_patch")):
+                if self.asks_person and (
+                    result.verdict if asked.tool == "apply_patch" else asked.subject.startswith("apply_patch")
+                ):
                     self.tracker.patch_ended(asked.at_ms, result, row.at_ms or 0)
                 if _in_script(asked):
                     if asked.asks and result.verdict is None:
@@ -385,7 +431,9 @@ class TranscriptReducer:
                 self.planned.remove(edit)
                 if not result.failed:
                     self._note_edit(edit.path, at_ms)
-                    self.tracker.changed(result.call_id, at_ms, [edit.path], call.old if call else 0, call.new if call else 0)
+                    self.tracker.changed(
+                        result.call_id, at_ms, [edit.path], call.old if call else 0, call.new if call else 0
+                    )
 
     def _track(self, tool: str, subject: str, result: ToolResult, at_ms: int, mark: int = 0) -> None:
         self.tracker.followed(tool, subject, mark, result, at_ms, self.cwd)
@@ -399,9 +447,13 @@ class TranscriptReducer:
             del self.edits[next(iter(self.edits))]
 
     def _note_patched(self, row: Row) -> PromptOutcome | None:
-        """Note the outcome of a patch (Codex), which names the files more exactly than the call; it proves no answer."""
+        """Note the outcome of a patch (Codex), which names the files more exactly than the call; it proves
+        no answer.
+        """
         (result,) = row.results
-        scripted = next((call for call in self.pending.values() if _in_script(call) and call.tool == "apply_patch"), None)
+        scripted = next(
+            (call for call in self.pending.values() if _in_script(call) and call.tool == "apply_patch"), None
+        )
         call = self.pending.get(result.call_id) or (scripted and self.pending.pop(scripted.call_id))
         self.planned = deque((edit for edit in self.planned if edit.call_id != result.call_id), EDITS_MAX)
         self._finish(call, result, row.at_ms or 0)
@@ -434,9 +486,19 @@ class TranscriptReducer:
         if call.call_id not in self.pending and len(self.pending) >= PENDING_MAX:
             self.pending.pop(next(iter(self.pending)))
         self.pending[call.call_id] = PendingCall(
-            call.call_id, call.tool, call.subject, at_ms, call.asks, call.question, False, None, False, self.tracker.recent_errors,
-            *checksums(call), checksum(call.subject),
-        )  # fmt: skip
+            call.call_id,
+            call.tool,
+            call.subject,
+            at_ms,
+            call.asks,
+            call.question,
+            False,
+            None,
+            False,
+            self.tracker.recent_errors,
+            *checksums(call),
+            checksum(call.subject),
+        )
 
     def _note_ran(self, row: Row) -> PromptOutcome | None:
         """Note that a command has run or was declined (Codex); a command in a script is answered by this line alone."""
@@ -454,7 +516,9 @@ class TranscriptReducer:
         return self._outcome(call, self._codex_verdict(call, result.verdict) if waited else None, row, result)
 
     def _script_command(self, command: str) -> PendingCall | None:
-        """Find the open command of a script that a line is about: its id is not in the script, so the text must match."""
+        """Find the open command of a script that a line is about: its id is not in the script, so the text
+        must match.
+        """
         waiting = [call for call in self.pending.values() if _in_script(call) and call.tool == "exec_command"]
         same = [call for call in waiting if call.subject == command]
         return same[0] if same else waiting[0] if len(waiting) == 1 else None
@@ -549,7 +613,10 @@ class TranscriptReducer:
             project=self.project,
             costs=self.costs,
             last_words=redacted_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
-            finished=tuple(FinishedCall(c.call_id, redacted_name(c.tool, redact) or "?", c.at_ms, c.ended_ms, c.ran) for c in self.finished.values()),
+            finished=tuple(
+                FinishedCall(c.call_id, redacted_name(c.tool, redact) or "?", c.at_ms, c.ended_ms, c.ran)
+                for c in self.finished.values()
+            ),
             edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),
             planned=tuple(self.planned),
             errors=self.errors,
@@ -563,14 +630,16 @@ class TranscriptReducer:
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),
-            vitals=NO_VITALS if brief else self.tracker.vitals.freeze(redact),
+            vitals=NO_ACTIVITY if brief else self.tracker.activity.freeze(redact),
         )
 
 
 def _with_cost(costs: tuple[StatedCost, ...], more: StatedCost) -> tuple[StatedCost, ...]:
     """Add the cost of a reply to that of its model."""
     same = [more, *(cost for cost in costs if cost.model == more.model)]
-    total = StatedCost(more.model, min(sum(c.output for c in same), TOKENS_MAX), min(sum(c.micro for c in same), TOKENS_MAX))
+    total = StatedCost(
+        more.model, min(sum(c.output for c in same), TOKENS_MAX), min(sum(c.micro for c in same), TOKENS_MAX)
+    )
     return (total, *(cost for cost in costs if cost.model != more.model))[:MODELS_MAX]
 
 
@@ -580,8 +649,14 @@ def _in_script(call: PendingCall) -> bool:
 
 
 def _frozen(call: PendingCall, redact: Redact) -> PendingCall:
-    call_id, tool, subject = fit(call.call_id, 800) or "?", redacted_name(call.tool, redact) or "?", redacted_subject(call.subject, redact)
-    return replace(call, call_id=call_id, tool=tool, subject=subject, at_ms=max(0, call.at_ms), waited_ms=_time(call.waited_ms))
+    call_id, tool, subject = (
+        fit(call.call_id, 800) or "?",
+        redacted_name(call.tool, redact) or "?",
+        redacted_subject(call.subject, redact),
+    )
+    return replace(
+        call, call_id=call_id, tool=tool, subject=subject, at_ms=max(0, call.at_ms), waited_ms=_time(call.waited_ms)
+    )
 
 
 def _quota(limit: QuotaNote) -> Quota:

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath, PureWindowsPath
 
 from mesh.base.names import project_from
-from node.gate.projects.identity import ROOTS_S, identify
-from node.gate.work_tree import TreeFinder, WorkTree, resolved
+from node.hooks.gate.projects.identity import ROOTS_S, identify
+from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 
 _WINDOWS = re.compile(r"[A-Za-z]:[\\/]|\\\\")
 
@@ -45,7 +45,11 @@ def read_place(cwd: str | None) -> Workspace:
     if not cwd or not os.path.isabs(cwd) or "\0" in cwd:
         return Workspace(_folder_name(cwd or ""), None)
     tree = TreeFinder().nearest(str(Path(cwd)))
-    return Workspace(tree.project(), tree.branch(), os.path.isdir(cwd), tree.top) if tree.git_dir else Workspace(_folder_name(cwd), None)
+    return (
+        Workspace(tree.project(), tree.branch(), os.path.isdir(cwd), tree.top)
+        if tree.git_dir
+        else Workspace(_folder_name(cwd), None)
+    )
 
 
 def read_identified_place(cwd: str | None, timeout_s: float = ROOTS_S) -> Workspace:
@@ -55,7 +59,9 @@ def read_identified_place(cwd: str | None, timeout_s: float = ROOTS_S) -> Worksp
 
 
 def work_tree_file(path: str, folder: str | None) -> str | None:
-    """Resolve the links in a file's path; None if it is neither in a repository nor below a session's folder. Blocks."""
+    """Resolve the links in a file's path; None if it is neither in a repository nor below a session's
+    folder. Blocks.
+    """
     if not os.path.isabs(path) or "\0" in f"{path}{folder}":
         return None
     real = Path(os.path.realpath(path))

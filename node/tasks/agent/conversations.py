@@ -17,10 +17,10 @@ import trio
 
 from mesh.base.errors import OurFault
 from mesh.base.names import TaskId
-from node.agents.catalog import CODEX, KNOWN
-from node.messages.agents import AgentReport
-from node.system.files import inner_place, opened_folder
-from node.system.open_at import open_file, open_inner
+from node.base.agents.catalog import CODEX, KNOWN
+from node.base.messages.agents import AgentReport
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import open_file, open_inner
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 
@@ -32,7 +32,8 @@ NAMES_MAX = 64
 """Number of file names that are read in each directory of an agent."""
 _PLACES = {CODEX: ("sessions", 3)}
 _PLACE = ("projects", 1)
-"""Directory in which an agent stores conversations, relative to its own directory, and the number of levels below it."""
+"""Directory in which an agent stores conversations, relative to its own directory, and the number of levels below it.
+"""
 
 
 async def save_conversation(context: TaskContext, task: Task, session: str) -> bool:
@@ -96,7 +97,9 @@ def _open_matching(at: int, ending: str, depth: int) -> Iterator[int]:
 
 
 def earlier_task(context: TaskContext, task: Task) -> Task | None:
-    """Return the task whose conversation this one continues: it has the same requester and agent and a stored conversation."""
+    """Return the task whose conversation this one continues: it has the same requester and agent and a stored
+    conversation.
+    """
     agent_request = task.spec.agent
     if agent_request is None or agent_request.continues is None:
         return None
@@ -128,7 +131,8 @@ def earlier_usage(context: TaskContext, task: Task) -> AgentReport:
 
 
 def link_earlier_trees(context: TaskContext, task: Task) -> list[str]:
-    """Link the directories in which the agent worked earlier to the task's tree, since the conversation contains their paths.
+    """Link the directories in which the agent worked earlier to the task's tree, since the conversation contains their
+    paths.
 
     Only needed without mounts, with which the tree has the same path in all tasks.
 
@@ -167,8 +171,14 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
     try:
         with opened_folder(home) as at, inner_place(at, path.encode(), make=True) as (inside, name):
             fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
-        with os.fdopen(fd, "wb") as copy, context.opened(before) as kept, os.fdopen(open_file(kept, CONVERSATION_FILE), "rb") as source:
+        with (
+            os.fdopen(fd, "wb") as copy,
+            context.opened(before) as kept,
+            os.fdopen(open_file(kept, CONVERSATION_FILE), "rb") as source,
+        ):
             shutil.copyfileobj(source, copy)
     except OSError as error:
-        raise OurFault(f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk") from error
+        raise OurFault(
+            f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk"
+        ) from error
     return session

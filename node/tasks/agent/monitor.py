@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import trio
 
-from node.agents.event_stream import (
+from node.base.agents.event_stream import (
     AgentFinished,
     AgentText,
     Event,
@@ -21,8 +21,8 @@ from node.agents.event_stream import (
     SessionStarted,
     ToolUsed,
 )
-from node.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
-from node.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
+from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
+from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
 from node.tasks.agent.conversations import earlier_usage, save_conversation
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
 from node.tasks.executor.output_log import STDOUT
@@ -39,7 +39,9 @@ MICRO_A_CENT = 10_000
 _BUDGET_USED = "budget", "the agent's budget is used up"
 _LOGIN_OVER = "login_over", "the agent's login expired while it worked; `hivemesh say` lets it continue with a new one"
 LOGIN_EXPIRED = "OAuth token has expired"
-"""Part of the error with which Claude Code ends when its login expires; a task cannot renew it (docs/decisions/0028-agents.md)."""
+"""Part of the error with which Claude Code ends when its login expires; a task cannot renew it
+(docs/decisions/0028-agents.md).
+"""
 _REASONS = (
     ("error_max_budget_usd", *_BUDGET_USED),
     ("error_max_turns", "turns", "the agent reached its limit of turns"),
@@ -50,7 +52,9 @@ EMPTY_REPORT = AgentReport()
 
 
 def _added(whole: int, before: int, most: int) -> int:
-    """Return the part of a total that was added by this task, since an agent reports totals of the whole conversation."""
+    """Return the part of a total that was added by this task, since an agent reports totals of the whole
+    conversation.
+    """
     return min(most, max(0, whole - before))
 
 
@@ -105,7 +109,9 @@ class AgentAccount:
         """Add the cost of a model reply. The same reply may be reported again with more tokens."""
         if reply.message not in self._replies and len(self._replies) >= REPLIES_MAX:
             return
-        micro = estimate_micro(ModelTotal(reply.model, reply.tokens[0], reply.tokens[4], *reply.tokens[1:4]), self._prices, high=self._high)
+        micro = estimate_micro(
+            ModelTotal(reply.model, reply.tokens[0], reply.tokens[4], *reply.tokens[1:4]), self._prices, high=self._high
+        )
         self.estimated |= micro > 0 and self._prices.of(reply.model) is None
         before = self._replies.get(reply.message, 0)
         self._replies[reply.message] = max(before, micro)
@@ -113,14 +119,18 @@ class AgentAccount:
         self.spent_micro += max(0, micro - before)
 
     def _count_stated(self) -> None:
-        """Raise an estimate to the agent's own figure. The difference counts for the newest reply, since the agent may end here."""
+        """Raise an estimate to the agent's own figure. The difference counts for the newest reply, since the agent may
+        end here.
+        """
         more = (self.report.cost_micro or 0) - self.spent_micro
         if self.estimated and more > 0:
             self._replies[self._newest] += more
             self.spent_micro += more
 
     def is_overspent(self, budget_cents: int) -> bool:
-        """Return whether the agent continued after its budget was used up. An agent that keeps to it ends after the reply that used it up."""
+        """Return whether the agent continued after its budget was used up. An agent that keeps to it ends after the
+        reply that used it up.
+        """
         return 0 < budget_cents * MICRO_A_CENT < self.spent_micro - self._replies.get(self._newest, 0)
 
     @property
@@ -132,7 +142,11 @@ class AgentAccount:
     def report(self) -> AgentReport:
         """Report that is stored with the task."""
         finished, before = self._finished, self._before
-        cost = None if finished is None or finished.cost_micro is None else _added(finished.cost_micro, before.cost_micro or 0, COST_MICRO_MAX)
+        cost = (
+            None
+            if finished is None or finished.cost_micro is None
+            else _added(finished.cost_micro, before.cost_micro or 0, COST_MICRO_MAX)
+        )
         return AgentReport(
             message=self.last_words.encode("utf-8", "replace")[:MESSAGE_BYTES_MAX].decode("utf-8", "ignore"),
             cost_micro=cost,
@@ -160,9 +174,22 @@ class AgentAccount:
             if LOGIN_EXPIRED in finished.error:
                 word, text = _LOGIN_OVER
             if word == "budget":
-                text += f" after ${(self.report.cost_micro or self.spent_micro) / 1_000_000:.2f}; `hivemesh say` lets it continue with the same budget again"
-            return "failed", word, f"the agent reports: {finished.error}. " if finished.error and not text else f"{text or 'the agent failed; see the output'}. "
-        denied = f"the agent was denied {'one action' if self._denials == 1 else f'{self._denials} actions'}. " if self._denials else ""
+                text += (
+                    f" after ${(self.report.cost_micro or self.spent_micro) / 1_000_000:.2f}; "
+                    "`hivemesh say` lets it continue with the same budget again"
+                )
+            return (
+                "failed",
+                word,
+                f"the agent reports: {finished.error}. "
+                if finished.error and not text
+                else f"{text or 'the agent failed; see the output'}. ",
+            )
+        denied = (
+            f"the agent was denied {'one action' if self._denials == 1 else f'{self._denials} actions'}. "
+            if self._denials
+            else ""
+        )
         if self.report.message.rstrip().endswith("?"):
             return "done", "question", f"{denied}the agent ended with a question. "
         return "done", "", denied
@@ -198,9 +225,14 @@ class AgentMonitor:
         return self.account
 
     def progress_json(self) -> dict[str, object]:
-        """Read on and return the number of steps, and the dollars spent so far at least (None if nothing was spent yet, or a price is missing)."""
+        """Read on and return the number of steps, and the dollars spent so far at least (None if nothing was spent yet,
+        or a price is missing).
+        """
         self.read()
-        return {"steps": self.account.steps, "cost_usd": None if self.account.estimated else self.account.spent_micro / 1_000_000 or None}
+        return {
+            "steps": self.account.steps,
+            "cost_usd": None if self.account.estimated else self.account.spent_micro / 1_000_000 or None,
+        }
 
     def close(self) -> None:
         """Close the log."""
@@ -225,13 +257,19 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
 
 
 def reserved_cents(context: TaskContext, task: Task) -> int:
-    """Return the part of an agent's budget that the agents use which it started: their cost, or their budget until that is known."""
+    """Return the part of an agent's budget that the agents use which it started: their cost, or their budget until that
+    is known.
+    """
     return submitted_cents(context, task.key.task)
 
 
 def submitted_cents(context: TaskContext, caller: bytes, since_ms: int = 0) -> int:
     """Return that sum for the tasks that any caller has submitted since a time."""
-    return sum(_cost_cents(one) for one in context.store.submitted_by(caller) if one.created_ms >= since_ms and (one.started_ms is not None or not one.final))
+    return sum(
+        _cost_cents(one)
+        for one in context.store.submitted_by(caller)
+        if one.created_ms >= since_ms and (one.started_ms is not None or not one.final)
+    )
 
 
 def _cost_cents(task: Task) -> int:

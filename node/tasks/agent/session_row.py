@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from node.agents.transcript import one_line
-from node.gate.projects.identity import identity_of_roots
-from node.messages.tasks import WaitingBody
+from node.base.agents.transcript import one_line
+from node.base.messages.tasks import WaitingBody
+from node.hooks.gate.projects.identity import identity_of_roots
 from node.sessions.status.summary import SessionBody, SessionState
 from node.tasks.state.task import Task
 

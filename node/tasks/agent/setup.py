@@ -16,7 +16,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
-from node.agents.catalog import (
+from node.base.agents.catalog import (
     AGENTS,
     CLAUDE,
     CODEX,
@@ -28,7 +28,7 @@ from node.agents.catalog import (
     home_files,
     key_of,
 )
-from node.agents.credentials import (
+from node.base.agents.credentials import (
     KEY_HELPER,
     KEYCHAIN,
     KEYRING,
@@ -43,14 +43,15 @@ from node.agents.credentials import (
     with_placeholder_keys,
     works_with_placeholders,
 )
-from node.messages.agents import AgentSpec
-from node.system.files import inner_place, opened_folder
-from node.system.processes import DARWIN
+from node.base.config.sandbox_paths import is_below
+from node.base.messages.agents import AgentSpec
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.processes import DARWIN
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
 from node.tasks.agent.task_gate import TaskGate, build_task_gate
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS
-from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.launcher.mounts import Bind
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -60,23 +61,32 @@ INSTRUCTION_FILES = ("CLAUDE.md", "AGENTS.md")
 HEAD_BYTES = 8192
 """Number of bytes of a program that are read to find its interpreter, or the program that a shim starts."""
 VERSION_MANAGERS = ("mise", "volta-shim")
-"""Programs of version managers. Links to them start another program by the name of the link, which does not work in a sandbox."""
+"""Programs of version managers. Links to them start another program by the name of the link, which does not work in a
+sandbox.
+"""
 INSTALLATIONS = (
     ("ASDF_DATA_DIR", ".asdf", "installs/*/*"),
     ("NODENV_ROOT", ".nodenv", "versions/*"),
     ("VOLTA_HOME", ".volta", "tools/image/packages/@*/*"),
     ("VOLTA_HOME", ".volta", "tools/image/node/*"),
 )
-"""Where version managers keep the programs behind their shims: variable for the directory, its default in the home, pattern below it."""
+"""Where version managers keep the programs behind their shims: variable for the directory, its default in the home,
+pattern below it.
+"""
 _PNPM_TARGET = re.compile(rb'"\$basedir/([^"$\n]+)"[ \t]+"\$@"')
 PATIENCE_S = 60.0
-"""Time that an agent waits for an answer beyond the node's own limit, so that it still receives the node's denial with the reason."""
+"""Time that an agent waits for an answer beyond the node's own limit, so that it still receives the node's denial with
+the reason.
+"""
 RENEW_S = 20.0
 """Time an agent's program has to renew its login before it is stopped."""
 STEP_RULES = ("Bash", "Edit", "Write", "Read", "WebFetch", "WebSearch")
 """Tools that a job's agent uses without a prompt if its sandbox, or its gate for reading, limits them."""
 HERE = "this machine"
-CALLER_NOTE = 'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and kind="question"; read_inbox then waits for its answer.'
+CALLER_NOTE = (
+    'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and '
+    'kind="question"; read_inbox then waits for its answer.'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +144,9 @@ def program_name(context: TaskContext, agent: str) -> str:
 
 
 def program_of(context: TaskContext, agent: str) -> AgentProgram | None:
-    """Find the program of an agent. One that a setting names may be a wrapper, so it needs the usual one's files too."""
+    """Find the program of an agent. One that a setting names may be a wrapper, so it needs the usual one's
+    files too.
+    """
     name = program_name(context, agent)
     found = find_program(name, context.environment)
     usual = find_program(agent, context.environment) if name != agent else None
@@ -144,7 +156,9 @@ def program_of(context: TaskContext, agent: str) -> AgentProgram | None:
 def lack_of(context: TaskContext, agent: str, machine: str = "") -> tuple[str, str] | None:
     """Call :func:`why_unavailable` for this machine and its settings; ``machine`` replaces its name in the sentence."""
     name = machine or context.directory.me.name
-    return why_unavailable(agent, context.environment, context.now_ms(), name, program_name(context, agent), context.settings.token_file)
+    return why_unavailable(
+        agent, context.environment, context.now_ms(), name, program_name(context, agent), context.settings.token_file
+    )
 
 
 def login_here(context: TaskContext, agent: str) -> Login:
@@ -158,7 +172,9 @@ def _executables(name: str, folders: Iterable[str]) -> Iterator[str]:
 
 
 def _is_shim(real: str) -> bool:
-    """Return whether a path without links is a version manager or one of its scripts, which asdf, nodenv and others keep in ``shims``."""
+    """Return whether a path without links is a version manager or one of its scripts, which asdf, nodenv and others
+    keep in ``shims``.
+    """
     return os.path.basename(real) in VERSION_MANAGERS or os.path.basename(os.path.dirname(real)) == "shims"
 
 
@@ -168,14 +184,20 @@ def _folders(own: Mapping[str, str]) -> Iterator[str]:
     if home.startswith("/"):
         yield from (os.path.join(home, place) for place in PLACES)
         yield from sorted(glob(f"{escape(home)}/.nvm/versions/node/*/bin"), reverse=True)
-        data = own.get("MISE_DATA_DIR") or os.path.join(own.get("XDG_DATA_HOME") or os.path.join(home, ".local/share"), "mise")
+        data = own.get("MISE_DATA_DIR") or os.path.join(
+            own.get("XDG_DATA_HOME") or os.path.join(home, ".local/share"), "mise"
+        )
         yield from sorted(glob(f"{escape(data)}/installs/*/*/bin"), reverse=True)
         for variable, default, pattern in INSTALLATIONS:
-            yield from sorted(glob(f"{escape(own.get(variable) or os.path.join(home, default))}/{pattern}/bin"), reverse=True)
+            yield from sorted(
+                glob(f"{escape(own.get(variable) or os.path.join(home, default))}/{pattern}/bin"), reverse=True
+            )
 
 
 def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
-    """Determine the files of a program: itself, the packages around it, and its interpreter. Returns None for a shim, or if the interpreter is missing."""
+    """Determine the files of a program: itself, the packages around it, and its interpreter. Returns None for a shim,
+    or if the interpreter is missing.
+    """
     real = os.path.realpath(path)
     if _is_shim(real):
         return None
@@ -195,11 +217,15 @@ def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
     around = next((folder for folder in ("/.pnpm/", "/node_modules/") if folder in real), "")
     packages = real.split(around)[0] + around.rstrip("/") if around else real
     needs = (packages, *words[:-1])
-    return AgentProgram(words, tuple(one for one in needs if not any(is_below(one, folder) for folder in SYSTEM_FOLDERS)))
+    return AgentProgram(
+        words, tuple(one for one in needs if not any(is_below(one, folder) for folder in SYSTEM_FOLDERS))
+    )
 
 
 def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None:
-    """Find the interpreter of a script that starts with ``env``: beside it, as with Node.js, or like a program. None if it is missing; empty for other scripts."""
+    """Find the interpreter of a script that starts with ``env``: beside it, as with Node.js, or like a program. None if
+    it is missing; empty for other scripts.
+    """
     words = shlex.split(os.fsdecode(head[2:].split(b"\n")[0]))
     named = [word for word in words[1:] if not word.startswith("-")]
     if not words or os.path.basename(words[0]) != "env" or not named or "=" in named[0]:
@@ -211,9 +237,10 @@ def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None
 def login_of(agent: str, own: Mapping[str, str], now_ms: int, token_file: str = "") -> Login:
     """Find the credentials for an agent's service on this machine.
 
-    The user's login is preferred to an API key in the node's environment, since users who pay for both want the
-    login used first. The variables in the settings of Claude Code count as environment. An expired login is not replaced by the key either: it is renewed, and until then no task runs.
-    A token that the user has stored for tasks is preferred to both, and a key with the address of an own server to all.
+    The user's login is preferred to an API key in the node's environment, since users who pay for both want the login
+    used first. The variables in the settings of Claude Code count as environment. An expired login is not replaced by
+    the key either: it is renewed, and until then no task runs. A token that the user has stored for tasks is preferred
+    to both, and a key with the address of an own server to all.
 
     Args:
         agent: Name of the agent.
@@ -251,24 +278,42 @@ def _read(*path: str) -> bytes:
     return data if len(data) <= LOGIN_BYTES_MAX else b""
 
 
-def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: str, program: str = "", token_file: str = "") -> tuple[str, str] | None:
-    """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None if it can."""
+def why_unavailable(
+    agent: str, own: Mapping[str, str], now_ms: int, machine: str, program: str = "", token_file: str = ""
+) -> tuple[str, str] | None:
+    """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None
+    if it can.
+    """
     if agent not in AGENTS:
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
     known = KNOWN[agent]
     if find_program(program or agent, own) is None:
         if program not in ("", agent):  # The path stays on this machine.
-            return "no_agent", f"{known.title} cannot start on {machine}: its setting agents.{agent} names no program that can run; there: hivemesh doctor"
+            return (
+                "no_agent",
+                f"{known.title} cannot start on {machine}: its setting agents.{agent} names no program that can run; "
+                "there: hivemesh doctor",
+            )
         if any(_executables(agent, _folders(own))):
             why = "only a shim of a version manager was found, or a script without its interpreter"
-            return "no_agent", f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH"
+            return (
+                "no_agent",
+                f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH",
+            )
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
     why_not = login_of(agent, own, now_ms, token_file).why_not
     if why_not == KEYCHAIN:
         store = f"store it{'' if machine == HERE else ', there'}: hivemesh config claude-token"
-        return "no_login", f"{known.title} on {machine}: {why_not}; get a token for your subscription with `claude setup-token`, and {store}"
+        return (
+            "no_login",
+            f"{known.title} on {machine}: {why_not}; get a token for your subscription with `claude setup-token`, "
+            f"and {store}",
+        )
     if why_not == RUN_OUT:
-        return "login_over", f"{known.title} on {machine}: {why_not}; run `{known.enter}` there, or `{known.leave}` to use an API key"
+        return (
+            "login_over",
+            f"{known.title} on {machine}: {why_not}; run `{known.enter}` there, or `{known.leave}` to use an API key",
+        )
     if why_not:
         keys = " or ".join(variable for variable, _ in known.keys)
         remedy = f"start its node with {keys}"
@@ -298,20 +343,35 @@ async def renew_login_of(context: TaskContext, name: str) -> None:
         return
     with trio.move_on_after(RENEW_S), suppress(OSError):
         words = [*program.words, *KNOWN[name].renew]
-        await trio.run_process(words, env=own, cwd="/", check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        await trio.run_process(
+            words, env=own, cwd="/", check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        )
 
 
 async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | None:
-    """Return why a task's agent cannot work here, as a reason code and a sentence; None if it can, and for a command."""
+    """Return why a task's agent cannot work here, as a reason code and a sentence; None if it can, and for
+    a command.
+    """
     if task.spec.agent is None:
         return None
     if task.spec.agent.continues and earlier_task(context, task) is None:
-        return "no_conversation", f"{context.directory.me.name} did not keep that conversation; start a new one with hivemesh delegate"
+        return (
+            "no_conversation",
+            f"{context.directory.me.name} did not keep that conversation; start a new one with hivemesh delegate",
+        )
     await renew_login(context, task)
     name, me = task.spec.agent.agent, context.directory.me.name
     lack = lack_of(context, name)
-    if lack is None and not context.is_mine(task.key.requester) and not works_with_placeholders(login_here(context, name), name):
-        return "no_login", f"{KNOWN[name].title} on {me} uses a login that cannot be used for other people's tasks; start its node with an API key in the environment"
+    if (
+        lack is None
+        and not context.is_mine(task.key.requester)
+        and not works_with_placeholders(login_here(context, name), name)
+    ):
+        return (
+            "no_login",
+            f"{KNOWN[name].title} on {me} uses a login that cannot be used for other people's tasks; "
+            "start its node with an API key in the environment",
+        )
     return lack
 
 
@@ -326,10 +386,16 @@ def installed(context: TaskContext) -> dict[str, str]:
     An expired login counts as usable, since it can be renewed.
     """
     lacks = {name: lack_of(context, name, HERE) or ("", "") for name in AGENTS}
-    return {name: "" if reason == "login_over" else sentence for name, (reason, sentence) in lacks.items() if reason != "no_agent"}
+    return {
+        name: "" if reason == "login_over" else sentence
+        for name, (reason, sentence) in lacks.items()
+        if reason != "no_agent"
+    }
 
 
-def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, inside: Path, inside_home: str) -> AgentSetup:
+def prepare_agent(
+    context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, inside: Path, inside_home: str
+) -> AgentSetup:
     """Return the command of a task and its needs; for an agent, also prepare the task's home.
 
     Args:
@@ -353,7 +419,9 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
         raise Refused(sentence, reason=reason)
     secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
     credentials = b""
-    if not context.is_mine(task.key.requester) or (KNOWN[spec.agent].address in login.env and has_credential_proxy(context, task)):
+    if not context.is_mine(task.key.requester) or (
+        KNOWN[spec.agent].address in login.env and has_credential_proxy(context, task)
+    ):
         login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
         proxy = ProxyCredentials(address, keys, spec.budget_cents)
         credentials = encode_credentials(proxy)
@@ -363,31 +431,66 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     trees = [] if context.has_mounts else link_earlier_trees(context, task)
     if (step := task.spec.step) is not None:
         rules = STEP_RULES if context.sandbox != "none" or step.read_only else ()
-        spec, trees = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.", rules=rules), [*trees, inside_home]
+        spec, trees = (
+            dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.", rules=rules),
+            [*trees, inside_home],
+        )
     memories = instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
-    files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, start, wait_s)
+    files, gate = (
+        home_files(spec, memories, wait_s, trees),
+        build_task_gate(context, task, spec.agent, inside_home, start, wait_s),
+    )
     if gate.tools and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")
-    found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume, own_tmp=context.has_mounts)
+    found = build_agent_setup(
+        spec,
+        program,
+        login,
+        files,
+        env,
+        start,
+        gate=gate,
+        sandboxed=context.sandbox != "none",
+        resume=resume,
+        own_tmp=context.has_mounts,
+    )
     if step is not None and spec.agent == CODEX and context.sandbox == "none":
         # In its own sandbox Codex could write neither its letters nor a commit.
         at, more = found.argv.index(b"--cd"), (inside_home, str(context.folder_of(task.key) / "repo"))
-        found = dataclasses.replace(found, argv=(*found.argv[:at], *(os.fsencode(word) for path in more for word in ("--add-dir", path)), *found.argv[at:]))
+        found = dataclasses.replace(
+            found,
+            argv=(
+                *found.argv[:at],
+                *(os.fsencode(word) for path in more for word in ("--add-dir", path)),
+                *found.argv[at:],
+            ),
+        )
     return dataclasses.replace(found, secrets=secrets, credentials=credentials)
 
 
 def has_credential_proxy(context: TaskContext, task: Task) -> bool:
-    """Return whether the task's network access passes our proxy. A server of one's own, often on this machine, can only be reached through it."""
+    """Return whether the task's network access passes our proxy. A server of one's own, often on this machine, can only
+    be reached through it.
+    """
     return context.sandbox != "none" and task.caps.network_of(context.settings.network) == NETWORK_ON
 
 
 def build_agent_setup(
-    spec: AgentSpec, program: AgentProgram, login: Login, files: Mapping[str, bytes], env: Mapping[str, str], cwd: str,
-    *, gate: TaskGate, sandboxed: bool, resume: str = "", own_tmp: bool = False,
-) -> AgentSetup:  # fmt: skip
+    spec: AgentSpec,
+    program: AgentProgram,
+    login: Login,
+    files: Mapping[str, bytes],
+    env: Mapping[str, str],
+    cwd: str,
+    *,
+    gate: TaskGate,
+    sandboxed: bool,
+    resume: str = "",
+    own_tmp: bool = False,
+) -> AgentSetup:
     """Write the files into a task's home and build the agent's command.
 
     Args:
@@ -409,10 +512,23 @@ def build_agent_setup(
         OurFault: The home cannot be written.
     """
     known = KNOWN[spec.agent]
-    _write(Path(env["HOME"]), {**files, **gate.files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})}, known.folder)
+    _write(
+        Path(env["HOME"]),
+        {**files, **gate.files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})},
+        known.folder,
+    )
     more = {**environment_of(spec.agent, "/tmp" if own_tmp else env["TMPDIR"]), **login.env}
     return AgentSetup(
-        argv=command_of(spec, program.words, {**env, **more}, cwd, gate=gate.hook, sandboxed=sandboxed, resume=resume, tools=gate.tools),
+        argv=command_of(
+            spec,
+            program.words,
+            {**env, **more},
+            cwd,
+            gate=gate.hook,
+            sandboxed=sandboxed,
+            resume=resume,
+            tools=gate.tools,
+        ),
         stdin=spec.prompt.encode(),
         env=more,
         binds=(*(Bind(path) for path in program.needs), *gate.binds),
@@ -428,20 +544,40 @@ def instruction_files(tree: Path, cwd: Path, inside: Path) -> list[str]:
         inside: Path of the tree for the agent; the returned paths begin with it.
     """
     folders = [folder for folder in (cwd, *cwd.parents) if folder == tree or tree in folder.parents]
-    found = (next((folder / name for name in INSTRUCTION_FILES if (folder / name).is_file() and not (folder / name).is_symlink()), None) for folder in reversed(folders))
+    found = (
+        next(
+            (
+                folder / name
+                for name in INSTRUCTION_FILES
+                if (folder / name).is_file() and not (folder / name).is_symlink()
+            ),
+            None,
+        )
+        for folder in reversed(folders)
+    )
     return [str(inside / path.relative_to(tree)) for path in found if path is not None]
 
 
 def _write(home: Path, files: Mapping[str, bytes], folder: str) -> None:
-    """Write files into the task's home, readable only by its owner. Links that an earlier setup script left there are not followed."""
+    """Write files into the task's home, readable only by its owner. Links that an earlier setup script left there are
+    not followed.
+    """
     try:
         with opened_folder(home) as at:
             with suppress(FileExistsError):
                 os.mkdir(folder, 0o700, dir_fd=at)
             for name, data in files.items():
                 with inner_place(at, name.encode(), make=True) as (inside, last):
-                    fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o400 if name.startswith(GATE) else 0o600, dir_fd=inside)
+                    fd = os.open(
+                        last,
+                        os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW,
+                        0o400 if name.startswith(GATE) else 0o600,
+                        dir_fd=inside,
+                    )
                 with os.fdopen(fd, "wb") as file:
                     file.write(data)
     except OSError as error:
-        raise OurFault(f"the home of the task cannot be written: {error.strerror}", hint="check the disk and the permissions of the node's directories") from error
+        raise OurFault(
+            f"the home of the task cannot be written: {error.strerror}",
+            hint="check the disk and the permissions of the node's directories",
+        ) from error

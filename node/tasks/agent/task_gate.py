@@ -1,4 +1,5 @@
-"""The gate of a delegated agent: hook, compiled rules and the Python that runs them, all read-only in the task's sandbox.
+"""The gate of a delegated agent: hook, compiled rules and the Python that runs them, all read-only in the task's
+sandbox.
 
 The rules are those of this machine and of the tree at the task's start, so the agent cannot end one by editing a file.
 """
@@ -16,15 +17,16 @@ import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from node.agents.catalog import GATE, HOOK, QUESTIONS, TaskTools
-from node.gate.compiled import compile_rules
-from node.gate.projects.identity import identity_of_roots
-from node.gate.projects.owners import is_for_another, read_names
-from node.gate.rules.grammar import parse_rule_untrusted
+from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TaskTools
+from node.base.config.gate_rules import parse_rule_untrusted
+from node.base.config.run_settings import RunSettings
+from node.base.config.sandbox_paths import is_below
+from node.hooks.gate.compiled import compile_rules
+from node.hooks.gate.projects.identity import identity_of_roots
+from node.hooks.gate.projects.owners import is_for_another, read_names
 from node.tasks.launcher.bundle import IMPORTER, collect
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
-from node.tasks.launcher.mounts import Bind, is_below
-from node.tasks.policy.settings import RunSettings
+from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -33,10 +35,10 @@ LDD_S = 5.0
 PYTHON = os.path.realpath(sys.executable)
 FINISH_FILE = f"{GATE}/finish.json"
 """File in the home of a job's agent that tells its hook that the budget is used up."""
-_ENTRY, _TOOLS_ENTRY = "node.hooks.task_hook", "node.mcp.task_server"
+_ENTRY, _TOOLS_ENTRY = "node.hooks.task_hook", "node.hooks.mcp.task_server"
 HOOK_MODULES = marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER))
 TOOLS_FILE = "tools.py"
-"""Script of the MCP server in the gate's folder; a task that has it has a door to the node."""
+"""Script of the MCP server in the gate's folder; a task that has it has a socket to the node."""
 _CANNOT_START = "HiveMesh denied this call: its gate cannot start in this task."
 
 
@@ -57,7 +59,9 @@ class TaskGate:
     tools: TaskTools | None = None
 
 
-def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: str, start: str, wait_s: float) -> TaskGate:
+def build_task_gate(
+    context: TaskContext, task: Task, agent: str, inside_home: str, start: str, wait_s: float
+) -> TaskGate:
     """Build the gate for a task whose tree is checked out and has not run any of its code yet.
 
     Args:
@@ -74,21 +78,37 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         task_lines(lines_for(settings, task), trusted=context.is_mine(task.key.requester) and not task.request),
         danger=settings.danger,
         protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
-        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}", **_step_settings(task, homes)},
+        hook={
+            "ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))],
+            "reports": f"{inside_home}/{QUESTIONS}",
+            **_step_settings(task, homes),
+        },
         tree=None if task.spec.tree is None else f"{folder}/tree",
         project=task.spec.project,
         start=start,
     )
     script = hook_start("TaskHook", '[(*sys.argv, "PreToolUse")[2], "--agent", sys.argv[1], "--home", folder]')
-    files = {"start.py": script.encode(), "modules": HOOK_MODULES, "gate/rules.json": json.dumps(compiled).encode(), "empty/.keep": b""}
+    files = {
+        "start.py": script.encode(),
+        "modules": HOOK_MODULES,
+        "gate/rules.json": json.dumps(compiled).encode(),
+        "empty/.keep": b"",
+    }
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
     hook, tools = shlex.join([PYTHON, "-I", "-S", f"{inside_home}/{GATE}/start.py", agent]), None
     command = f"{hook} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
     if has_tools(context, task):
         files |= {TOOLS_FILE: hook_start("TaskServer", "folder", _TOOLS_ENTRY).encode(), "run/.keep": b""}
-        tools = TaskTools((PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{TOOLS_FILE}"), {"type": "command", "command": f"{hook} Stop", "timeout": int(2 * wait_s)})
+        tools = TaskTools(
+            (PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{TOOLS_FILE}"),
+            {"type": "command", "command": f"{hook} Stop", "timeout": int(2 * wait_s)},
+        )
     own = f"{folder}/home/{GATE}"
-    python = python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty") if context.has_mounts else []
+    python = (
+        python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty")
+        if context.has_mounts
+        else []
+    )
     return TaskGate(
         {"type": "command", "command": command, "timeout": int(2 * wait_s)},
         {f"{GATE}/{name}": data for name, data in files.items()},
@@ -98,17 +118,23 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
 
 
 def has_tools(context: TaskContext, task: Task) -> bool:
-    """Return whether a task's agent gets the tools: only for the owner's machines, and in a job only the writer of an agent's step."""
+    """Return whether a task's agent gets the tools: only for the owner's machines, and in a job only the writer of an
+    agent's step.
+    """
     agent, step = task.spec.agent, task.spec.step
     is_free = step is None or (agent is not None and bool(agent.caller) and not step.read_only)
     return is_free and context.settings.tools and context.is_mine(task.key.requester)
 
 
 def _step_settings(task: Task, homes: list[str]) -> dict[str, object]:
-    """Return the hook's settings for a job's agent: where its order to finish appears, and the only files that it may write if it must only read."""
+    """Return the hook's settings for a job's agent: where its order to finish appears, and the only files that it may
+    write if it must only read.
+    """
     if (step := task.spec.step) is None:
         return {}
-    letters = [f"{home}/{name}" for home in dict.fromkeys((*homes, *map(os.path.realpath, homes))) for name in step.letters]
+    letters = [
+        f"{home}/{name}" for home in dict.fromkeys((*homes, *map(os.path.realpath, homes))) for name in step.letters
+    ]
     return {"finish": f"{homes[-1]}/{FINISH_FILE}", **({"letters": letters} if step.read_only else {})}
 
 
@@ -128,8 +154,15 @@ from {module} import {hook}
 
 def lines_for(settings: RunSettings, task: Task) -> list[str]:
     """List this machine's lines without the ``allow`` lines of another repository with the name of a task's project."""
-    names, identity = read_names(settings.gate_dir) if settings.gate_dir else {}, identity_of_roots(task.spec.repository)
-    return [line for line in settings.rules if not is_for_another(names, parse_rule_untrusted(line).compiled("rule "), identity)]
+    names, identity = (
+        read_names(settings.gate_dir) if settings.gate_dir else {},
+        identity_of_roots(task.spec.repository),
+    )
+    return [
+        line
+        for line in settings.rules
+        if not is_for_another(names, parse_rule_untrusted(line).compiled("rule "), identity)
+    ]
 
 
 def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
@@ -144,7 +177,11 @@ def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
 def python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
     """List the mounts for a Python that the sandbox does not show already; the packages installed in it stay hidden."""
     library, visible = os.path.realpath(os.path.dirname(os.__file__)), (*SYSTEM_FOLDERS, *shown)
-    paths = [path for path in (PYTHON, library, *_shared_libraries()) if not any(is_below(path, folder) for folder in visible)]
+    paths = [
+        path
+        for path in (PYTHON, library, *_shared_libraries())
+        if not any(is_below(path, folder) for folder in visible)
+    ]
     packages = f"{library}/site-packages"
     hide = library in paths and os.path.isdir(packages) and not os.path.islink(packages)
     return [*(Bind(path) for path in paths), *([Bind(empty, packages)] if hide else [])]
@@ -154,7 +191,9 @@ def python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
 def _shared_libraries() -> tuple[str, ...]:
     """List the shared libraries and the loader of this Python, by the paths under which it looks for them."""
     try:
-        listed = subprocess.run(["ldd", PYTHON], stdin=subprocess.DEVNULL, capture_output=True, timeout=LDD_S, check=False).stdout
+        listed = subprocess.run(
+            ["ldd", PYTHON], stdin=subprocess.DEVNULL, capture_output=True, timeout=LDD_S, check=False
+        ).stdout
     except (OSError, subprocess.TimeoutExpired):
         return ()
     paths = re.findall(r"(?:^\s*|=> )(/.*?)(?= =>| \(0x)", os.fsdecode(listed), re.MULTILINE)

@@ -19,18 +19,18 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.disk import sync_to_disk
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.printable import escaped_exactly
-from node.system.open_at import read_file
-from node.system.remove import remove_parts
+from node.base.git.bare import update_alternates
+from node.base.git.command import GitFailed, last_line
+from node.base.git.repository import Repository, find_repository
+from node.base.system.disk import replace_file
+from node.base.system.open_at import read_file
+from node.base.system.remove import remove_parts
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
-from node.tasks.git.bare import update_alternates
-from node.tasks.git.command import GitFailed, last_line
-from node.tasks.git.repository import Repository, find_repository
 from node.tasks.requester.import_result import WAITS, import_result
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import applied_ref_of
@@ -106,12 +106,22 @@ class Results:
         task = await self._read_task(key, cwd)
         command = f"hivemesh task {task.text_id[:12]}"
         if key.side != REQUESTED:
-            raise Usage("that task was requested on another machine, which has the result", hint="run the command there")
+            raise Usage(
+                "that task was requested on another machine, which has the result", hint="run the command there"
+            )
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")
         if task.result and task.result.tip and not self._context.folder_of(key).exists():
-            hint = f"the repository that it ran for may still have it: git show {task.result.ref}" if task.result.ref else "run it again"
-            raise Refused("the result of that task is not on this machine: a backup holds no results, or its folder was deleted", reason="no_result", hint=hint)
+            hint = (
+                f"the repository that it ran for may still have it: git show {task.result.ref}"
+                if task.result.ref
+                else "run it again"
+            )
+            raise Refused(
+                "the result of that task is not on this machine: a backup holds no results, or its folder was deleted",
+                reason="no_result",
+                hint=hint,
+            )
         waits = task.result_bytes and (task.result is None or (task.result.tip and not task.result.ref))
         # Undoing an applied result needs the objects in ``back``, which an import would delete.
         if waits and self._note(task) is None:
@@ -155,10 +165,13 @@ class Results:
         """List the files that a task changed and that programs run later without asking."""
         merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
         known = await merge.find_run_later()
-        return [path for change in await self.changes(task) if runs_later(os.fsencode(path := str(change["path"])), known)]
+        return [
+            path for change in await self.changes(task) if runs_later(os.fsencode(path := str(change["path"])), known)
+        ]
 
     async def find(self, task: Task, cwd: Path | None) -> Repository:
-        """Return the work tree for a result: the one it came from, or the user's current one if it belongs to the same repository.
+        """Return the work tree for a result: the one it came from, or the user's current one if it belongs to the same
+        repository.
 
         Raises:
             Refused: The repository is gone.
@@ -166,8 +179,15 @@ class Results:
         own = await self._repository_at(Path(os.fsdecode(task.origin)))
         if own is None:
             elsewhere = cwd is not None and await self._repository_at(cwd) is not None
-            hint = "run the command in the directory to which it was moved" + "; the repository you are in is another one" * elsewhere
-            raise Refused(f"the repository of that task is no longer at {os.fsdecode(task.origin)}", reason="no_repository", hint=hint)
+            hint = (
+                "run the command in the directory to which it was moved"
+                + "; the repository you are in is another one" * elsewhere
+            )
+            raise Refused(
+                f"the repository of that task is no longer at {os.fsdecode(task.origin)}",
+                reason="no_repository",
+                hint=hint,
+            )
         here = None if cwd is None else await self._repository_at(cwd)
         return own if here is None or here.objects != own.objects else here
 
@@ -191,22 +211,37 @@ class Results:
         note = self._note(task)
         command = f"hivemesh apply {task.text_id[:12]}"
         if undo and note is None:
-            raise Refused("the changes of that task are not applied on this machine", reason="not_applied", hint=f"apply them with: {command}")
+            raise Refused(
+                "the changes of that task are not applied on this machine",
+                reason="not_applied",
+                hint=f"apply them with: {command}",
+            )
         if not undo and note is not None and note.state != "applying":
-            raise Refused(f"the changes of that task are already applied in {note.top}", reason="applied", hint=f"undo them with: {command} --undo")
+            raise Refused(
+                f"the changes of that task are already applied in {note.top}",
+                reason="applied",
+                hint=f"undo them with: {command} --undo",
+            )
         repository = await self.find(task, cwd if note is None else Path(note.top))
         try:
             with _on_disk():
                 return await self._plan(task, repository, note, undo=undo)
         except GitFailed as failed:
-            raise Refused(f"git cannot merge the changes into this work tree: {last_line(failed.text)}", reason="git", hint="see git status") from failed
+            raise Refused(
+                f"git cannot merge the changes into this work tree: {last_line(failed.text)}",
+                reason="git",
+                hint="see git status",
+            ) from failed
 
     async def _plan(self, task: Task, repository: Repository, note: ApplyRecord | None, *, undo: bool) -> ApplyJob:
         assert task.result is not None
         assert task.spec.tree is not None
         merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
         if note is None:
-            base, theirs = await merge.tree_of(await self._applied_before(task, repository) or task.spec.tree), await merge.tree_of(task.result.tip)
+            base, theirs = (
+                await merge.tree_of(await self._applied_before(task, repository) or task.spec.tree),
+                await merge.tree_of(task.result.tip),
+            )
         else:
             base, theirs = (note.after, note.before) if undo else (note.before, note.after)
         change = await plan_change(merge, repository, base, theirs, resumed=note is not None)
@@ -219,10 +254,14 @@ class Results:
         return ApplyJob(task, change, dataclasses.replace(fresh, state="undoing" if undo else "applying"))
 
     async def _applied_before(self, task: Task, repository: Repository) -> str:
-        """Return the last of a terminal's earlier changes that were applied, or an empty text; they come step by step."""
+        """Return the last of a terminal's earlier changes that were applied, or an empty text; they come
+        step by step.
+        """
         if task.spec.terminal is None:
             return ""
-        listed = await self._context.own_git.run(["for-each-ref", "--format=%(objectname)", applied_ref_of(task.text_id)], cwd=repository.top)
+        listed = await self._context.own_git.run(
+            ["for-each-ref", "--format=%(objectname)", applied_ref_of(task.text_id)], cwd=repository.top
+        )
         return listed.decode().partition("\n")[0]
 
     async def carry_out(self, job: ApplyJob) -> Written:
@@ -242,7 +281,10 @@ class Results:
             written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
             if moved := written.stopped_at:
                 again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.change.undo
-                message = f"{os.fsdecode(moved)} was changed while the result was being applied and is left as it is; earlier files are done"
+                message = (
+                    f"{os.fsdecode(moved)} was changed while the result was being applied and is left as it is; "
+                    "earlier files are done"
+                )
                 raise Refused(message, reason="moved", hint=f"to continue: {again}")
             if job.change.undo:
                 await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
@@ -270,14 +312,17 @@ class Results:
         if not valid:
             raise Usage(f"{escaped_exactly(name[:80])} is not a valid branch name")
         try:
-            await git.run(["update-ref", f"refs/heads/{name}", task.result.tip, len(task.result.tip) * "0"], cwd=repository.top)
+            await git.run(
+                ["update-ref", f"refs/heads/{name}", task.result.tip, len(task.result.tip) * "0"], cwd=repository.top
+            )
         except GitFailed as failed:
             why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
             raise Refused(f"the branch cannot be created: {why}", reason="branch", hint="choose another name") from None
         return task.result.tip
 
     async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
-        """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes if there are any.
+        """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes
+        if there are any.
 
         A merge of the result would also bring the commit of the sent tree, in which submodules are plain files.
 
@@ -288,21 +333,30 @@ class Results:
         """
         assert task.result is not None
         git, top, sent = self._context.own_git, repository.top, str(task.spec.tree)[:12]
-        changed = await git.run(["status", "--porcelain", "--ignore-submodules=dirty"], cwd=top, config=repository.filters)
+        changed = await git.run(
+            ["status", "--porcelain", "--ignore-submodules=dirty"], cwd=top, config=repository.filters
+        )
         first = "git add -A && git commit -m 'my changes' && " if changed else ""
         tip = shlex.quote(name or task.result.ref)
         listed = await git.run(["ls-files", "-s", "-z"], cwd=top)
-        links = [os.fsdecode(entry.partition(b"\t")[2]) for entry in listed.split(b"\0") if entry.startswith(b"160000 ")]
+        links = [
+            os.fsdecode(entry.partition(b"\t")[2]) for entry in listed.split(b"\0") if entry.startswith(b"160000 ")
+        ]
         paths = [str(change["path"]) for change in await self.changes(task)] if links else []
         inside = [link for link in links if any(path.startswith(f"{link}/") for path in paths)]
         if inside or await git.run(["rev-list", "--merges", "--max-count=1", f"{sent}..{task.result.tip}"], cwd=top):
             excluded = "".join(" " + shlex.quote(f":(exclude){link}") for link in inside)
-            within = "".join(f"; git diff --binary --relative={shlex.quote(link)} {sent} {tip} | git -C {shlex.quote(link)} apply" for link in inside)
+            within = "".join(
+                f"; git diff --binary --relative={shlex.quote(link)} {sent} {tip} | git -C {shlex.quote(link)} apply"
+                for link in inside
+            )
             return f"{first}git diff --binary {sent} {tip} -- .{excluded} | git apply --3way{within}"
         return f"{first}git cherry-pick --keep-redundant-commits {sent}..{tip}"
 
     def applied_in(self, task: Task) -> str | None:
-        """Return the path of the work tree in which a task's changes are applied; None if they are not, or only partly."""
+        """Return the path of the work tree in which a task's changes are applied; None if they are not, or
+        only partly.
+        """
         note = self._note(task) if task.result and task.result.tip else None
         return note.top if note is not None and note.state == "applied" else None
 
@@ -316,17 +370,7 @@ class Results:
 
     def _write(self, folder: Path, note: ApplyRecord) -> None:
         """Write the record atomically and durably, before any file is changed."""
-        fresh = folder / f"{NOTE}.new"
-        with fresh.open("w") as file:
-            json.dump(dataclasses.asdict(note), file)
-            file.flush()
-            sync_to_disk(file.fileno())
-        fresh.replace(folder / NOTE)
-        at = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            sync_to_disk(at)
-        finally:
-            os.close(at)
+        replace_file(folder / NOTE, json.dumps(dataclasses.asdict(note)).encode(), durable=True)
 
 
 @contextmanager
@@ -336,4 +380,7 @@ def _on_disk() -> Iterator[None]:
         yield
     except OSError as error:
         name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
-        raise OurFault(f"{name}{error.strerror}", hint="check the disk and the file permissions, then run the same command again to continue") from error
+        raise OurFault(
+            f"{name}{error.strerror}",
+            hint="check the disk and the file permissions, then run the same command again to continue",
+        ) from error

@@ -1,7 +1,8 @@
-"""Changes a work tree by a three-way merge: plans while its files hold still, then writes only files that are as they were seen.
+"""Changes a work tree by a three-way merge: plans while its files hold still, then writes only files that are as they
+were seen.
 
-``apply``, ``job accept``, ``job apply`` and ``move`` share its rules for uncommitted files: one that the change makes git ignore
-stays, and one that it deletes or replaces is set aside first. Every deletion is reported.
+``apply``, ``job accept``, ``job apply`` and ``move`` share its rules for uncommitted files: one that the change makes
+git ignore stays, and one that it deletes or replaces is set aside first. Every deletion is reported.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
+from node.base.git.repository import Repository
+from node.hooks.undo.loss import Loss
+from node.hooks.undo.store import Copy
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
-from node.tasks.git.repository import Repository
 from node.tasks.state.set_aside import copy_json, keep_only_copies
-from node.undo.loss import Loss
-from node.undo.store import Copy
 
 TRIES = 4
 """Number of attempts to plan while files in the work tree keep changing."""
@@ -70,10 +71,16 @@ class Written:
 
     def json(self, spell: Callable[[str], str] = str) -> dict[str, object]:
         """Convert it to the fields that scripts rely on (docs/CLI.md), with each path as ``spell`` returns it."""
-        return {"deleted": list(map(spell, self.deleted)), "now_ignored": list(map(spell, self.now_ignored)), "set_aside": copy_json(self.copy)}
+        return {
+            "deleted": list(map(spell, self.deleted)),
+            "now_ignored": list(map(spell, self.now_ignored)),
+            "set_aside": copy_json(self.copy),
+        }
 
 
-async def plan_change(merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False) -> TreeChange:
+async def plan_change(
+    merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False
+) -> TreeChange:
     """Plan how the change from one tree to another gets into the work tree.
 
     Args:
@@ -100,19 +107,37 @@ async def plan_change(merge: TreeMerge, repository: Repository, base: str, their
             break
         await trio.sleep(STILL_S)
     else:
-        raise Refused("files in the work tree keep changing", reason="moved", hint="stop the program that writes there, then run the command again")
+        raise Refused(
+            "files in the work tree keep changing",
+            reason="moved",
+            hint="stop the program that writes there, then run the command again",
+        )
     not_deleted = tuple(change.path for change in changes if change.after is None and seen[change.path] is None)
     changes = tuple(change for change in changes if change.path not in not_deleted)
     if staying := () if resumed else await _now_ignored(merge, now, after, changes):
-        after, changes = await merge.without(after, staying), tuple(change for change in changes if change not in staying)
+        after, changes = (
+            await merge.without(after, staying),
+            tuple(change for change in changes if change not in staying),
+        )
     run = () if resumed else await merge.find_run_later()
     later = () if resumed else tuple(change.path for change in changes if runs_later(change.path, run))
-    plan = MergePlan(now, after, changes, now != base and not resumed, conflicts, later, not_deleted, tuple(sorted(one.path for one in staying)))
+    plan = MergePlan(
+        now,
+        after,
+        changes,
+        now != base and not resumed,
+        conflicts,
+        later,
+        not_deleted,
+        tuple(sorted(one.path for one in staying)),
+    )
     return TreeChange(repository, merge, plan, seen)
 
 
 async def _now_ignored(merge: TreeMerge, now: str, after: str, changes: Collection[FileChange]) -> set[FileChange]:
-    """Find the deletions of uncommitted files that git will ignore: whoever ignores a file wants it out of git, not off the disk."""
+    """Find the deletions of uncommitted files that git will ignore: whoever ignores a file wants it out of git, not off
+    the disk.
+    """
     deleted = await merge.uncommitted(now, [one for one in changes if one.after is None])
     written = {one.path for one in changes if one.after is not None}
     # A file cannot stay if a new one needs its place, or that of its directory.
@@ -139,7 +164,10 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
         Refused: An only copy cannot be set aside; nothing was changed.
         OSError: The disk failed.
     """
-    deleted, ignored = [os.fsdecode(one.path) for one in job.plan.changes if one.after is None], list(map(os.fsdecode, job.plan.now_ignored))
+    deleted, ignored = (
+        [os.fsdecode(one.path) for one in job.plan.changes if one.after is None],
+        list(map(os.fsdecode, job.plan.now_ignored)),
+    )
     if not job.plan.changes:
         return Written(deleted, ignored)
     # An undo takes away only what the task's result has.
@@ -153,7 +181,9 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
             (Path(stage) / name).mkdir()
             if paths:
                 await job.merge.export_files(version, paths, Path(stage) / name)
-        return Written(deleted, ignored, copy, await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER)))
+        return Written(
+            deleted, ignored, copy, await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
+        )
 
 
 def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, ...]:
@@ -164,7 +194,9 @@ def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, 
 
 
 def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
-    """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it stopped, or an empty path."""
+    """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it
+    stopped, or an empty path.
+    """
     changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
     # A directory that is deleted and made again would leave the user's shell in none.
     needed = {folder for one in changes if one.after is not None for folder in _folders_of(one.path)}
@@ -182,7 +214,9 @@ def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
     return b""
 
 
-def _change_file(job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals, needed: Collection[bytes]) -> None:
+def _change_file(
+    job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals, needed: Collection[bytes]
+) -> None:
     """Delete or write one file; ``needed`` are the directories that get files.
 
     Raises:

@@ -1,4 +1,5 @@
-"""Merges a result with a work tree by git: snapshot of the present tree, three-way merge, and export of the changed files.
+"""Merges a result with a work tree by git: snapshot of the present tree, three-way merge, and export of the changed
+files.
 
 The merge runs in the task's own repository ``back``, without anybody's configuration and without a work tree.
 """
@@ -13,13 +14,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.system.remove import remove_parts
+from node.base.git.bare import copy_alternates, copy_objects
+from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.repository import Repository, read_config
+from node.base.git.snapshot import take_snapshot
+from node.base.git.unpack import TAKE_CONFIG
+from node.base.system.remove import remove_parts
 from node.tasks.apply.plan import FileChange, runs_later
-from node.tasks.git.bare import copy_alternates, copy_objects
-from node.tasks.git.command import Git, GitFailed, last_line
-from node.tasks.git.repository import Repository, read_config
-from node.tasks.git.unpack import TAKE_CONFIG
-from node.tasks.requester.snapshot import take_snapshot
 
 MERGE_SINCE = "2.38"
 """First version of git that can merge without a work tree."""
@@ -46,7 +47,9 @@ class TreeMerge:
 
     async def _run(self, *args: str, **env: str) -> bytes:
         """Run git in the task's repository."""
-        return await self._git.run(list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG)
+        return await self._git.run(
+            list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
+        )
 
     async def find_run_later(self) -> tuple[str, ...]:
         """List files and directories of the work tree that are run whatever their names.
@@ -56,7 +59,9 @@ class TreeMerge:
         """
         found = [value for _, value in await read_config(self._own_git, self._repository.top, r"^core\.hookspath$")]
         # The last value is our own, which disables hooks.
-        return _run_later(self._repository.top, found[-2] if len(found) > 1 else str(self._repository.objects.with_name("hooks")))
+        return _run_later(
+            self._repository.top, found[-2] if len(found) > 1 else str(self._repository.objects.with_name("hooks"))
+        )
 
     async def snapshot_tree(self) -> str:
         """Take a snapshot of the work tree, in the same way as when it was sent.
@@ -100,14 +105,20 @@ class TreeMerge:
         except GitFailed as failed:
             if failed.code == _USAGE:
                 hint = "install a newer git, or create a branch instead: add --branch NAME"
-                raise Refused(f"this machine's git is too old to merge a result; version {MERGE_SINCE} is needed", reason="old_git", hint=hint) from None
+                raise Refused(
+                    f"this machine's git is too old to merge a result; version {MERGE_SINCE} is needed",
+                    reason="old_git",
+                    hint=hint,
+                ) from None
             if failed.code != _CONFLICT:
                 raise Refused(f"git cannot merge the result: {last_line(failed.text)}", reason="git") from failed
             output = failed.output
         tree, *paths = output.split(b"\0")
         # If one side has a file where the other has a directory, git appends the side's name to the file's path.
         ours_only, theirs_only = (f"~{side}".encode() for side in sides)
-        return tree.decode().strip(), tuple(dict.fromkeys(path.removesuffix(ours_only).removesuffix(theirs_only) for path in paths if path))
+        return tree.decode().strip(), tuple(
+            dict.fromkeys(path.removesuffix(ours_only).removesuffix(theirs_only) for path in paths if path)
+        )
 
     async def _commit(self, tree: str, *parents: str) -> str:
         return (await self._run("commit-tree", tree, *parents, "-m", "a side of a merge")).decode().strip()
@@ -118,7 +129,9 @@ class TreeMerge:
         found = []
         for head, path in zip(fields[0::2], fields[1::2], strict=False):
             old_mode, new_mode, old_id, new_id = _RAW.fullmatch(head).groups()  # type: ignore[union-attr]  # git's own words
-            sides = [(mode, one.decode()) if int(mode, 8) else None for mode, one in ((old_mode, old_id), (new_mode, new_id))]
+            sides = [
+                (mode, one.decode()) if int(mode, 8) else None for mode, one in ((old_mode, old_id), (new_mode, new_id))
+            ]
             found.append(FileChange(path, sides[0], sides[1]))
         return tuple(found)
 
@@ -137,9 +150,14 @@ class TreeMerge:
             if rules := [name for name in names if os.path.basename(name) == b".gitignore"]:
                 await self.export_files(tree, rules, Path(folder))
             # After "./", a colon at the start of a name is no pathspec magic.
-            args, feed = ["check-ignore", "--no-index", "-z", "--stdin"], b"".join(b"./" + path + b"\0" for path in paths)
+            args, feed = (
+                ["check-ignore", "--no-index", "-z", "--stdin"],
+                b"".join(b"./" + path + b"\0" for path in paths),
+            )
             try:
-                found = await self._own_git.run(args, cwd=self._repository.top, env={"GIT_WORK_TREE": folder}, feed=feed)
+                found = await self._own_git.run(
+                    args, cwd=self._repository.top, env={"GIT_WORK_TREE": folder}, feed=feed
+                )
             except GitFailed as failed:
                 if failed.code != _NONE_IGNORED:
                     raise
@@ -149,19 +167,28 @@ class TreeMerge:
     async def without(self, tree: str, changes: Collection[FileChange]) -> str:
         """Return a tree in which some files are as they were before their changes."""
         env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "wanted")}
-        feed = b"".join(b"%s %s\t%s\0" % (one.before[0], one.before[1].encode(), one.path) for one in changes if one.before)
+        feed = b"".join(
+            b"%s %s\t%s\0" % (one.before[0], one.before[1].encode(), one.path) for one in changes if one.before
+        )
         await self._run("read-tree", tree, **env)
-        await self._git.run(["update-index", "-z", "--index-info"], cwd=self._back, env=env, config=TAKE_CONFIG, feed=feed)
+        await self._git.run(
+            ["update-index", "-z", "--index-info"], cwd=self._back, env=env, config=TAKE_CONFIG, feed=feed
+        )
         return (await self._run("write-tree", "--missing-ok", **env)).decode().strip()
 
     async def left_out(self) -> set[bytes]:
-        """List the files that the index marks as left out of a sparse checkout, also those that are on disk all the same."""
+        """List the files that the index marks as left out of a sparse checkout, also those that are on disk all the
+        same.
+        """
         # With this setting on, git ignores the mark of a file that is on disk.
-        listed = await self._own_git.run(["ls-files", "-t", "-z"], cwd=self._repository.top, config={"core.sparseCheckout": "false"})
+        listed = await self._own_git.run(
+            ["ls-files", "-t", "-z"], cwd=self._repository.top, config={"core.sparseCheckout": "false"}
+        )
         return {entry[2:] for entry in listed.split(b"\0") if entry.startswith(b"S")}
 
     async def export_files(self, tree: str, paths: list[bytes], folder: Path) -> None:
-        """Write files of a tree to a directory as they would be in the work tree: with its line endings, but without filters.
+        """Write files of a tree to a directory as they would be in the work tree: with its line endings, but without
+        filters.
 
         Args:
             tree: Tree with the files.
@@ -170,7 +197,9 @@ class TreeMerge:
         """
         env = {"GIT_INDEX_FILE": str(self._back / "wanted"), "GIT_OBJECT_DIRECTORY": str(self._back / "objects")}
         await self._run("read-tree", tree, GIT_INDEX_FILE=env["GIT_INDEX_FILE"])
-        filters = await read_config(self._own_git, self._repository.top, r"^filter\..*\.(clean|smudge|process|required)$")
+        filters = await read_config(
+            self._own_git, self._repository.top, r"^filter\..*\.(clean|smudge|process|required)$"
+        )
         config = {name: "false" if name.endswith(".required") else "" for name, _ in filters}
         args = ["checkout-index", "-q", f"--prefix={folder}/", "-z", "--stdin"]
         await self._own_git.run(args, cwd=self._repository.top, env=env, config=config, feed=b"\0".join(paths) + b"\0")
@@ -191,7 +220,10 @@ async def list_changes(git: Git, back: Path, before: str, after: str) -> list[di
     args = ["diff", "--numstat", "-z", "--no-renames", "--no-ext-diff", "--no-textconv", before, after]
     output = await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG)
     rows = [line.split(b"\t", 2) for line in output.split(b"\0") if line]
-    return [{"path": os.fsdecode(path), "insertions": _count(added), "deletions": _count(deleted)} for added, deleted, path in rows]
+    return [
+        {"path": os.fsdecode(path), "insertions": _count(added), "deletions": _count(deleted)}
+        for added, deleted, path in rows
+    ]
 
 
 def _count(text: bytes) -> int | None:
@@ -201,7 +233,10 @@ def _count(text: bytes) -> int | None:
 def _run_later(top: Path, named: str) -> tuple[str, ...]:
     hooks = os.path.join(top, os.path.expanduser(named))
     links = [link for link in _links(top) if runs_later(os.fsencode(os.path.basename(link)))]
-    places = {_inside(top, place) for place in (hooks, os.path.realpath(hooks), *map(os.path.realpath, (*_links(hooks), *links)))}
+    places = {
+        _inside(top, place)
+        for place in (hooks, os.path.realpath(hooks), *map(os.path.realpath, (*_links(hooks), *links)))
+    }
     return tuple(sorted(places - {""}))
 
 
@@ -214,5 +249,7 @@ def _links(folder: Path | str) -> list[str]:
 
 def _inside(top: Path, place: Path | str) -> str:
     """Return a path relative to the work tree; empty if it is outside or in git's own directory."""
-    inside = min((os.path.relpath(place, root) for root in (top, top.resolve())), key=lambda path: path.startswith(".."))
+    inside = min(
+        (os.path.relpath(place, root) for root in (top, top.resolve())), key=lambda path: path.startswith("..")
+    )
     return "" if inside.split("/")[0] in ("..", ".", ".git") else inside

@@ -29,7 +29,9 @@ class Originals:
         self._folder = folder
 
     def save(self, tree: WorkTree, path: bytes) -> None:
-        """Copy a file before it is replaced or deleted, or record that the work tree does not have it; an earlier copy stays."""
+        """Copy a file before it is replaced or deleted, or record that the work tree does not have it; an earlier copy
+        stays.
+        """
         place = self._place(path)
         if place.is_symlink() or place.exists() or self.was_absent(path):
             return

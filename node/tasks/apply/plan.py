@@ -15,25 +15,106 @@ NAMED_MAX = 8
 
 RUNS_LATER = (
     # Git hooks and files that git reads.
-    ".husky/", ".githooks/", ".git-hooks/", ".lefthook/", "lefthook.y*ml", ".lefthook.y*ml", ".pre-commit-config.yaml", ".lintstagedrc*",
-    ".gitattributes", ".gitmodules", ".lfsconfig", "*.gitconfig",
+    ".husky/",
+    ".githooks/",
+    ".git-hooks/",
+    ".lefthook/",
+    "lefthook.y*ml",
+    ".lefthook.y*ml",
+    ".pre-commit-config.yaml",
+    ".lintstagedrc*",
+    ".gitattributes",
+    ".gitmodules",
+    ".lfsconfig",
+    "*.gitconfig",
     # A file that turns a directory into a git repository with its own settings.
     "head",
     # CI systems.
-    ".github/workflows/", ".github/actions/", ".gitlab-ci.yml", ".gitlab/", ".circleci/", ".buildkite/", ".woodpecker/", ".woodpecker.y*ml",
-    ".travis.yml", ".drone.yml", "appveyor.yml", "azure-pipelines*.yml", "bitbucket-pipelines.yml", "jenkinsfile*", ".ci/", ".hivemesh/",
+    ".github/workflows/",
+    ".github/actions/",
+    ".gitlab-ci.yml",
+    ".gitlab/",
+    ".circleci/",
+    ".buildkite/",
+    ".woodpecker/",
+    ".woodpecker.y*ml",
+    ".travis.yml",
+    ".drone.yml",
+    "appveyor.yml",
+    "azure-pipelines*.yml",
+    "bitbucket-pipelines.yml",
+    "jenkinsfile*",
+    ".ci/",
+    ".hivemesh/",
     # Agents with their instruction files, and editors.
-    "claude.md", "claude.local.md", "agents.md", "agents.override.md", "gemini.md", "copilot-instructions.md", ".cursorrules", ".windsurfrules", ".clinerules*", ".aider*", ".opencode/", "opencode.json*",
-    ".claude/", ".codex/", ".gemini/", ".cursor/", ".mcp.json", ".vscode/", ".idea/", ".zed/", ".devcontainer/", ".devcontainer.json",
-    ".dir-locals.el", ".exrc", ".nvim.lua", ".nvimrc",
+    "claude.md",
+    "claude.local.md",
+    "agents.md",
+    "agents.override.md",
+    "gemini.md",
+    "copilot-instructions.md",
+    ".cursorrules",
+    ".windsurfrules",
+    ".clinerules*",
+    ".aider*",
+    ".opencode/",
+    "opencode.json*",
+    ".claude/",
+    ".codex/",
+    ".gemini/",
+    ".cursor/",
+    ".mcp.json",
+    ".vscode/",
+    ".idea/",
+    ".zed/",
+    ".devcontainer/",
+    ".devcontainer.json",
+    ".dir-locals.el",
+    ".exrc",
+    ".nvim.lua",
+    ".nvimrc",
     # Files that a shell or version manager reads on entering a directory.
-    ".envrc", ".tool-versions", ".mise.toml", "mise.toml", ".autoenv*",
+    ".envrc",
+    ".tool-versions",
+    ".mise.toml",
+    "mise.toml",
+    ".autoenv*",
     # Build tools.
-    "makefile", "gnumakefile", "*.mk", "justfile", ".justfile", "taskfile*.y*ml", "rakefile", "gruntfile.*", "gulpfile.*", "package.json", ".npmrc",
-    ".yarnrc*", ".yarn/", ".pnp.*", "setup.py", "conftest.py", "noxfile.py", "tox.ini", "build.rs", ".cargo/", "build.gradle*", "settings.gradle*",
-    "gradlew*", "mvnw*", ".mvn/", "cmakelists.txt", "dockerfile*", "containerfile*", "compose.y*ml", "docker-compose*.y*ml", "vagrantfile",
-)  # fmt: skip
-"""Patterns of files and directories that a program runs or obeys without asking; they apply in every directory, in upper and lower case."""
+    "makefile",
+    "gnumakefile",
+    "*.mk",
+    "justfile",
+    ".justfile",
+    "taskfile*.y*ml",
+    "rakefile",
+    "gruntfile.*",
+    "gulpfile.*",
+    "package.json",
+    ".npmrc",
+    ".yarnrc*",
+    ".yarn/",
+    ".pnp.*",
+    "setup.py",
+    "conftest.py",
+    "noxfile.py",
+    "tox.ini",
+    "build.rs",
+    ".cargo/",
+    "build.gradle*",
+    "settings.gradle*",
+    "gradlew*",
+    "mvnw*",
+    ".mvn/",
+    "cmakelists.txt",
+    "dockerfile*",
+    "containerfile*",
+    "compose.y*ml",
+    "docker-compose*.y*ml",
+    "vagrantfile",
+)
+"""Patterns of files and directories that a program runs or obeys without asking; they apply in every directory, in
+upper and lower case.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +148,8 @@ class MergePlan:
         merged: The work tree was changed since it was sent, so both sides' changes were merged.
         conflicts: Files that cannot be merged; if there are any, nothing is changed.
         later: Changed files that a program runs later without asking.
-        not_deleted: Files that the task deleted and that a sparse checkout leaves out here, so that the work tree cannot show it.
+        not_deleted: Files that the task deleted and that a sparse checkout leaves out here, so that the work tree
+            cannot show it.
         now_ignored: Files that the change takes out of git and makes it ignore, and that stay.
     """
 
@@ -104,10 +186,15 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
         return True
     below = [text, *(text[at + 1 :] for at, char in enumerate(text[:-1]) if char == "/")]
     name = below[-1].rstrip("/")
-    return any(any(part.startswith(pattern) for part in below) if pattern.endswith("/") else fnmatchcase(name, pattern) for pattern in RUNS_LATER)
+    return any(
+        any(part.startswith(pattern) for part in below) if pattern.endswith("/") else fnmatchcase(name, pattern)
+        for pattern in RUNS_LATER
+    )
 
 
-def check_plan(plan: MergePlan, task: str, *, undo: bool = False, yes: bool = False, yes_executes: bool = False) -> None:
+def check_plan(
+    plan: MergePlan, task: str, *, undo: bool = False, yes: bool = False, yes_executes: bool = False
+) -> None:
     """Refuse a plan that has conflicts or needs the user's consent.
 
     Args:
@@ -122,9 +209,12 @@ def check_plan(plan: MergePlan, task: str, *, undo: bool = False, yes: bool = Fa
     """
     if plan.conflicts:
         raise Refused(
-            f"{'undoing the changes' if undo else 'the result'} conflicts with your work tree in {_named(plan.conflicts)}; nothing was changed",
+            f"{'undoing the changes' if undo else 'the result'} conflicts with your work tree in "
+            f"{_named(plan.conflicts)}; nothing was changed",
             reason="conflict",
-            hint="resolve these files by hand, then run the command again" if undo else "to resolve the conflicts with git, create a branch with the result: add --branch NAME",
+            hint="resolve these files by hand, then run the command again"
+            if undo
+            else "to resolve the conflicts with git, create a branch with the result: add --branch NAME",
         )
     if plan.later and not yes_executes:
         raise Refused(

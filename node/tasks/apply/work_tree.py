@@ -1,4 +1,5 @@
-"""File access to the user's work tree: replaces single files atomically, follows no link, and overwrites no file that changed since the plan.
+"""File access to the user's work tree: replaces single files atomically, follows no link, and overwrites no file that
+changed since the plan.
 
 Each path is opened directory by directory from the top, so that a link on the way cannot lead outside. The state of
 each file is recorded before a change is planned; a file whose state differs later is left alone.
@@ -16,7 +17,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from mesh.base.disk import sync_to_disk
-from node.system.open_at import open_file
+from node.base.system.open_at import open_file
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -91,7 +92,10 @@ class WorkTree:
         try:
             for place, folders, names, at in os.fwalk(".", dir_fd=fd):
                 links = [one for one in folders if stat.S_ISLNK(os.stat(one, dir_fd=at, follow_symlinks=False).st_mode)]
-                yield from (os.path.normpath(os.path.join(path, os.fsencode(place), os.fsencode(one))) for one in [*names, *links])
+                yield from (
+                    os.path.normpath(os.path.join(path, os.fsencode(place), os.fsencode(one)))
+                    for one in [*names, *links]
+                )
         finally:
             os.close(fd)
 

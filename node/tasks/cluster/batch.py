@@ -1,6 +1,8 @@
-"""The process of a cluster's job: an executor that talks to its gateway through files, since locks and FIFOs do not reach across machines.
+"""The process of a cluster's job: an executor that talks to its gateway through files, since locks and FIFOs do not
+reach across machines.
 
-The gateway writes ``cancel``. This process writes ``exposed`` if it can see the node's home, ``signalled`` if the engine ends the job, and ``probed``.
+The gateway writes ``cancel``. This process writes ``exposed`` if it can see the node's home, ``signalled`` if the
+engine ends the job, and ``probed``.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ import os
 import signal
 from contextlib import suppress
 
-from node.system.open_at import open_fifo, open_file, open_folder, open_inner
+from node.base.system.open_at import open_fifo, open_file, open_folder, open_inner
 from node.tasks.cluster.spool import SpooledInput
 from node.tasks.executor.main import Executor, become_subreaper
 from node.tasks.executor.output_log import segment_name, segment_starts
@@ -25,7 +27,14 @@ if TYPE_CHECKING:
 CANCEL, EXPOSED, SIGNALLED, PROBED = "cancel", "exposed", "signalled", "probed"
 TICK_S = 0.5
 """Interval at which a job looks for a cancel and for input, and writes its output through to the file server."""
-ALLOCATION = ("SLURM_", "SLURMD_NODENAME", "CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "GPU_DEVICE_ORDINAL")
+ALLOCATION = (
+    "SLURM_",
+    "SLURMD_NODENAME",
+    "CUDA_VISIBLE_DEVICES",
+    "ROCR_VISIBLE_DEVICES",
+    "ZE_AFFINITY_MASK",
+    "GPU_DEVICE_ORDINAL",
+)
 """Beginnings of the variables that tell a command, and its ``srun``, what it was given."""
 OF_ARRAY = "SLURM_ARRAY_"
 """Beginning of those that it does not get, since it is in an array only by chance."""
@@ -38,7 +47,9 @@ def touch(at: int, name: str) -> None:
 
 
 class BatchExecutor(Executor):
-    """An executor that also ends its task at the file ``cancel`` and at the engine's signal, and still collects the changes then."""
+    """An executor that also ends its task at the file ``cancel`` and at the engine's signal, and still collects the
+    changes then.
+    """
 
     def __init__(self, folder: int, job: JobSpec, *, takes_input: bool) -> None:
         self._spooled = SpooledInput(folder) if takes_input else None
@@ -91,13 +102,18 @@ class BatchExecutor(Executor):
     def _collect(self, tree: ProcessTree) -> bool:
         self._status = -1 if tree.status is None else tree.status
         if self._is_ending:
-            # The engine's signal may have ended the command before the order was read, which would then stop the collection.
+            # The engine's signal may have ended the command before the order was read, which would then stop the
+            # collection.
             tree.outcome = "cancelled"
         return super()._collect(tree)
 
 
 def _add_allocation(job: Any) -> None:
-    given = {name: value for name, value in os.environ.items() if name.startswith(ALLOCATION) and not name.startswith(OF_ARRAY) and name not in job.env}
+    given = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith(ALLOCATION) and not name.startswith(OF_ARRAY) and name not in job.env
+    }
     job.env |= given
     if job.sandbox is not None:
         job.sandbox.arguments += tuple(os.fsencode(word) for pair in given.items() for word in ("--setenv", *pair))
@@ -108,7 +124,8 @@ def main(folder: str, order: dict[str, Any]) -> None:
 
     Args:
         folder: The task's folder.
-        order: ``hidden``, the paths that must not exist; and ``job``, a packed job, with the flag ``input``, or ``probe``, a command.
+        order: ``hidden``, the paths that must not exist; and ``job``, a packed job, with the flag ``input``, or
+            ``probe``, a command.
     """
     at = open_folder(folder)
     if any(map(os.path.lexists, order["hidden"])):

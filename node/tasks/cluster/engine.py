@@ -1,4 +1,6 @@
-"""The interface of an engine: a scheduler that runs commands as jobs. It may run one twice or never; ``ticket`` makes that harmless."""
+"""The interface of an engine: a scheduler that runs commands as jobs. It may run one twice or never; ``ticket`` makes
+that harmless.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,9 @@ class EngineJob:
 
 
 class Engine(Protocol):
-    """A scheduler. Each method raises Unreachable if it may succeed later, and Refused if it will not; with the reason ``limit``, until other jobs have ended."""
+    """A scheduler. Each method raises Unreachable if it may succeed later, and Refused if it will not; with the reason
+    ``limit``, until other jobs have ended.
+    """
 
     async def submit(self, name: str, commands: Sequence[Sequence[str]], limit_s: int) -> list[str]:
         """Queue a job for each command, and return their ids. Every user of the cluster may read name and commands."""
@@ -39,7 +43,9 @@ class Engine(Protocol):
         ...
 
     async def outcome(self, name: str, job: str) -> str:
-        """Return the last state of a job that is no longer listed; empty if it is unknown, or if its id now belongs to a job of another name."""
+        """Return the last state of a job that is no longer listed; empty if it is unknown, or if its id now belongs to
+        a job of another name.
+        """
         ...
 
     async def cancel(self, job: str) -> None:

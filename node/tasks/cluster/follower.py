@@ -1,7 +1,7 @@
 """Follows one task through a cluster, from its ticket to its end.
 
-All its state is in the task's folder, so a restarted gateway goes on where the last one stopped. The files say what the task did; the engine is
-asked only whether the job still exists. An engine that does not answer ends nothing.
+All its state is in the task's folder, so a restarted gateway goes on where the last one stopped. The files say what the
+task did; the engine is asked only whether the job still exists. An engine that does not answer ends nothing.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.printable import one_line
-from node.system.open_at import open_file, open_inner, read_file
-from node.system.remove import remove_parts
+from node.base.system.open_at import open_file, open_inner, read_file
+from node.base.system.remove import remove_parts
 from node.tasks.cluster.batch import CANCEL, EXPOSED, SIGNALLED, touch
 from node.tasks.cluster.engine import EngineJob
 from node.tasks.cluster.gateway import GATHER_S, GATHER_STEPS_S, Gateway, hidden_paths, queued_id, record_id
@@ -63,7 +63,8 @@ class Ending:
     """The end of a cluster's task.
 
     Attributes:
-        kind: ``exited`` and ``interrupted`` (by the engine) have an exit file; ``cancelled`` and ``unstarted`` never ran; ``lost`` may have.
+        kind: ``exited`` and ``interrupted`` (by the engine) have an exit file; ``cancelled`` and ``unstarted`` never
+            ran; ``lost`` may have.
         detail: Sentence for the user, or empty.
     """
 
@@ -75,7 +76,9 @@ def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
     """Write the ticket of a task, without the limits that follow from the gateway's size; raises OSError."""
     dropped = ("nproc",) if context.settings.memory_bytes_max else ("nproc", "data")
     limits = {name: most for name, most in job.limits.items() if name not in dropped}
-    sent = dataclasses.replace(job, limits=limits, memory_bytes_max=context.settings.memory_bytes_max, takes_input=False)
+    sent = dataclasses.replace(
+        job, limits=limits, memory_bytes_max=context.settings.memory_bytes_max, takes_input=False
+    )
     with context.opened(task) as at:
         if job.takes_input:
             os.mkdir(SPOOL, 0o700, dir_fd=at)
@@ -83,9 +86,14 @@ def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
 
 
 async def wait_for_folder(context: TaskContext, task: Task, cluster: Cluster, tell: Callable[[str], None]) -> None:
-    """Wait until a cluster's folder is there or the task is cancelled; after a reboot the node may start before that disk is mounted."""
+    """Wait until a cluster's folder is there or the task is cancelled; after a reboot the node may start before that
+    disk is mounted.
+    """
     with trio.move_on_after(MOUNT_S if task.final else math.inf):
-        while not await trio.to_thread.run_sync(os.path.isdir, cluster.folder, abandon_on_cancel=True) and not (context.store.get(task.key) or task).cancel_asked:
+        while (
+            not await trio.to_thread.run_sync(os.path.isdir, cluster.folder, abandon_on_cancel=True)
+            and not (context.store.get(task.key) or task).cancel_asked
+        ):
             tell(f"{cluster.folder} is missing on the gateway")
             await trio.sleep(ASK_S_MIN)
 
@@ -123,7 +131,9 @@ class Follower:
         started: Set when the command runs.
     """
 
-    def __init__(self, context: TaskContext, gateway: Gateway, task: Task, at: int, tell: Callable[[str], None]) -> None:
+    def __init__(
+        self, context: TaskContext, gateway: Gateway, task: Task, at: int, tell: Callable[[str], None]
+    ) -> None:
         self._context, self._gateway, self._task, self._at, self._tell = context, gateway, task, at, tell
         self._name, self._folder = gateway.cluster.name, context.folder_of(task.key)
         self._cancelled_s: float | None = None
@@ -139,7 +149,11 @@ class Follower:
         if not any(self._look()[1] for _ in range(3)):
             with suppress(OSError):
                 os.unlink(UNFINISHED, dir_fd=self._at)
-            return Ending("lost", f"the gateway of {self._name} stopped while it handed the task over or withdrew it; it is not run again by itself")
+            return Ending(
+                "lost",
+                f"the gateway of {self._name} stopped while it handed the task over or withdrew it; "
+                "it is not run again by itself",
+            )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_files, nursery.cancel_scope)
             nursery.start_soon(self._watch_engine, nursery.cancel_scope)
@@ -169,7 +183,11 @@ class Follower:
 
     def _ending_in(self, names: set[str]) -> Ending | None:
         if EXPOSED in names:
-            return Ending("unstarted", f"a job of {self._name} can see the gateway's home with its keys, so the task was not run; see hivemesh help cluster")
+            return Ending(
+                "unstarted",
+                f"a job of {self._name} can see the gateway's home with its keys, so the task was not run; "
+                "see hivemesh help cluster",
+            )
         if "exit" not in names or self._exit_code() is None:
             return None
         _log_size(self._at)
@@ -215,7 +233,11 @@ class Follower:
                     scope.cancel()
                     return
             except Unreachable as fault:
-                self._tell("" if self._ticket and self._ticket.is_taken else f"the cluster does not take or list jobs now ({fault.message})")
+                self._tell(
+                    ""
+                    if self._ticket and self._ticket.is_taken
+                    else f"the cluster does not take or list jobs now ({fault.message})"
+                )
             since_s = trio.current_time()
             await trio.sleep(ASK_S_MIN if self._ticket != before and queued_id(self._at) else pause_s)
 
@@ -246,22 +268,36 @@ class Follower:
     async def _submit(self, ticket: Ticket) -> Ending | None:
         limit_s = self._task.caps.limit_s(self._task.spec.timeout_s, self._context.settings.timeout_s)
         try:
-            await self._gateway.submit(self._folder, self._at, int(limit_s) + SPARE_S, GATHER_S if self._task.spec.step is None else GATHER_STEPS_S)
+            await self._gateway.submit(
+                self._folder,
+                self._at,
+                int(limit_s) + SPARE_S,
+                GATHER_S if self._task.spec.step is None else GATHER_STEPS_S,
+            )
         except Refused as refused:
             ticket = self._look()[1] or ticket
-            return Ending("unstarted", f"{self._name} did not take the task: {refused.message}") if revoke(self._at, ticket.key) else None
+            return (
+                Ending("unstarted", f"{self._name} did not take the task: {refused.message}")
+                if revoke(self._at, ticket.key)
+                else None
+            )
         return None
 
     async def _without_job(self, ticket: Ticket, job: EngineJob | None) -> Ending | None:
         state, said = await self._describe(ticket, job)
         if revoke(self._at, ticket.key):
             unseen = f"; its machine may not see {self._gateway.cluster.folder}"
-            return Ending("unstarted", f"{said} before the task began{trouble_of(self._at) or (unseen if state == 'FAILED' else '')}")
+            return Ending(
+                "unstarted",
+                f"{said} before the task began{trouble_of(self._at) or (unseen if state == 'FAILED' else '')}",
+            )
         if not ticket.is_taken and self._look()[1] != ticket:
             return None
         if state in ("COMPLETED", "") and self._ending_in(self._look()[0]) is None:
             await trio.sleep(LATE_S)
-        return self._ending_in(self._look()[0]) or Ending("lost", f"{said}, and the task left no exit code{trouble_of(self._at)}. It is not run again by itself")
+        return self._ending_in(self._look()[0]) or Ending(
+            "lost", f"{said}, and the task left no exit code{trouble_of(self._at)}. It is not run again by itself"
+        )
 
     async def _describe(self, ticket: Ticket, job: EngineJob | None) -> tuple[str, str]:
         """Return the state of a job that no longer runs its task, and a clause about it."""
@@ -272,10 +308,16 @@ class Follower:
         if job is not None and job.phase == "waiting":
             return state, f"{self._name} requeued job {id_}"
         # A job that was requeued completes its second run, in which it does nothing.
-        return state, f"{self._name} ended {f'job {id_}' if id_ else 'the job'}{'' if state in ('', 'COMPLETED') else f' ({state})'}"
+        return (
+            state,
+            f"{self._name} ended {f'job {id_}' if id_ else 'the job'}"
+            f"{'' if state in ('', 'COMPLETED') else f' ({state})'}",
+        )
 
     async def _leave(self, ending: Ending, ticket: Ticket) -> Ending:
-        """Take the job out of the queue, where it would wait only to find no ticket; and explain why a command was ended."""
+        """Take the job out of the queue, where it would wait only to find no ticket; and explain why a command was
+        ended.
+        """
         state, said, was_ended = "", f"{self._name} ended the job", ending.kind in ("interrupted", "exited")
         with trio.move_on_after(FAREWELL_S), suppress(Refused, Unreachable):
             job = None if ticket.key == UNSUBMITTED else await self._gateway.job(ticket.key, trio.current_time())
@@ -285,5 +327,7 @@ class Follower:
             if job is not None and job.phase != "ended":
                 await self._gateway.engine.cancel(job.id)
         if ending.kind == "interrupted":
-            return Ending("interrupted", f"{said} while the task ran. It was started once, and is not run again by itself. ")
+            return Ending(
+                "interrupted", f"{said} while the task ran. It was started once, and is not run again by itself. "
+            )
         return Ending("exited", f"{said}. ") if ending.kind == "exited" and state not in ("", "COMPLETED") else ending

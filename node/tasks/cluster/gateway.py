@@ -1,4 +1,6 @@
-"""The gateway's use of one engine: submits tasks that arrive together as one array, and shares one listing of jobs between all of them."""
+"""The gateway's use of one engine: submits tasks that arrive together as one array, and shares one listing of jobs
+between all of them.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Unreachable
-from node.system.open_at import open_file, read_file
+from node.base.system.open_at import open_file, read_file
 from node.tasks.cluster.engine import Engine, EngineJob, JobKey
 from node.tasks.cluster.slurm import Slurm
 from node.tasks.cluster.ticket import find_ticket, job_command, names_in, reissue
@@ -18,7 +20,9 @@ from node.tasks.state.clusters import Cluster
 from node.tasks.state.context import TaskContext
 
 GATHER_S, GATHER_STEPS_S = 0.3, 3.0
-"""Time for which a submission waits for a further task; longer for a job's steps, which arrive one after the other, each with its tree."""
+"""Time for which a submission waits for a further task; longer for a job's steps, which arrive one after the other,
+each with its tree.
+"""
 GATHER_S_MAX = 15.0
 """Longest wait of a submission while tasks keep arriving; later ones go into the next."""
 ARRAY_MAX = 100
@@ -56,7 +60,12 @@ def hidden_paths(context: TaskContext) -> list[str]:
     """List the files of the node's home that no job may see."""
     home = context.folder.parent
     # The settings may lie apart from the rest, and whoever can change them decides what runs here.
-    paths = [home / "identity", home / "tasks.db", home / "run" / "control.sock", Path(context.settings.carry_folder or home / "carry").with_name("config.toml")]
+    paths = [
+        home / "identity",
+        home / "tasks.db",
+        home / "run" / "control.sock",
+        Path(context.settings.carry_folder or home / "carry").with_name("config.toml"),
+    ]
     return sorted({*map(str, paths), *map(os.path.realpath, paths)})
 
 
@@ -82,7 +91,8 @@ class Gateway:
     async def submit(self, folder: Path, at: int, limit_s: int, gather_s: float = GATHER_S) -> None:
         """Queue a job for the ticket in a folder, and record its id there; nothing if the ticket was taken or revoked.
 
-        Without a recorded id there may be a job all the same. Submitting again is safe, since that takes the ticket from it.
+        Without a recorded id there may be a job all the same. Submitting again is safe, since that takes the ticket
+        from it.
 
         Raises:
             Refused, Unreachable: As the engine does.
@@ -99,7 +109,11 @@ class Gateway:
                         await trio.sleep(GATHER_S)
                         while trio.current_time() < self._gathered_s:  # noqa: ASYNC110 - each arrival moves the end
                             await trio.sleep_until(self._gathered_s)
-                    others = [one for one in self._requests if one is not request and not one.is_done and one.limit_s == limit_s]
+                    others = [
+                        one
+                        for one in self._requests
+                        if one is not request and not one.is_done and one.limit_s == limit_s
+                    ]
                     await self._submit([request, *others][: self._array_max], limit_s)
         finally:
             self._requests.remove(request)
@@ -119,7 +133,13 @@ class Gateway:
         for one in members:
             one.is_done = True  # Also if the task that submits for all is cancelled meanwhile.
         try:
-            ids = await self.engine.submit(name, [job_command(one.folder, (name, index)) for index, one in enumerate(members)], limit_s) if members else []
+            ids = (
+                await self.engine.submit(
+                    name, [job_command(one.folder, (name, index)) for index, one in enumerate(members)], limit_s
+                )
+                if members
+                else []
+            )
         except (Refused, Unreachable) as fault:
             self._failed(members, fault)
             return

@@ -1,4 +1,6 @@
-"""The probe of a new cluster: one job that shows whether the folder is shared, the node's home hidden, and a sandbox possible."""
+"""The probe of a new cluster: one job that shows whether the folder is shared, the node's home hidden, and a sandbox
+possible.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +17,16 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.printable import one_line
-from node.system.files import opened_folder
-from node.system.open_at import read_file
-from node.system.remove import remove_folder
+from node.base.config.sandbox_paths import is_below
+from node.base.system.disk import replace_file
+from node.base.system.files import opened_folder
+from node.base.system.open_at import read_file
+from node.base.system.remove import remove_folder
 from node.tasks.cluster.batch import EXPOSED, PROBED
 from node.tasks.cluster.follower import ASK_S_MAX, ASK_S_MIN, FAREWELL_S, SPARE_S, trouble_of
 from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id
 from node.tasks.cluster.ticket import PYTHON, find_ticket, names_in, write_ticket
 from node.tasks.launcher.bwrap import Sandbox
-from node.tasks.launcher.mounts import is_below
 from node.tasks.launcher.probe import probe_sandbox
 from node.tasks.state.clusters import Cluster, sandbox_fields, sandbox_from
 from node.tasks.state.context import TaskContext
@@ -33,7 +36,8 @@ PROBED_BYTES_MAX = 64 << 10
 
 
 def make_private(top: str, name: str, home: Path) -> Path:
-    """Make a cluster's folder in a shared one, and return its path without links. Jobs run code from it, so no other user may be able to change or replace it.
+    """Make a cluster's folder in a shared one, and return its path without links. Jobs run code from it, so no other
+    user may be able to change or replace it.
 
     Raises:
         Usage: It cannot be made, or is not private.
@@ -46,9 +50,13 @@ def make_private(top: str, name: str, home: Path) -> Path:
             if not above.exists():
                 above.mkdir(mode=0o700)
             found = above.lstat()
-            is_open = found.st_mode & 0o077 if above == folder else found.st_mode & 0o022 and not found.st_mode & stat.S_ISVTX
+            is_open = (
+                found.st_mode & 0o077 if above == folder else found.st_mode & 0o022 and not found.st_mode & stat.S_ISVTX
+            )
             if is_open or found.st_uid not in (0, os.getuid()):
-                raise Usage(f"other users can change {above}, and so what the jobs run", hint=f"take that right away, or {hint}")
+                raise Usage(
+                    f"other users can change {above}, and so what the jobs run", hint=f"take that right away, or {hint}"
+                )
     except OSError as error:
         raise Usage(f"{folder} cannot be made: {error.strerror}", hint=hint) from None
     return folder
@@ -58,8 +66,8 @@ def report(folder: str) -> None:
     """Test the sandbox and write the result; this runs in the job."""
     machine = os.uname().machine
     found = trio.run(probe_sandbox, os.environ, Path(folder), machine)
-    Path(folder, "probed.new").write_text(json.dumps({"sandbox": sandbox_fields(found), "machine": machine}))
-    Path(folder, "probed.new").rename(Path(folder, PROBED))
+    probed = {"sandbox": sandbox_fields(found), "machine": machine}
+    replace_file(Path(folder, PROBED), json.dumps(probed).encode(), durable=False)
 
 
 def read_probed_untrusted(data: bytes) -> tuple[Sandbox, str]:
@@ -105,9 +113,15 @@ async def _submit(gateway: Gateway, folder: Path, at: int) -> None:
     try:
         await gateway.submit(folder, at, SPARE_S)
     except Refused as fault:
-        raise Refused(fault.message, reason="cluster", hint=fault.hint or "check --partition, --account and --option; sinfo lists the partitions") from None
+        raise Refused(
+            fault.message,
+            reason="cluster",
+            hint=fault.hint or "check --partition, --account and --option; sinfo lists the partitions",
+        ) from None
     except Unreachable as fault:
-        raise Unreachable(fault.message, hint="try again when Slurm takes jobs; scontrol ping shows whether it runs") from None
+        raise Unreachable(
+            fault.message, hint="try again when Slurm takes jobs; scontrol ping shows whether it runs"
+        ) from None
 
 
 async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], Awaitable[None]]) -> tuple[Sandbox, str]:
@@ -122,11 +136,22 @@ async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], A
             continue
         if EXPOSED in names:
             hint = "keep the node's home on a disk of this machine alone (--home); see hivemesh help cluster"
-            raise Refused("the cluster's jobs can see this node's home, and with it your keys", reason="home_visible", hint=hint)
+            raise Refused(
+                "the cluster's jobs can see this node's home, and with it your keys", reason="home_visible", hint=hint
+            )
         if PROBED in names:
             return read_probed_untrusted(read_file(at, PROBED, PROBED_BYTES_MAX))
         if job is None or job.phase == "ended":
-            hint = f"its machines must see {folder.parent}, {PYTHON} and HiveMesh's installation at the same paths; --folder names another folder"
-            raise Refused(f"the test job ended without a result{f' ({job.state})' if job else ''}{trouble_of(at)}", reason="cluster", hint=hint)
-        if job.phase == "waiting" and told != (told := f"test job {job.id} is in the queue{job.reason and f' ({job.reason})'}; Ctrl-C cancels it"):
+            hint = (
+                f"its machines must see {folder.parent}, {PYTHON} and HiveMesh's installation at the same paths; "
+                "--folder names another folder"
+            )
+            raise Refused(
+                f"the test job ended without a result{f' ({job.state})' if job else ''}{trouble_of(at)}",
+                reason="cluster",
+                hint=hint,
+            )
+        if job.phase == "waiting" and told != (
+            told := f"test job {job.id} is in the queue{job.reason and f' ({job.reason})'}; Ctrl-C cancels it"
+        ):
             await tell(told)

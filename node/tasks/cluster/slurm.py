@@ -23,19 +23,58 @@ OPTIONS_MAX = 32
 _PASSED = ("PATH", "HOME", "USER", "LOGNAME", "LD_LIBRARY_PATH", "SLURM_CONF", "SLURM_CONF_SERVER")
 """The only variables that Slurm's commands get, because ``sbatch`` stores its environment with the job."""
 _RESERVED = (
-    "array", "chdir", "cluster", "clusters", "error", "export", "export-file", "get-user-env", "gid", "help", "input", "job-name", "output",
-    "parsable", "quiet", "test-only", "uid", "usage", "version", "wait", "wrap",
-)  # fmt: skip
+    "array",
+    "chdir",
+    "cluster",
+    "clusters",
+    "error",
+    "export",
+    "export-file",
+    "get-user-env",
+    "gid",
+    "help",
+    "input",
+    "job-name",
+    "output",
+    "parsable",
+    "quiet",
+    "test-only",
+    "uid",
+    "usage",
+    "version",
+    "wait",
+    "wrap",
+)
 _WAITING = ("PENDING", "REQUEUED", "REQUEUE_HOLD", "REQUEUE_FED", "RESV_DEL_HOLD", "SPECIAL_EXIT")
-_ENDED = ("BOOT_FAIL", "CANCELLED", "COMPLETED", "DEADLINE", "FAILED", "NODE_FAIL", "OUT_OF_MEMORY", "PREEMPTED", "REVOKED", "TIMEOUT")
+_ENDED = (
+    "BOOT_FAIL",
+    "CANCELLED",
+    "COMPLETED",
+    "DEADLINE",
+    "FAILED",
+    "NODE_FAIL",
+    "OUT_OF_MEMORY",
+    "PREEMPTED",
+    "REVOKED",
+    "TIMEOUT",
+)
 _PASSING = re.compile(
-    r"unable to contact|connect failure|timed out|temporarily|try again|zero bytes|connection (refused|reset)|standby mode|communication", re.IGNORECASE
+    r"unable to contact|connect failure|timed out|temporarily|try again|zero bytes|connection (refused|reset)|standby "
+    r"mode|communication",
+    re.IGNORECASE,
 )
 _TOO_LONG = "it asks for more time than is allowed; cancel it and give a shorter --timeout"
 _ADVICE = {
-    **dict.fromkeys(("PartitionTimeLimit", "QOSMaxWallDurationPerJobLimit", "AssocMaxWallDurationPerJobLimit"), _TOO_LONG),
-    **dict.fromkeys(("PartitionConfig", "PartitionNodeLimit", "BadConstraints"), "the partition cannot give what the cluster's --option asks for"),
-    **dict.fromkeys(("JobHeldUser", "launch failed requeued held", "job requeued in held state"), "it waits for scontrol release"),
+    **dict.fromkeys(
+        ("PartitionTimeLimit", "QOSMaxWallDurationPerJobLimit", "AssocMaxWallDurationPerJobLimit"), _TOO_LONG
+    ),
+    **dict.fromkeys(
+        ("PartitionConfig", "PartitionNodeLimit", "BadConstraints"),
+        "the partition cannot give what the cluster's --option asks for",
+    ),
+    **dict.fromkeys(
+        ("JobHeldUser", "launch failed requeued held", "job requeued in held state"), "it waits for scontrol release"
+    ),
 }
 """Explanations of the reasons for which a job would wait for ever."""
 _ROW = re.compile(rb"(\d{1,12}(?:_(\d{1,9}))?)\|([A-Z_]{1,32})\|(hivemesh-[0-9a-f]{16})\|(.*)")
@@ -56,16 +95,35 @@ def checked_options(texts: Sequence[str]) -> tuple[str, ...]:
     for word in words:
         # Any other word could be taken for the script, and sbatch accepts the start of a name.
         if not (found := re.fullmatch(r"--([a-z][a-z-]*)(=.*)?", word)) or not word.isprintable():
-            raise Usage(f"--option takes long options of sbatch, not {word[:40]!r}", hint='write --option "--gres=gpu:1 --mem=8G"')
+            raise Usage(
+                f"--option takes long options of sbatch, not {word[:40]!r}",
+                hint='write --option "--gres=gpu:1 --mem=8G"',
+            )
         if any(name.startswith(found[1]) for name in _RESERVED):
-            raise Usage(f"--{found[1]} of sbatch cannot be set, because tasks would not be found or followed", hint="leave it out")
+            raise Usage(
+                f"--{found[1]} of sbatch cannot be set, because tasks would not be found or followed",
+                hint="leave it out",
+            )
     return tuple(words)
 
 
 def submit_words(cluster: Cluster, name: str, count: int, limit_s: int) -> list[str]:
-    """Build the call of ``sbatch``. The cluster's options come last, so that their ``--time`` wins and one without its value takes no other word."""
-    chosen = [f"--{option}={value}" for option, value in (("partition", cluster.partition), ("account", cluster.account)) if value]
-    fixed = ["--parsable", f"--job-name={name}", "--chdir=/", "--output=/dev/null", "--export=ALL", *[f"--array=0-{count - 1}"] * (count > 1)]
+    """Build the call of ``sbatch``. The cluster's options come last, so that their ``--time`` wins and one without its
+    value takes no other word.
+    """
+    chosen = [
+        f"--{option}={value}"
+        for option, value in (("partition", cluster.partition), ("account", cluster.account))
+        if value
+    ]
+    fixed = [
+        "--parsable",
+        f"--job-name={name}",
+        "--chdir=/",
+        "--output=/dev/null",
+        "--export=ALL",
+        *[f"--array=0-{count - 1}"] * (count > 1),
+    ]
     return ["sbatch", f"--time={-(-limit_s // 60)}", *chosen, *fixed, *cluster.options]
 
 
@@ -80,9 +138,19 @@ def read_jobs_untrusted(output: bytes) -> dict[JobKey, EngineJob]:
     jobs = {}
     for row in filter(None, map(_ROW.fullmatch, output.splitlines())):
         state, reason = row[3].decode(), one_line(row[5].decode("utf-8", "replace"), 100)
-        phase: Phase = "waiting" if state in _WAITING else "ended" if state in _ENDED else "suspended" if state in ("SUSPENDED", "STOPPED") else "running"
+        phase: Phase = (
+            "waiting"
+            if state in _WAITING
+            else "ended"
+            if state in _ENDED
+            else "suspended"
+            if state in ("SUSPENDED", "STOPPED")
+            else "running"
+        )
         reason += f": {_ADVICE[reason]}" if reason in _ADVICE else ""
-        jobs[row[4].decode(), int(row[2] or 0)] = EngineJob(row[1].decode(), phase, state, "" if reason == "None" else reason)
+        jobs[row[4].decode(), int(row[2] or 0)] = EngineJob(
+            row[1].decode(), phase, state, "" if reason == "None" else reason
+        )
     return jobs
 
 
@@ -101,7 +169,11 @@ def read_outcome_untrusted(output: bytes, name: str) -> str:
 
 def fault_of(program: str, errors: bytes) -> Unreachable | Refused:
     """Classify the error output of one of Slurm's commands."""
-    lines = [re.sub(rf"^({program}: )?(error: |fatal: )?", "", line) for line in errors.decode("utf-8", "replace").splitlines() if line.strip() and not line.startswith("Try ")]
+    lines = [
+        re.sub(rf"^({program}: )?(error: |fatal: )?", "", line)
+        for line in errors.decode("utf-8", "replace").splitlines()
+        if line.strip() and not line.startswith("Try ")
+    ]
     text = f"{program}: {one_line('; '.join(lines[-3:]), 240) or 'it failed without a message'}"
     if re.search(rb"(Max|Grp)Submit", errors):
         return Refused(text, reason="limit")
@@ -123,15 +195,26 @@ class Slurm:
     async def submit(self, name: str, commands: Sequence[Sequence[str]], limit_s: int) -> list[str]:
         """Queue one job, or a job array."""
         script = batch_script(commands).encode("utf-8", "surrogateescape")
-        return read_ids_untrusted(await self._run(submit_words(self._cluster, name, len(commands), limit_s), script), len(commands))
+        return read_ids_untrusted(
+            await self._run(submit_words(self._cluster, name, len(commands), limit_s), script), len(commands)
+        )
 
     async def jobs(self) -> dict[JobKey, EngineJob]:
         """List the jobs that the controller knows, also in hidden partitions."""
-        return read_jobs_untrusted(await self._run(["squeue", "--me", "--all", "--noheader", "--array", "--states=all", "--format=%i|%T|%j|%r"]))
+        return read_jobs_untrusted(
+            await self._run(
+                ["squeue", "--me", "--all", "--noheader", "--array", "--states=all", "--format=%i|%T|%j|%r"]
+            )
+        )
 
     async def outcome(self, name: str, job: str) -> str:
         """Ask the accounting, which not every cluster has."""
-        return read_outcome_untrusted(await self._run(["sacct", "--noheader", "--parsable2", "--allocations", "--format=JobName,State", f"--jobs={job}"]), name)
+        return read_outcome_untrusted(
+            await self._run(
+                ["sacct", "--noheader", "--parsable2", "--allocations", "--format=JobName,State", f"--jobs={job}"]
+            ),
+            name,
+        )
 
     async def cancel(self, job: str) -> None:
         """Cancel a job, or one element of an array; with ``--name``, ``scancel`` would cancel the whole array."""
@@ -140,9 +223,21 @@ class Slurm:
     async def _run(self, words: list[str], stdin: bytes = b"") -> bytes:
         with trio.move_on_after(COMMAND_S):
             try:
-                done = await trio.run_process(words, stdin=stdin or subprocess.DEVNULL, env=self._env, cwd="/", capture_stdout=True, capture_stderr=True, check=False)
+                done = await trio.run_process(
+                    words,
+                    stdin=stdin or subprocess.DEVNULL,
+                    env=self._env,
+                    cwd="/",
+                    capture_stdout=True,
+                    capture_stderr=True,
+                    check=False,
+                )
             except FileNotFoundError:
-                raise Refused(f"{words[0]} is not in the PATH of the gateway's node", reason="cluster", hint="in a shell where Slurm's commands work: hivemesh down, then hivemesh up -d") from None
+                raise Refused(
+                    f"{words[0]} is not in the PATH of the gateway's node",
+                    reason="cluster",
+                    hint="in a shell where Slurm's commands work: hivemesh down, then hivemesh up -d",
+                ) from None
             except OSError as error:
                 raise Unreachable(f"{words[0]} cannot be started: {error.strerror}") from None
             if done.returncode:

@@ -1,7 +1,7 @@
 """Standard input of a cluster's task (``run -i``), which passes through the shared folder.
 
-The gateway writes each piece as a file that is named by its offset; an empty one ends the input. The job deletes a piece when it has read the
-next, so the last file tells a restarted gateway how much there is.
+The gateway writes each piece as a file that is named by its offset; an empty one ends the input. The job deletes a
+piece when it has read the next, so the last file tells a restarted gateway how much there is.
 """
 
 from __future__ import annotations
@@ -9,13 +9,15 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from node.system.open_at import open_file, open_inner, read_file
+from node.base.system.open_at import open_file, open_inner, read_file
 from node.tasks.executor.command_input import READ_BYTES, CommandInput
 from node.tasks.executor.output_log import segment_name, segment_starts
 
 SPOOL = "stdin"
 PIECES_MAX = 256
-"""Pieces of input, of up to 56 KiB, that wait in the shared folder; further input is not read until the command takes some."""
+"""Pieces of input, of up to 56 KiB, that wait in the shared folder; further input is not read until the command takes
+some.
+"""
 
 
 def spooled(at: int) -> tuple[int, bool, int]:

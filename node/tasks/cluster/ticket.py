@@ -1,8 +1,9 @@
 """The ticket of a cluster's task: a private file with its job, by which it starts at most once.
 
-It is called ``order.NAME.INDEX``, after the submission that may run it. A job takes it by renaming it to ``taken.NAME.INDEX``; the gateway
-revokes it by deleting it, or by renaming it for another submission. Only one of these succeeds. So a requeued job, a job that was submitted
-twice and the job of a cancelled task find nothing to run. The job empties the file, because it holds prompt, variables and keys.
+It is called ``order.NAME.INDEX``, after the submission that may run it. A job takes it by renaming it to
+``taken.NAME.INDEX``; the gateway revokes it by deleting it, or by renaming it for another submission. Only one of these
+succeeds. So a requeued job, a job that was submitted twice and the job of a cancelled task find nothing to run. The job
+empties the file, because it holds prompt, variables and keys.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
-from node.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_file, open_inner
 from node.tasks.cluster.engine import JobKey
 from node.tasks.launcher.bundle import IMPORTER, collect
 
@@ -42,7 +43,9 @@ from {_ENTRY} import main
 main(folder, order)
 """
 _ENTER = 'cd "$0" && [ -O . ] && umask 077 && exec "$@" 2>>trouble'
-"""A ticket holds code. While its job waits, a shared disk may be purged, and another user may make a folder of that name."""
+"""A ticket holds code. While its job waits, a shared disk may be purged, and another user may make a folder of that
+name.
+"""
 NAMES_MAX = 1_024
 """Names read from the folder of a cluster's task; a task that fills it with more may be `lost`."""
 
@@ -66,7 +69,9 @@ def names_in(at: int) -> set[str]:
 
 
 def find_ticket(names: Iterable[str]) -> Ticket | None:
-    """Find the ticket among the names in a task's folder. A listing during the job's rename may have both names, or neither."""
+    """Find the ticket among the names in a task's folder. A listing during the job's rename may have both names, or
+    neither.
+    """
     found = max(filter(None, map(_NAME.fullmatch, names)), key=lambda one: one[1] == "taken", default=None)
     return found and Ticket((found[2], int(found[3])), found[1] == "taken")
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from node.messages.auto_setup import INSTALL_BYTES_MAX, INSTALL_FOLDER_BYTES_MAX, INSTALLS_MAX, Install
+from node.base.messages.auto_setup import INSTALL_BYTES_MAX, INSTALL_FOLDER_BYTES_MAX, INSTALLS_MAX, Install
 from node.tasks.environment.installers import INSTALLERS, NODE, PYTHON
 
 READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py")
@@ -21,10 +21,16 @@ DEPTH_MAX = 2
 TOML_CHARS_MAX = 256 << 10
 """Longest TOML manifest that is parsed; a longer one counts as empty."""
 DOTS_MAX = 256
-"""Dots in one line of TOML, since tomllib's time and memory grow with the square of a key's parts; with more the file counts as empty."""
+"""Dots in one line of TOML, since tomllib's time and memory grow with the square of a key's parts; with more the file
+counts as empty.
+"""
 _BUILDS_ITSELF = re.compile(r'"postinstall"\s*:|scikit_build|mesonpy')
 """Signs of a project that generates code into the cached folders."""
-_NOT_PROJECTS = re.compile(r"\..*|_*(examples?|samples?|fixtures?|vendor|third_party|node_modules|docs?|tests?|testdata|bench(marks?)?|templates?|fuzz)_*", re.IGNORECASE)
+_NOT_PROJECTS = re.compile(
+    r"\..*|_*(examples?|samples?|fixtures?|vendor|third_party|node_modules|docs?|tests?|testdata|bench(marks?)?|"
+    r"templates?|fuzz)_*",
+    re.IGNORECASE,
+)
 _REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
 _VENV = "python3 -m venv .venv"
@@ -43,7 +49,11 @@ def list_folders(paths: Iterable[str]) -> Folders:
         if folder.rpartition("/")[2] == "requirements":
             folder, name = posixpath.dirname(folder), f"requirements/{name}"
         found.setdefault(folder, set()).add(name)
-    return {folder: names for folder, names in found.items() if folder.isprintable() and len(folder.encode()) <= INSTALL_FOLDER_BYTES_MAX}
+    return {
+        folder: names
+        for folder, names in found.items()
+        if folder.isprintable() and len(folder.encode()) <= INSTALL_FOLDER_BYTES_MAX
+    }
 
 
 def upwards(folder: str) -> list[str]:
@@ -55,15 +65,24 @@ def upwards(folder: str) -> list[str]:
 def find_projects(folders: Folders, start: str) -> list[tuple[str, str]]:
     """Choose the folders to install in, each with its language.
 
-    For each language it is the nearest folder with a lock file at or above the start folder, else the nearest with a manifest, else
-    those a little below it.
+    For each language it is the nearest folder with a lock file at or above the start folder, else the nearest with a
+    manifest, else those a little below it.
     """
     above, below = [], []
-    inner = sorted((folder for folder in folders if _is_near_below(folder, start)), key=lambda folder: (folder.count("/"), folder))
+    inner = sorted(
+        (folder for folder in folders if _is_near_below(folder, start)), key=lambda folder: (folder.count("/"), folder)
+    )
     for language in dict.fromkeys(installer.language for installer in INSTALLERS.values()):
         if found := _choose(folders, upwards(start), language):
             is_locked = bool(_locked(folders[found[0]], language))
-            above.append((found[-1] if not is_locked and _tools(folders[found[0]], language)[0] in _OF_WHOLE_BUILD else found[0], language))
+            above.append(
+                (
+                    found[-1]
+                    if not is_locked and _tools(folders[found[0]], language)[0] in _OF_WHOLE_BUILD
+                    else found[0],
+                    language,
+                )
+            )
             if is_locked or language != PYTHON:  # A pyproject.toml may hold only the settings of tools.
                 continue
         found = _choose(folders, inner, language)
@@ -73,7 +92,12 @@ def find_projects(folders: Folders, start: str) -> list[tuple[str, str]]:
 
 def _is_near_below(folder: str, start: str) -> bool:
     parts = folder.removeprefix(f"{start}/").split("/")
-    return bool(folder) and folder.startswith(f"{start}/" if start else "") and len(parts) <= DEPTH_MAX and not any(map(_NOT_PROJECTS.fullmatch, parts))
+    return (
+        bool(folder)
+        and folder.startswith(f"{start}/" if start else "")
+        and len(parts) <= DEPTH_MAX
+        and not any(map(_NOT_PROJECTS.fullmatch, parts))
+    )
 
 
 def _choose(folders: Folders, among: list[str], language: str) -> list[str]:
@@ -83,17 +107,26 @@ def _choose(folders: Folders, among: list[str], language: str) -> list[str]:
 
 
 def _locked(names: Collection[str], language: str) -> list[str]:
-    return [tool for tool, one in INSTALLERS.items() if one.language == language and any(lock in names for lock in one.locks)]
+    return [
+        tool
+        for tool, one in INSTALLERS.items()
+        if one.language == language and any(lock in names for lock in one.locks)
+    ]
 
 
 def _tools(names: Collection[str], language: str) -> list[str]:
     """List the tools of a language that the files of one folder call for, the likeliest first."""
-    by_manifest = [tool for tool, one in INSTALLERS.items() if one.language == language and any(name in names for name in one.manifests)]
+    by_manifest = [
+        tool
+        for tool, one in INSTALLERS.items()
+        if one.language == language and any(name in names for name in one.manifests)
+    ]
     return _locked(names, language) or by_manifest or ["pip"] * (language == PYTHON and bool(_requirements(names)))
 
 
 def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str, bytes]) -> tuple[Install, ...]:
-    """Derive the installs of a tree; a manifest that cannot be parsed counts as empty, and its tool reports the mistake.
+    """Derive the installs of a tree; a manifest that cannot be parsed counts as empty, and its tool reports the
+    mistake.
 
     Args:
         folders: From :func:`list_folders`.
@@ -105,19 +138,32 @@ def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str,
         texts = {name: contents.get(posixpath.join(folder, name), b"").decode("utf-8-sig", "replace") for name in READ}
         has_source = any(other.startswith(posixpath.join(folder, "src")) for other in folders)
         tool, command, is_locked = _install(folders[folder], language, texts, has_source=has_source)
-        if command and not any(INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs):
-            is_repeated = _BUILDS_ITSELF.search(texts["package.json" if language == NODE else "pyproject.toml"]) is not None
+        if command and not any(
+            INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs
+        ):
+            is_repeated = (
+                _BUILDS_ITSELF.search(texts["package.json" if language == NODE else "pyproject.toml"]) is not None
+            )
             installs.append(Install(tool, folder, command, is_locked, INSTALLERS[tool].may_fail, is_repeated))
     # Beside a project that contains the start folder, one below it is a side project, such as a web site.
     has_main = any(one.folder in upwards(start) for one in installs)
-    return tuple(replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one for one in installs)
+    return tuple(
+        replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one for one in installs
+    )
 
 
-def _install(names: Collection[str], language: str, texts: Mapping[str, str], *, has_source: bool) -> tuple[str, str, bool]:
+def _install(
+    names: Collection[str], language: str, texts: Mapping[str, str], *, has_source: bool
+) -> tuple[str, str, bool]:
     """Return the tool of a folder, its command, and whether a lock file decides the versions."""
     tool, locked, project = _tools(names, language)[0], _locked(names, language), parse_toml(texts["pyproject.toml"])
     stated = str(parse_json(texts["package.json"]).get("packageManager")).partition("@")[0]
-    if language == NODE and stated in INSTALLERS and INSTALLERS[stated].language == NODE and (stated in locked or not locked):
+    if (
+        language == NODE
+        and stated in INSTALLERS
+        and INSTALLERS[stated].language == NODE
+        and (stated in locked or not locked)
+    ):
         tool = stated
     if tool == "pip" and {"dependencies", "group"} & table(project, "tool", "poetry").keys():
         tool = "poetry"
@@ -130,22 +176,31 @@ def _install(names: Collection[str], language: str, texts: Mapping[str, str], *,
         command += "".join(f" {option}" for option in _test_options(tool, project))
     elif tool == "yarn" and locked and "__metadata:" not in texts["yarn.lock"]:
         command = "yarn install --frozen-lockfile"
-    elif wrapper := next((name for name, own in (("mvnw", "maven"), ("gradlew", "gradle")) if own == tool and name in names), ""):
+    elif wrapper := next(
+        (name for name, own in (("mvnw", "maven"), ("gradlew", "gradle")) if own == tool and name in names), ""
+    ):
         command = f"./{wrapper} {command.partition(' ')[2]}"
     return tool, command, bool(locked)
 
 
 def _for_tests(names: Iterable[str]) -> list[str]:
-    """Choose among extras, groups or requirement files those for tests; the ones for development only if there are none."""
+    """Choose among extras, groups or requirement files those for tests; the ones for development only if there are
+    none.
+    """
     listed = sorted(names)
     return [name for name in listed if name.lower() in _TEST] or [name for name in listed if name.lower() in _DEV]
 
 
 def _test_options(tool: str, project: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the options that add the dependencies of the tests, which many projects keep in an extra or in a group of their own."""
+    """Yield the options that add the dependencies of the tests, which many projects keep in an extra or in a group of
+    their own.
+    """
     if "conflicts" in table(project, "tool", "uv"):
         return
-    yield from (f"--extra{'s' * (tool == 'poetry')} {name}" for name in _for_tests(table(project, "project", "optional-dependencies")))
+    yield from (
+        f"--extra{'s' * (tool == 'poetry')} {name}"
+        for name in _for_tests(table(project, "project", "optional-dependencies"))
+    )
     if tool == "uv":
         yield from (f"--group {name}" for name in _for_tests(table(project, "dependency-groups")) if name != "dev")
     else:
@@ -154,7 +209,9 @@ def _test_options(tool: str, project: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _requirements(names: Collection[str]) -> list[str]:
-    kinds = {name: (found[1] or found[2] or "").lower() for name in sorted(names) if (found := _REQUIREMENTS.fullmatch(name))}
+    kinds = {
+        name: (found[1] or found[2] or "").lower() for name in sorted(names) if (found := _REQUIREMENTS.fullmatch(name))
+    }
     return [name for wanted in (_BASE, _for_tests(kinds.values())) for name, kind in kinds.items() if kind in wanted]
 
 
@@ -163,13 +220,24 @@ def _pip_command(names: Collection[str], project: Mapping[str, Any], setup_py: s
     # Each file by itself: one with hashes refuses any other requirement beside it.
     calls = [f"-r {name}" for name in _requirements(names)]
     optional = table(project, "project", "optional-dependencies")
-    extras = _for_tests(optional or re.findall(r"""["'](\w+)["']\s*:""", setup_py.partition("extras_require")[2][:2000]))
+    extras = _for_tests(
+        optional or re.findall(r"""["'](\w+)["']\s*:""", setup_py.partition("extras_require")[2][:2000])
+    )
     editable = f"-e {shlex.quote('.[' + ','.join(extras) + ']') if extras else '.'}"
     if "setup.py" in names or "build-system" in project or ("project" in project and has_source):
         calls.append(editable)
     elif "project" in project:  # An application, which setuptools may be unable to package.
-        lists = (table(project, "project").get("dependencies"), *(optional[name] for name in extras if name in optional))
-        wanted = shlex.join(one for listed in lists if isinstance(listed, list) for one in listed if isinstance(one, str) and one[:1].isalnum() and one.isprintable())
+        lists = (
+            table(project, "project").get("dependencies"),
+            *(optional[name] for name in extras if name in optional),
+        )
+        wanted = shlex.join(
+            one
+            for listed in lists
+            if isinstance(listed, list)
+            for one in listed
+            if isinstance(one, str) and one[:1].isalnum() and one.isprintable()
+        )
         calls += [wanted if len(wanted.encode()) < INSTALL_BYTES_MAX // 2 else editable] * bool(wanted)
     if groups := _for_tests(table(project, "dependency-groups")):
         calls += ["'pip>=25.1'", " ".join(f"--group {name}" for name in groups)]

@@ -1,7 +1,7 @@
 """The worker's package mirrors and root certificates for a task of its owner.
 
-The user's settings files hold logins, so none is shown. Known keys are read from them, logins are removed from the addresses, and
-new files are written into the task's home, where a project's own settings still come first.
+The user's settings files hold logins, so none is shown. Known keys are read from them, logins are removed from the
+addresses, and new files are written into the task's home, where a project's own settings still come first.
 """
 
 from __future__ import annotations
@@ -17,21 +17,29 @@ from urllib.parse import urlsplit
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
-from node.system.files import read_plain
+from node.base.system.files import read_plain
 from node.tasks.environment.detect import parse_toml, table
 from node.tasks.launcher.mounts import list_folder
 
 SETTINGS_BYTES_MAX = 4 << 20
 """Bytes read of one of the worker's package settings or certificate files; the rest is ignored."""
 _ADDRESS = re.compile(r"((?:sparse\+)?https?://)(?:[^/]*@)?([\w.:\[\]-]+(?:/[\w./%~+@-]*)?)(?:[?#].*)?", re.ASCII)
-_CERTIFICATES = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "PIP_CERT", "CARGO_HTTP_CAINFO", "GIT_SSL_CAINFO")
+_CERTIFICATES = (
+    "SSL_CERT_FILE",
+    "REQUESTS_CA_BUNDLE",
+    "CURL_CA_BUNDLE",
+    "NODE_EXTRA_CA_CERTS",
+    "PIP_CERT",
+    "CARGO_HTTP_CAINFO",
+    "GIT_SSL_CAINFO",
+)
 _UV_SWITCHES = ("native-tls", "system-certs")
 _GO = ("GOSUMDB", "GONOSUMDB", "GOPRIVATE", "GONOPROXY", "GOINSECURE")
 _GRADLE_REDIRECT = """def redirect = { all -> all.withType(MavenArtifactRepository).configureEach {
     if (it.url?.host in ['repo.maven.apache.org', 'repo1.maven.org']) { it.url = mirror; it.allowInsecureProtocol = mirror.startsWith('http:') }
 } }
 beforeSettings { redirect(it.pluginManagement.repositories); redirect(it.dependencyResolutionManagement.repositories) }
-allprojects { redirect(it.repositories); redirect(it.buildscript.repositories) }"""
+allprojects { redirect(it.repositories); redirect(it.buildscript.repositories) }"""  # noqa: E501
 
 
 @dataclass(slots=True)
@@ -68,8 +76,12 @@ class Registries:
         return found[1] + found[2]
 
     def trust(self, path: object) -> str:
-        """Return the path of a file of certificates, and note it; empty for any other file, and for one with a private key."""
-        content = read_plain(path, SETTINGS_BYTES_MAX, follow=True) if isinstance(path, str) and os.path.isabs(path) else None
+        """Return the path of a file of certificates, and note it; empty for any other file, and for one with a private
+        key.
+        """
+        content = (
+            read_plain(path, SETTINGS_BYTES_MAX, follow=True) if isinstance(path, str) and os.path.isabs(path) else None
+        )
         if not content or b"BEGIN CERTIFICATE" not in content or b"PRIVATE KEY" in content:
             return ""
         self.certificates.append(os.path.normpath(str(path)))
@@ -100,7 +112,9 @@ def _text(*parts: str) -> str:
 
 def _pairs(text: str, separator: str = "=") -> dict[str, str]:
     """Read the lines of the form ``key = value`` that are not indented."""
-    found = (re.fullmatch(rf"([^\s#;].*?)\s*{separator}\s*(.*?)\s*", line) for line in text.splitlines() if len(line) < 4096)
+    found = (
+        re.fullmatch(rf"([^\s#;].*?)\s*{separator}\s*(.*?)\s*", line) for line in text.splitlines() if len(line) < 4096
+    )
     return {one[1].strip("\"'"): one[2].strip("\"'") for one in found if one}
 
 
@@ -111,34 +125,76 @@ def _config_home(own: Mapping[str, str]) -> str:
 def _pip_settings(own: Mapping[str, str]) -> dict[str, str]:
     home = own.get("HOME", "/")
     found: dict[str, str] = {}
-    places = ("/etc/xdg/pip", "/etc", f"{home}/.pip", f"{home}/Library/Application Support/pip", f"{_config_home(own)}/pip")
+    places = (
+        "/etc/xdg/pip",
+        "/etc",
+        f"{home}/.pip",
+        f"{home}/Library/Application Support/pip",
+        f"{_config_home(own)}/pip",
+    )
     for path in (*(f"{place}/pip.conf" for place in places), own.get("PIP_CONFIG_FILE", "")):
         parser = configparser.RawConfigParser(strict=False)
         with suppress(configparser.Error):
             parser.read_string(_text(path))
-        found |= {key.replace("_", "-"): value for name in ("global", "install") if parser.has_section(name) for key, value in parser.items(name)}
+        found |= {
+            key.replace("_", "-"): value
+            for name in ("global", "install")
+            if parser.has_section(name)
+            for key, value in parser.items(name)
+        }
     return found | {name[4:].lower().replace("_", "-"): value for name, value in own.items() if name.startswith("PIP_")}
 
 
 def _read_python(found: Registries, own: Mapping[str, str]) -> None:
-    pip, uv = _pip_settings(own), parse_toml(_text(own.get("UV_CONFIG_FILE") or f"{_config_home(own)}/uv/uv.toml") or _text("/etc/uv/uv.toml"))
-    index, extra = found.address(pip.get("index-url")), " ".join(filter(None, map(found.address, pip.get("extra-index-url", "").split())))
+    pip, uv = (
+        _pip_settings(own),
+        parse_toml(_text(own.get("UV_CONFIG_FILE") or f"{_config_home(own)}/uv/uv.toml") or _text("/etc/uv/uv.toml")),
+    )
+    index, extra = (
+        found.address(pip.get("index-url")),
+        " ".join(filter(None, map(found.address, pip.get("extra-index-url", "").split()))),
+    )
     trusted = " ".join(host for host in pip.get("trusted-host", "").split() if re.fullmatch(r"[\w.:-]+", host))
-    values = {"index-url": index, "extra-index-url": extra, "trusted-host": trusted, "cert": found.trust(pip.get("cert"))}
+    values = {
+        "index-url": index,
+        "extra-index-url": extra,
+        "trusted-host": trusted,
+        "cert": found.trust(pip.get("cert")),
+    }
     found.write(".config/pip/pip.conf", (f"{key} = {value}" for key, value in values.items() if value), "[global]\n")
     listed = [table(one) for one in uv["index"]] if isinstance(uv.get("index"), list) else []
-    stated = (own.get("UV_DEFAULT_INDEX"), own.get("UV_INDEX_URL"), *(one.get("url") for one in listed if one.get("default")), uv.get("index-url"))
+    stated = (
+        own.get("UV_DEFAULT_INDEX"),
+        own.get("UV_INDEX_URL"),
+        *(one.get("url") for one in listed if one.get("default")),
+        uv.get("index-url"),
+    )
     found.python_index = next(filter(None, map(found.address, stated)), "")
-    lines = [f"{key} = true" for key in _UV_SWITCHES if uv.get(key) is True or own.get(f"UV_{key.upper().replace('-', '_')}") in ("1", "true")]
-    lines += [f'[[index]]\nurl = "{url}"' for one in listed if not (one.get("default") or one.get("explicit")) and (url := found.address(one.get("url")))]
-    found.write(".config/uv/uv.toml", [*lines, *[f'[[index]]\nurl = "{found.python_index}"\ndefault = true'] * bool(found.python_index)])
+    lines = [
+        f"{key} = true"
+        for key in _UV_SWITCHES
+        if uv.get(key) is True or own.get(f"UV_{key.upper().replace('-', '_')}") in ("1", "true")
+    ]
+    lines += [
+        f'[[index]]\nurl = "{url}"'
+        for one in listed
+        if not (one.get("default") or one.get("explicit")) and (url := found.address(one.get("url")))
+    ]
+    found.write(
+        ".config/uv/uv.toml",
+        [*lines, *[f'[[index]]\nurl = "{found.python_index}"\ndefault = true'] * bool(found.python_index)],
+    )
 
 
 def _read_node(found: Registries, own: Mapping[str, str]) -> None:
     home = own.get("HOME", "/")
     variables = {name[11:].lower(): value for name, value in own.items() if name.lower().startswith("npm_config_")}
     npm = {**_pairs(_text("/etc/npmrc")), **_pairs(_text(variables.get("userconfig") or f"{home}/.npmrc")), **variables}
-    mirrors = {key: url for key, value in npm.items() if re.fullmatch(r"(@[\w.-]+:)?registry", key) and (url := found.address(value))}
+    mirrors = {
+        key: url
+        for key, value in npm.items()
+        if re.fullmatch(r"(@[\w.-]+:)?registry", key) and (url := found.address(value))
+    }
     certificates = found.trust(npm.get("cafile"))
     found.write(".npmrc", (f"{key}={value}" for key, value in {**mirrors, "cafile": certificates}.items() if value))
     if certificates:
@@ -147,8 +203,16 @@ def _read_node(found: Registries, own: Mapping[str, str]) -> None:
         found.env["COREPACK_NPM_REGISTRY"] = registry.rstrip("/")
     if classic := found.address(_pairs(_text(home, ".yarnrc"), r"\s").get("registry")):
         found.write(".yarnrc", [f'registry "{classic}"'])
-    if berry := found.address(own.get("YARN_NPM_REGISTRY_SERVER") or _pairs(_text(home, ".yarnrc.yml"), ":").get("npmRegistryServer")):
-        found.write(".yarnrc.yml", [f'npmRegistryServer: "{berry}"', *[f'unsafeHttpWhitelist: ["{urlsplit(berry).hostname}"]'] * berry.startswith("http:")])
+    if berry := found.address(
+        own.get("YARN_NPM_REGISTRY_SERVER") or _pairs(_text(home, ".yarnrc.yml"), ":").get("npmRegistryServer")
+    ):
+        found.write(
+            ".yarnrc.yml",
+            [
+                f'npmRegistryServer: "{berry}"',
+                *[f'unsafeHttpWhitelist: ["{urlsplit(berry).hostname}"]'] * berry.startswith("http:"),
+            ],
+        )
     stated = table(parse_toml(_text(home, ".bunfig.toml")), "install").get("registry")
     if bun := found.address(table(stated).get("url", stated)):
         found.write(".bunfig.toml", ["[install]", f'registry = "{bun}"'])
@@ -160,7 +224,9 @@ def _read_cargo(found: Registries, own: Mapping[str, str]) -> None:
     for kind, key in (("source", "registry"), ("registries", "index")):
         for name, entry in table(settings, kind).items():
             values = {key: found.address(table(entry).get(key)), "replace-with": table(entry).get("replace-with")}
-            if known := [f"{one} = {json.dumps(value)}" for one, value in values.items() if value and isinstance(value, str)]:
+            if known := [
+                f"{one} = {json.dumps(value)}" for one, value in values.items() if value and isinstance(value, str)
+            ]:
                 lines += [f"[{kind}.{json.dumps(name)}]", *known]
     # A replacement by a folder of this machine has no address, and so is not taken over.
     if any(line.startswith(("registry =", "index =")) for line in lines):
@@ -170,10 +236,18 @@ def _read_cargo(found: Registries, own: Mapping[str, str]) -> None:
 
 
 def _read_go(found: Registries, own: Mapping[str, str]) -> None:
-    stored = _text(own.get("GOENV") or f"{_config_home(own)}/go/env") or _text(f"{own.get('HOME')}/Library/Application Support/go/env")
+    stored = _text(own.get("GOENV") or f"{_config_home(own)}/go/env") or _text(
+        f"{own.get('HOME')}/Library/Application Support/go/env"
+    )
     settings = {**_pairs(stored), **own}
-    proxies = (word if word in ("direct", "off") else found.address(word) for word in re.split(r"[,|]", settings.get("GOPROXY", "")))
-    values = {"GOPROXY": ",".join(filter(None, proxies)), **{name: value for name in _GO if re.fullmatch(r"[\w.,*/+-]+", value := settings.get(name, ""))}}
+    proxies = (
+        word if word in ("direct", "off") else found.address(word)
+        for word in re.split(r"[,|]", settings.get("GOPROXY", ""))
+    )
+    values = {
+        "GOPROXY": ",".join(filter(None, proxies)),
+        **{name: value for name in _GO if re.fullmatch(r"[\w.,*/+-]+", value := settings.get(name, ""))},
+    }
     found.env |= {name: value for name, value in values.items() if value}
 
 
@@ -181,23 +255,50 @@ def _read_maven(found: Registries, own: Mapping[str, str]) -> None:
     for path in (f"{own.get('HOME')}/.m2/settings.xml", "/etc/maven/settings.xml"):
         with suppress(ElementTree.ParseError):
             for mirror in ElementTree.fromstring(_text(path)).iterfind("{*}mirrors/{*}mirror"):
-                name, replaced, url = (escape((mirror.findtext(f"{{*}}{key}") or "").strip()) for key in ("id", "mirrorOf", "url"))
+                name, replaced, url = (
+                    escape((mirror.findtext(f"{{*}}{key}") or "").strip()) for key in ("id", "mirrorOf", "url")
+                )
                 if mirror.find("{*}blocked") is None and (url := found.address(url)):
-                    found.maven_mirrors += f"<mirror><id>{name}</id><mirrorOf>{replaced}</mirrorOf><url>{url}</url></mirror>"
+                    found.maven_mirrors += (
+                        f"<mirror><id>{name}</id><mirrorOf>{replaced}</mirrorOf><url>{url}</url></mirror>"
+                    )
 
 
 def _read_gradle(found: Registries, own: Mapping[str, str]) -> None:
-    """Gradle has no setting for a mirror, only init scripts; the first other address in them is taken for the mirror of Maven Central."""
+    """Gradle has no setting for a mirror, only init scripts; the first other address in them is taken for the mirror of
+    Maven Central.
+    """
     folder = own.get("GRADLE_USER_HOME") or f"{own.get('HOME')}/.gradle"
-    lines = "\n".join(map(_text, (f"{folder}/init.gradle", f"{folder}/init.gradle.kts", *list_folder(f"{folder}/init.d")))).splitlines()
-    quoted = (url for line in lines if not line.lstrip().startswith(("//", "/*", "*")) for url in re.findall(r"""["'](https?://[^"']+)""", line))
-    if mirror := next(filter(None, (found.address(url) for url in quoted if not re.search(r"maven\.(apache\.)?org|gradle\.org|google\.com", url))), ""):
+    lines = "\n".join(
+        map(_text, (f"{folder}/init.gradle", f"{folder}/init.gradle.kts", *list_folder(f"{folder}/init.d")))
+    ).splitlines()
+    quoted = (
+        url
+        for line in lines
+        if not line.lstrip().startswith(("//", "/*", "*"))
+        for url in re.findall(r"""["'](https?://[^"']+)""", line)
+    )
+    if mirror := next(
+        filter(
+            None,
+            (
+                found.address(url)
+                for url in quoted
+                if not re.search(r"maven\.(apache\.)?org|gradle\.org|google\.com", url)
+            ),
+        ),
+        "",
+    ):
         found.write(".gradle/init.d/mirror.gradle", [f"def mirror = '{mirror}'", _GRADLE_REDIRECT])
 
 
 def _read_bundler(found: Registries, own: Mapping[str, str]) -> None:
     settings = {**_pairs(_text(f"{own.get('HOME')}/.bundle/config"), r":\s"), **own}
-    mirrors = {key: url for key, value in settings.items() if re.fullmatch(r"BUNDLE_MIRROR__[\w:/.-]+", key) and (url := found.address(value))}
+    mirrors = {
+        key: url
+        for key, value in settings.items()
+        if re.fullmatch(r"BUNDLE_MIRROR__[\w:/.-]+", key) and (url := found.address(value))
+    }
     found.write(".bundle/config", (f'{key}: "{url}"' for key, url in mirrors.items()), "---\n")
 
 
@@ -211,11 +312,20 @@ def java_settings(home: str, proxy_port: int, mirrors: str = "") -> tuple[dict[s
     """
     protocols = ("http", "https") if proxy_port else ()
     direct = "localhost|127.0.0.1"
-    proxies = "".join(f"<proxy><id>{one}</id><protocol>{one}</protocol><host>127.0.0.1</host><port>{proxy_port}</port><nonProxyHosts>{direct}</nonProxyHosts></proxy>" for one in protocols)
+    proxies = "".join(
+        f"<proxy><id>{one}</id><protocol>{one}</protocol><host>127.0.0.1</host><port>{proxy_port}</"
+        f"port><nonProxyHosts>{direct}</nonProxyHosts></proxy>"
+        for one in protocols
+    )
     properties = [f"{one}.{key}" for one in protocols for key in ("proxyHost=127.0.0.1", f"proxyPort={proxy_port}")]
     files = {
         ".m2/settings.xml": f"<settings><mirrors>{mirrors}</mirrors><proxies>{proxies}</proxies></settings>\n",
         # A daemon would be ended with the task anyway, and reported as a process that was left running.
-        ".gradle/gradle.properties": "".join(f"{line}\n" for line in ("org.gradle.daemon=false", *(f"systemProp.{one}" for one in properties))),
+        ".gradle/gradle.properties": "".join(
+            f"{line}\n" for line in ("org.gradle.daemon=false", *(f"systemProp.{one}" for one in properties))
+        ),
     }
-    return files, {"MAVEN_OPTS": " ".join(f"-D{one}" for one in (f"user.home={home}", *properties)), "GRADLE_USER_HOME": f"{home}/.gradle"}
+    return files, {
+        "MAVEN_OPTS": " ".join(f"-D{one}" for one in (f"user.home={home}", *properties)),
+        "GRADLE_USER_HOME": f"{home}/.gradle",
+    }

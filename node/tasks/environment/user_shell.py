@@ -1,7 +1,8 @@
 """The worker's own shell: its variables after the start files, and the real programs behind its version managers.
 
-A node that a service started lacks what ``~/.bashrc`` adds, and nvm, pyenv and their like exist only there. Only the user's own programs
-are run, in the user's home and never in a task's tree. Their answers are remembered, since a shell takes up to a second to start.
+A node that a service started lacks what ``~/.bashrc`` adds, and nvm, pyenv and their like exist only there. Only the
+user's own programs are run, in the user's home and never in a task's tree. Their answers are remembered, since a shell
+takes up to a second to start.
 """
 
 from __future__ import annotations
@@ -19,12 +20,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
 
-from node.system.login_shell import login_shell, start_options
+from node.base.system.login_shell import login_shell, start_options
 from node.tasks.environment.installers import NODE, PYTHON
 from node.tasks.launcher.bwrap import is_system
 
 ANSWER_S = 15.0
-"""Longest wait for the login shell or a program that is asked for its version; then the node's own variables are used, or the program is left out."""
+"""Longest wait for the login shell or a program that is asked for its version; then the node's own variables are used,
+or the program is left out.
+"""
 RETRY_S = 60.0
 """Time after which one that failed is asked again."""
 ANSWER_BYTES_MAX = 1 << 20
@@ -35,15 +38,38 @@ PROGRAMS = {PYTHON: "python3", NODE: "node"}
 _MARK = "=hivemesh="
 _PRINT_VARIABLES = f"exec /bin/sh -c 'printf {_MARK}; exec /usr/bin/env -0'"
 _QUESTIONS = {
-    PYTHON: ("-I", "-S", "-c", "import os, sys; print('%d.%d.%d' % sys.version_info[:3], '-', os.path.realpath(sys.executable))"),
+    PYTHON: (
+        "-I",
+        "-S",
+        "-c",
+        "import os, sys; print('%d.%d.%d' % sys.version_info[:3], '-', os.path.realpath(sys.executable))",
+    ),
     NODE: ("-p", "[process.versions.node, process.release.lts || '-', process.execPath].join(' ')"),
 }
 _START_FILES = (
-    ".profile", ".bash_profile", ".bash_login", ".bashrc", ".zshenv", ".zprofile", ".zshrc", ".config/fish/config.fish", ".config/fish/conf.d",
-    ".config/fish/fish_variables", ".nvm/alias/default", ".nvm/versions/node", ".pyenv/version", ".nodenv/version", ".rbenv/version",
-    ".tool-versions", ".config/mise/config.toml", ".local/share/fnm/aliases", ".volta/tools/user/platform.json", ".rustup/settings.toml",
-    ".local/bin", ".python-version",
-)  # fmt: skip
+    ".profile",
+    ".bash_profile",
+    ".bash_login",
+    ".bashrc",
+    ".zshenv",
+    ".zprofile",
+    ".zshrc",
+    ".config/fish/config.fish",
+    ".config/fish/conf.d",
+    ".config/fish/fish_variables",
+    ".nvm/alias/default",
+    ".nvm/versions/node",
+    ".pyenv/version",
+    ".nodenv/version",
+    ".rbenv/version",
+    ".tool-versions",
+    ".config/mise/config.toml",
+    ".local/share/fnm/aliases",
+    ".volta/tools/user/platform.json",
+    ".rustup/settings.toml",
+    ".local/bin",
+    ".python-version",
+)
 """Files in the home whose change may give the shell other programs."""
 
 
@@ -82,8 +108,13 @@ class UserShell:
         """
         listed = self._listed()
         found = {**self._own, **dict(entry.split("=", 1) for entry in listed.split("\0") if "=" in entry)}
-        of_shell, of_node = ([os.path.normpath(one) for one in env.get("PATH", "").split(":") if one.startswith("/")] for env in (found, self._own))
-        added = [one for folders in (of_shell, of_node) for one in takewhile(lambda folder: not is_system(folder), folders)]
+        of_shell, of_node = (
+            [os.path.normpath(one) for one in env.get("PATH", "").split(":") if one.startswith("/")]
+            for env in (found, self._own)
+        )
+        added = [
+            one for folders in (of_shell, of_node) for one in takewhile(lambda folder: not is_system(folder), folders)
+        ]
         return {**found, "PATH": ":".join(dict.fromkeys((*added, *of_shell, *of_node)))}
 
     def answers(self) -> bool:
@@ -131,10 +162,20 @@ def _changed_ns(path: str) -> int:
 
 
 def _output_of(argv: list[str], env: Mapping[str, str], home: str) -> str:
-    """Run a program without a terminal. Its output goes to a file, because a start file may leave an ssh-agent that holds a pipe open."""
+    """Run a program without a terminal. Its output goes to a file, because a start file may leave an ssh-agent that
+    holds a pipe open.
+    """
     with suppress(OSError), tempfile.TemporaryFile() as output:
         cwd = home if os.path.isdir(home) else "/"
-        with subprocess.Popen(argv, env=env, cwd=cwd, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.DEVNULL, start_new_session=True) as process:
+        with subprocess.Popen(
+            argv,
+            env=env,
+            cwd=cwd,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        ) as process:
             try:
                 process.wait(ANSWER_S)
             except subprocess.TimeoutExpired:

@@ -1,10 +1,12 @@
 """Standard input of a command that gets it from the requester (``run -i``): copies it from the node to the command.
 
-The node writes frames into the FIFO ``input`` of the task's folder: ``[offset 8][length 2][data]``. A frame without data ends the input. The system
-writes a frame of this size completely or not at all, so a node that is killed leaves no part of one. The next node may send bytes again
-that are still in the FIFO; the executor skips what it already has. So no byte is lost or repeated while the executor runs, and none is on disk.
+The node writes frames into the FIFO ``input`` of the task's folder: ``[offset 8][length 2][data]``. A frame without
+data ends the input. The system writes a frame of this size completely or not at all, so a node that is killed leaves no
+part of one. The next node may send bytes again that are still in the FIFO; the executor skips what it already has. So
+no byte is lost or repeated while the executor runs, and none is on disk.
 
-The file ``taken`` has the number of bytes that the executor has read from the FIFO, doubled, and plus 1 if the command gets no more.
+The file ``taken`` has the number of bytes that the executor has read from the FIFO, doubled, and plus 1 if the command
+gets no more.
 
 An executor imports this module at its start, so it imports little.
 """
@@ -15,7 +17,7 @@ import os
 import select
 from collections.abc import Iterator
 
-from node.system.open_at import open_fifo, open_file, read_file
+from node.base.system.open_at import open_fifo, open_file, read_file
 
 FRAME_BYTES_MAX = min(4096, select.PIPE_BUF)
 HEAD_BYTES = 10
@@ -37,7 +39,8 @@ def input_frames(offset: int, data: bytes) -> Iterator[bytes]:
 
 
 def read_taken(at: int) -> tuple[int, bool] | None:
-    """Read how much input the executor has, and whether the command gets no more; None if the executor does not take input yet.
+    """Read how much input the executor has, and whether the command gets no more; None if the executor does not take
+    input yet.
 
     Args:
         at: Descriptor of the task's folder.
@@ -99,11 +102,16 @@ class CommandInput:
         return True
 
     def _read_fifo(self) -> None:
-        """Read frames and keep the new part of each. After the end of the input, or when the command has closed it, everything is discarded."""
+        """Read frames and keep the new part of each. After the end of the input, or when the command has closed it,
+        everything is discarded.
+        """
         data, at = self._frames + os.read(self._fifo, READ_BYTES), 0
         fresh = []
         while len(data) - at >= HEAD_BYTES:
-            offset, size = int.from_bytes(data[at : at + 8], "big"), int.from_bytes(data[at + 8 : at + HEAD_BYTES], "big")
+            offset, size = (
+                int.from_bytes(data[at : at + 8], "big"),
+                int.from_bytes(data[at + 8 : at + HEAD_BYTES], "big"),
+            )
             if len(data) - at < HEAD_BYTES + size:
                 break
             at += HEAD_BYTES + size

@@ -1,9 +1,9 @@
 """Credential proxy: lets another user's agent call a model API without seeing the API key.
 
-Inside the sandbox the agent has a placeholder key and the proxy's host name. The proxy runs outside: it accepts only the requests that
-an agent needs, replaces the placeholder by the real key, forwards the request and adds up the cost. So no file, environment or
-memory that the task can read contains the key, and the task cannot falsify the cost. The module is loaded in the process of the
-sandbox's egress proxy, and only for tasks that need it.
+Inside the sandbox the agent has a placeholder key and the proxy's host name. The proxy runs outside: it accepts only
+the requests that an agent needs, replaces the placeholder by the real key, forwards the request and adds up the cost.
+So no file, environment or memory that the task can read contains the key, and the task cannot falsify the cost. The
+module is loaded in the process of the sandbox's egress proxy, and only for tasks that need it.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from urllib.parse import urlsplit
 
 from mesh.base.errors import Refused
 from mesh.base.tls_roots import client_context
-from node.agents.api_usage import UsageMeter
-from node.agents.pricing import PRICES
-from node.tasks.executor.egress_rules import CREDENTIAL_HOST
+from node.base.agents.api_usage import UsageMeter
+from node.base.agents.pricing import PRICES
+from node.base.config.egress_rules import CREDENTIAL_HOST
 
 BODY_BYTES_MAX = 256 << 20
 """Largest request that the credential proxy forwards; a longer one is refused."""
@@ -32,14 +32,34 @@ ANSWER_S_MAX = 3_600.0
 REST_S_MAX = 5.0
 """Longest wait for the rest of a refused request, so that the agent can read the refusal."""
 AT_ONCE_MAX = 8
-"""Requests of one task that are forwarded at once; further ones wait. This bounds how far a run can exceed its budget."""
+"""Requests of one task that are forwarded at once; further ones wait. This bounds how far a run can exceed its budget.
+"""
 COST_LIMIT_REACHED = "the cost limit of this run is reached"
 """Refusal of a request when the budget is used up; agents repeat it in their error message."""
 PIECE_BYTES = 1 << 16
-_SERVED = {("POST", "/v1/messages"), ("POST", "/v1/messages/count_tokens"), ("GET", "/v1/models"), ("POST", "/responses"), ("GET", "/models")}
+_SERVED = {
+    ("POST", "/v1/messages"),
+    ("POST", "/v1/messages/count_tokens"),
+    ("GET", "/v1/models"),
+    ("POST", "/responses"),
+    ("GET", "/models"),
+}
 """Requests that an agent needs; the real key would permit many more."""
 _CODES = {"upgrade": "426 Upgrade Required", "malformed": "400 Bad Request", "unreachable": "502 Bad Gateway"}
-_OURS = frozenset(("host", "accept-encoding", "content-length", "cookie", "expect", "connection", "keep-alive", "te", "trailer", "upgrade"))
+_OURS = frozenset(
+    (
+        "host",
+        "accept-encoding",
+        "content-length",
+        "cookie",
+        "expect",
+        "connection",
+        "keep-alive",
+        "te",
+        "trailer",
+        "upgrade",
+    )
+)
 """Request headers that the proxy writes itself or drops; so are all that begin with ``proxy-``."""
 _OPENING = {"x-api-key": "", "authorization": "Bearer "}
 """Headers that carry a key, with the text before it."""
@@ -100,17 +120,25 @@ def read_request_untrusted(head: bytes, base: str) -> ProxyRequest:
         raise Refused("the request is malformed", reason="malformed")
     headers = [(line[1].lower(), line[2].strip()) for line in found if line]
     if any(name in ("transfer-encoding", "upgrade") for name, _ in headers):
-        raise Refused("the request must have a Content-Length; chunked requests and upgrades are not supported", reason="upgrade")
+        raise Refused(
+            "the request must have a Content-Length; chunked requests and upgrades are not supported", reason="upgrade"
+        )
     target = words[1].partition("://")[2] or words[1]
     path = "/" + target.partition("/")[2]
     plain = path.partition("?")[0]
     if not plain.startswith(f"{base}/") or (words[0], plain.removeprefix(base)) not in _SERVED:
-        raise Refused(f"tasks may not use {words[0][:16]} {plain[:80]} with this machine's key", reason="closed")
+        asked = ascii(f"{words[0][:16]} {plain}")[1:-1][:100]
+        raise Refused(f"tasks may not use {asked} with this machine's key", reason="closed")
     sizes = {value for name, value in headers if name == "content-length"} or {"0"}
     size = sizes.pop()
     if sizes or not re.fullmatch(r"[0-9]{1,12}", size) or int(size) > BODY_BYTES_MAX:
         raise Refused("the request has an invalid or too large Content-Length", reason="malformed")
-    return ProxyRequest(words[0], path, tuple(pair for pair in headers if pair[0] not in _OURS and not pair[0].startswith("proxy-")), int(size))
+    return ProxyRequest(
+        words[0],
+        path,
+        tuple(pair for pair in headers if pair[0] not in _OURS and not pair[0].startswith("proxy-")),
+        int(size),
+    )
 
 
 class CredentialProxy:
@@ -186,7 +214,11 @@ class CredentialProxy:
         """
         answer = there.getresponse()
         lines = [f"HTTP/1.1 {answer.status} {answer.reason}"]
-        lines += [f"{name}: {value}" for name, value in answer.getheaders() if not name.lower().startswith(("connection", "keep-alive", "transfer-", "set-cookie"))]
+        lines += [
+            f"{name}: {value}"
+            for name, value in answer.getheaders()
+            if not name.lower().startswith(("connection", "keep-alive", "transfer-", "set-cookie"))
+        ]
         count = self._usage.begin()
         listening = _send(peer, "\r\n".join([*lines, "Connection: close", "", ""]).encode("latin-1"))
         try:
@@ -218,16 +250,22 @@ def _connect(there: HTTPConnection) -> None:
     try:
         there.connect()
     except OSError as error:
-        raise Refused(f"{there.host} cannot be reached from this machine: {error.strerror or error}", reason="unreachable") from error
+        raise Refused(
+            f"{there.host} cannot be reached from this machine: {error.strerror or error}", reason="unreachable"
+        ) from error
 
 
 def encode_credentials(credentials: ProxyCredentials) -> bytes:
     """Encode the service and keys for the process that runs the proxy."""
-    return json.dumps({"address": credentials.address, "keys": dict(credentials.keys), "budget_cents": credentials.budget_cents}).encode()
+    return json.dumps(
+        {"address": credentials.address, "keys": dict(credentials.keys), "budget_cents": credentials.budget_cents}
+    ).encode()
 
 
 def _answer(peer: socket.socket, code: str, body: bytes) -> None:
-    head = f"HTTP/1.1 {code}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+    head = (
+        f"HTTP/1.1 {code}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
+    )
     peer.sendall(head.encode() + body)
     # Read the rest of the request: closing the connection earlier could discard the answer before the task has read it.
     peer.shutdown(socket.SHUT_WR)

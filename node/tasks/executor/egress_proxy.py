@@ -1,7 +1,8 @@
-"""Egress proxy: the HTTP proxy through which a sandboxed task reaches the network. It listens inside the sandbox and connects outside.
+"""Egress proxy: the HTTP proxy through which a sandboxed task reaches the network. It listens inside the sandbox and
+connects outside.
 
-Each task has a process of its own for it, forked by the executor, which also ends it with the command; it is loaded while the command
-starts. Each connection has a thread, and their number is limited.
+Each task has a process of its own for it, forked by the executor, which also ends it with the command; it is loaded
+while the command starts. Each connection has a thread, and their number is limited.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import Refused
-from node.tasks.executor.egress_rules import (
+from node.base.config.egress_rules import (
     CREDENTIAL_HOST,
     HEAD_BYTES_MAX,
     REFUSED_MARK,
@@ -42,14 +43,21 @@ NOTED_BYTES_MAX = 1_024
 PIECE_BYTES = 1 << 16
 
 
-def run_egress_proxy(listening: int, allowed: Sequence[str], closed_ports: Sequence[int], credentials: bytes = b"", forwarded: Mapping[int, int] | None = None) -> None:
+def run_egress_proxy(
+    listening: int,
+    allowed: Sequence[str],
+    closed_ports: Sequence[int],
+    credentials: bytes = b"",
+    forwarded: Mapping[int, int] | None = None,
+) -> None:
     """Run the egress proxy of one sandbox until killed.
 
     Args:
         listening: Descriptor of the socket on the sandbox's loopback.
         allowed: Non-public hosts to which connections are allowed: ``HOST`` or ``HOST:PORT``.
         closed_ports: Ports of this machine's node, to which no connection is made at any address.
-        credentials: Service that the task uses with a key of this machine, from ``credential_proxy.encode_credentials``; or empty.
+        credentials: Service that the task uses with a key of this machine, from
+            ``credential_proxy.encode_credentials``; or empty.
         forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
     """
     credential_proxy = None
@@ -83,7 +91,11 @@ def _forward(listener: socket.socket, port: int) -> None:
 
 
 def _serve(
-    peer: socket.socket, allowed: frozenset[str], closed: frozenset[int], slots: threading.BoundedSemaphore, credential_proxy: CredentialProxy | None
+    peer: socket.socket,
+    allowed: frozenset[str],
+    closed: frozenset[int],
+    slots: threading.BoundedSemaphore,
+    credential_proxy: CredentialProxy | None,
 ) -> None:
     """Serve one connection of the task."""
     try:
@@ -101,7 +113,9 @@ def _serve(
 
 
 def _read_api_request(peer: socket.socket, head: bytes, rest: bytes) -> tuple[bytes, bytes] | None:
-    """Return a request for the credential proxy, also one that is preceded by a ``CONNECT``; None for any other request."""
+    """Return a request for the credential proxy, also one that is preceded by a ``CONNECT``; None for any other
+    request.
+    """
     words = head.split(b" ", 2)
     if len(words) != 3:
         return None
@@ -130,9 +144,21 @@ def _pass_on(peer: socket.socket, head: bytes, rest: bytes, allowed: frozenset[s
         wanted = read_head_untrusted(head)
         there = connect_out(wanted, allowed, closed)
     except Refused as refused:
-        code = "400 Bad Request" if refused.reason == "malformed" else "403 Forbidden" if refused.reason == "closed" else "502 Bad Gateway"
+        code = (
+            "400 Bad Request"
+            if refused.reason == "malformed"
+            else "403 Forbidden"
+            if refused.reason == "closed"
+            else "502 Bad Gateway"
+        )
         text = f"hivemesh: {refused.message}\n".encode()
-        peer.sendall(f"HTTP/1.1 {code}\r\nContent-Type: text/plain\r\nContent-Length: {len(text)}\r\nConnection: close\r\n\r\n".encode() + text)
+        peer.sendall(
+            (
+                f"HTTP/1.1 {code}\r\nContent-Type: text/plain\r\nContent-Length: {len(text)}\r\nConnection: close\r\n"
+                "\r\n"
+            ).encode()
+            + text
+        )
         return
     with there:
         if wanted.head:
@@ -153,7 +179,9 @@ def _join(peer: socket.socket, there: socket.socket) -> None:
 
 
 def _note_refusal(wanted: Destination) -> None:
-    """Tell the node of a refused host, since most programs do not print a proxy's answer. Descriptor 2 is the task's file ``trouble``."""
+    """Tell the node of a refused host, since most programs do not print a proxy's answer. Descriptor 2 is the task's
+    file ``trouble``.
+    """
     host = f"[{wanted.host}]" if ":" in wanted.host else wanted.host
     with suppress(OSError):
         if os.fstat(2).st_size < NOTED_BYTES_MAX:
@@ -188,7 +216,10 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
         if any(is_metadata(str(address[0])) for *_, address in found):
             raise Refused(f"{wanted.host} is not a public address", reason="closed")
         _note_refusal(wanted)
-        raise Refused(f"{wanted.host} is not a public address; to allow it, add it to tasks.network_allow on this machine", reason="closed")
+        raise Refused(
+            f"{wanted.host} is not a public address; to allow it, add it to tasks.network_allow on this machine",
+            reason="closed",
+        )
     for family, address in addresses:
         there = socket.socket(family, socket.SOCK_STREAM)
         there.settimeout(CONNECT_S_MAX)

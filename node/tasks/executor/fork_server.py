@@ -1,6 +1,8 @@
-"""Fork server: a process that forks the executors of this machine's tasks, which saves the start of Python for each task.
+"""Fork server: a process that forks the executors of this machine's tasks, which saves the start of Python for each
+task.
 
-The node sends it the files of an executor over a socket (``node.tasks.launcher.fork_server``). It ends when the node does, the executors do not.
+The node sends it the files of an executor over a socket (``node.tasks.launcher.fork_server``). It ends when the node
+does, the executors do not.
 """
 
 from __future__ import annotations
@@ -15,12 +17,14 @@ import os
 # Loaded here once, in place of once for each task.
 import node.tasks.executor.egress_proxy
 import node.tasks.executor.netns  # noqa: F401
-from node.system.optional_calls import lead_session
+from node.base.system.optional_calls import lead_session
 from node.tasks.executor.main import MARK
 from node.tasks.executor.main import main as run_executor
 
 MARK_BYTES_MAX = 64
-"""Longest mark; the fork server starts with a variable of this length, since a forked process can only overwrite its environment."""
+"""Longest mark; the fork server starts with a variable of this length, since a forked process can only overwrite its
+environment.
+"""
 PLACES = (0, 2, 3, 4, 5)
 """Descriptors of an executor, in the order in which they are sent; see ``executor.main``."""
 SOCKET_FD = 3
@@ -33,7 +37,8 @@ def main(clone: int) -> None:
     """Run the fork server until the node closes the socket.
 
     Args:
-        clone: Number of the system call ``clone``. With it an executor becomes a child of the node, which ``fork`` cannot do.
+        clone: Number of the system call ``clone``. With it an executor becomes a child of the node, which ``fork``
+            cannot do.
     """
     lead_session()
     libc = ctypes.PyDLL(None)
@@ -42,7 +47,9 @@ def main(clone: int) -> None:
     socket = _socket.socket(fileno=SOCKET_FD)
     socket.send(READY)
     while True:
-        mark, carried, _, _ = socket.recvmsg(MARK_BYTES_MAX, _socket.CMSG_SPACE(len(PLACES) * array.array("i").itemsize))
+        mark, carried, _, _ = socket.recvmsg(
+            MARK_BYTES_MAX, _socket.CMSG_SPACE(len(PLACES) * array.array("i").itemsize)
+        )
         if not mark:
             return
         files = array.array("i", carried[0][2])

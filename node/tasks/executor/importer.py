@@ -12,10 +12,13 @@ if TYPE_CHECKING:
 
 
 def start_code(entry: str) -> str:
-    """Return code for ``python -c`` that reads a bundle and an order from standard input, and calls ``main`` of a module with the order."""
+    """Return code for ``python -c`` that reads a bundle and an order from standard input, and calls ``main`` of a
+    module with the order.
+    """
     return (
         "import marshal, os; modules, order = marshal.loads(b''.join(iter(lambda: os.read(0, 1 << 20), b''))); "
-        f"exec(marshal.loads(modules['node.tasks.executor.importer'][1])); use(modules); from {entry} import main; main(order)"
+        f"exec(marshal.loads(modules['node.tasks.executor.importer'][1])); use(modules); from {entry} import main; "
+        "main(order)"
     )
 
 

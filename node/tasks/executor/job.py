@@ -1,7 +1,7 @@
 """The job of an executor: the commands of one task with their sandboxes and limits.
 
-An executor does not import this module, because loading :mod:`dataclasses` takes longer than starting a command. It gets the
-same fields as objects of :class:`node.tasks.executor.received_job.Received`.
+An executor does not import this module, because loading :mod:`dataclasses` takes longer than starting a command. It
+gets the same fields as objects of :class:`node.tasks.executor.received_job.Received`.
 """
 
 from __future__ import annotations
@@ -24,8 +24,10 @@ class EgressRoute:
         allowed: Non-public hosts that the proxy may connect to: ``HOST`` or ``HOST:PORT``.
         closed_ports: Ports that the proxy never connects to, whatever the address.
         port: Port of the proxy on the sandbox's loopback.
-        credentials: Service that the task uses with a key of this machine, from ``credential_proxy.encode_credentials``; or empty.
-        forwarded: Ports of this machine's loopback that are also on the sandbox's, since programs use no proxy for ``localhost``.
+        credentials: Service that the task uses with a key of this machine, from
+            ``credential_proxy.encode_credentials``; or empty.
+        forwarded: Ports of this machine's loopback that are also on the sandbox's, since programs use no proxy for
+            ``localhost``.
     """
 
     allowed: tuple[str, ...] = ()
@@ -42,8 +44,8 @@ class SandboxLaunch:
     Attributes:
         program: Path of ``bwrap``.
         arguments: Arguments that ``bwrap`` reads from a descriptor.
-        seccomp: Filter of system calls, read from another descriptor. Empty for ``sandbox-exec``, which takes its arguments on
-            the command line and becomes the command.
+        seccomp: Filter of system calls, read from another descriptor. Empty for ``sandbox-exec``, which takes its
+            arguments on the command line and becomes the command.
         roots: Files and folders that have the same path and content inside and outside; commands are looked up there.
         moved: Files and folders with another path inside: pairs of the inner and the outer path.
         env: Environment inside.
@@ -91,7 +93,8 @@ class JobSpec:
         after_s: Time limit of the step ``after``.
         masked: Values to mask in the output.
         in_pane: The executor's standard output is a terminal, which the command and ``before`` get in place of pipes.
-        tty_size: Columns and rows of a terminal that the executor makes for the command, or None; ``takes_input`` is then false.
+        tty_size: Columns and rows of a terminal that the executor makes for the command, or None; ``takes_input`` is
+            then false.
     """
 
     argv: tuple[bytes, ...]
@@ -117,7 +120,9 @@ class JobSpec:
 
 
 def packed(value: object) -> Any:
-    """Convert a job to types that :mod:`marshal` can write: a dataclass becomes a list with a dictionary of its fields."""
+    """Convert a job to types that :mod:`marshal` can write: a dataclass becomes a list with a dictionary of
+    its fields.
+    """
     if is_dataclass(value):
         return [{one.name: packed(getattr(value, one.name)) for one in fields(value)}]
     if isinstance(value, Mapping):

@@ -1,8 +1,8 @@
 """Limits of a whole task for memory, processes and disk space, checked regularly by its executor.
 
-The kernel's own limits apply to single processes, of which a task can have many, so the executor adds them up. Walking through
-all processes or the task's folders takes time. It is done only when a cheap figure for the whole machine shows that a limit may be exceeded,
-or now and then, and for a small share of the time only.
+The kernel's own limits apply to single processes, of which a task can have many, so the executor adds them up. Walking
+through all processes or the task's folders takes time. It is done only when a cheap figure for the whole machine shows
+that a limit may be exceeded, or now and then, and for a small share of the time only.
 
 An executor imports this module at its start, so it imports ``os`` and nothing else.
 """
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import os
 
-from node.system.processes import LINUX, parents, stat_fields
+from node.base.system.processes import LINUX, parents, stat_fields
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -74,7 +74,9 @@ class ProcessLimits:
         return "disk" if self._disk_bytes_max and self._walk_on(now_s, clock) else ""
 
     def _should_scan(self, now_s: float) -> bool:
-        """Check whether figures of the whole machine suggest that this task exceeds a limit, or the regular scan is due."""
+        """Check whether figures of the whole machine suggest that this task exceeds a limit, or the regular scan is
+        due.
+        """
         threads = count_threads()
         self._fewest = min(self._fewest, threads)
         many = self._processes_max and threads - self._fewest > self._processes_max // 2
@@ -94,7 +96,11 @@ class ProcessLimits:
         if self._processes_max and sum(int(one[17]) for one in fields if len(one) > 21) > self._processes_max:
             return "processes"
         resident = sum(int(one[21]) for one in fields if len(one) > 21) * _PAGE_BYTES
-        if self._memory_bytes_max and resident > self._memory_bytes_max and sum(map(_share_bytes, found)) > self._memory_bytes_max:
+        if (
+            self._memory_bytes_max
+            and resident > self._memory_bytes_max
+            and sum(map(_share_bytes, found)) > self._memory_bytes_max
+        ):
             return "memory"
         return ""
 
@@ -153,7 +159,9 @@ def _first_bytes(path: str) -> bytes:
 
 
 def _sizes(folder: int) -> Iterator[int]:
-    """Add up the disk space of the task's folders without following links; yields the sum so far after each slice, and at the end."""
+    """Add up the disk space of the task's folders without following links; yields the sum so far after each slice, and
+    at the end.
+    """
     total = entries = 0
     seen: set[tuple[int, int]] = set()
     rest = list(COUNTED)

@@ -1,6 +1,7 @@
 """Process of the egress proxy on macOS, where it listens on the machine's loopback.
 
-It is a new interpreter with the executor's bundle, because macOS's resolver may crash in a process that was only forked.
+It is a new interpreter with the executor's bundle, because macOS's resolver may crash in a process that was only
+forked.
 """
 
 from __future__ import annotations

@@ -3,16 +3,18 @@
 It runs in a session of its own and reads its job from standard input, so that neither the command nor its environment
 appears on a command line. All its modules arrive the same way (``node.tasks.launcher.bundle``).
 
-It holds a lock on the file ``lock`` for all of its life. The node opens and locks that file and passes the descriptor on, so a restarted
-node can tell for certain whether the executor still runs: unlike a pid file, a held lock cannot be stale, forged or reused.
+It holds a lock on the file ``lock`` for all of its life. The node opens and locks that file and passes the descriptor
+on, so a restarted node can tell for certain whether the executor still runs: unlike a pid file, a held lock cannot be
+stale, forged or reused.
 
-It communicates with the node through FIFOs in the task's folder, which work with any path length and need no socket module:
-``orders`` (the node writes ``c`` to cancel), ``news`` (``s``: started, ``+``: more output, ``.``: about to end, end of file: ended) and
-``input`` (``node.tasks.executor.command_input`` or ``pseudo_terminal``). A missed
-notification does no harm, because the log and the file ``exit`` hold the state.
+It communicates with the node through FIFOs in the task's folder, which work with any path length and need no socket
+module: ``orders`` (the node writes ``c`` to cancel), ``news`` (``s``: started, ``+``: more output, ``.``: about to end,
+end of file: ended) and ``input`` (``node.tasks.executor.command_input`` or ``pseudo_terminal``). A missed notification
+does no harm, because the log and the file ``exit`` hold the state.
 
 It imports little, because a user waits for its start. On Linux it is a subreaper: processes that the command leaves
-behind, in any session or group, become its children and are found. On other systems it ends the command's process group.
+behind, in any session or group, become its children and are found. On other systems it ends the command's process
+group.
 """
 
 from __future__ import annotations
@@ -22,9 +24,9 @@ import os
 import time
 
 from mesh.base.disk import sync_to_disk
-from node.system.open_at import open_fifo, open_file
-from node.system.optional_calls import lead_session
-from node.system.processes import LINUX, send_signal, start_time
+from node.base.system.open_at import open_fifo, open_file
+from node.base.system.optional_calls import lead_session
+from node.base.system.processes import LINUX, send_signal, start_time
 from node.tasks.executor.limits import ProcessLimits
 from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
 from node.tasks.executor.process_tree import ProcessTree, now_s
@@ -54,6 +56,7 @@ CANCELLED_AFTER_S = 30.0
 _SIGKILL = 9
 _PASSING = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 _PR_SET_CHILD_SUBREAPER = 36
+
 
 def become_subreaper() -> None:
     """Make this process the parent of its orphaned descendants, in place of init (Linux only)."""
@@ -97,7 +100,9 @@ class Executor:
         self._limits = ProcessLimits(folder, job.memory_bytes_max, job.processes_max, job.disk_bytes_max, now_s())
 
     def _reserve_exit(self) -> int:
-        """Reserve disk space for the exit status at the start, so that it can be written even if the task fills the disk."""
+        """Reserve disk space for the exit status at the start, so that it can be written even if the task fills the
+        disk.
+        """
         fd = open_file(self._folder, "exit.new", os.O_RDWR | os.O_CREAT | os.O_EXCL)
         try:
             os.posix_fallocate(fd, 0, EXIT_BYTES)
@@ -120,7 +125,11 @@ class Executor:
                 self._finish(started_ms, outcome, error, tree)
                 return
         tree = self._process_tree(self._job)
-        error = self._start_on_terminal(tree, self._job.tty_size) if self._job.tty_size else tree.start(given=self._input, tty=tty)
+        error = (
+            self._start_on_terminal(tree, self._job.tty_size)
+            if self._job.tty_size
+            else tree.start(given=self._input, tty=tty)
+        )
         if error:
             self._finish(started_ms, "unstarted", error, tree)
             return
@@ -132,10 +141,14 @@ class Executor:
         self._finish(started_ms, tree.outcome, 0, tree, self._collect(tree))
 
     def _process_tree(self, command: JobSpec | JobStep) -> ProcessTree:
-        """Prepare a command. In a job with a terminal, all output of pipes counts as stderr, so that a viewer can tell it from the terminal's."""
+        """Prepare a command. In a job with a terminal, all output of pipes counts as stderr, so that a viewer can tell
+        it from the terminal's.
+        """
         job = self._job
         write = (lambda stream, data: self._write(STDERR, data)) if job.tty_size else self._write
-        tree = ProcessTree(command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+"))
+        tree = ProcessTree(
+            command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+")
+        )
         tree.pane = self._pane if self._pane is not None and self._pane.is_kept else None
         return tree
 
@@ -156,7 +169,8 @@ class Executor:
     def _collect(self, tree: ProcessTree) -> bool:
         """Run the step that collects the result, however the command ended.
 
-        The node repeats a cancel until the task has ended. So that this does not stop the collection, it ignores cancels, but it gets less time.
+        The node repeats a cancel until the task has ended. So that this does not stop the collection, it ignores
+        cancels, but it gets less time.
 
         Returns:
             True if there is a result.
@@ -170,10 +184,15 @@ class Executor:
             return False
         try:
             job = self._job
-            # A command is ended some time after it exceeded the limit, and storing its changes takes up to their size twice more.
-            limits = ProcessLimits(self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s())
+            # A command is ended some time after it exceeded the limit, and storing its changes takes up to their size
+            # twice more.
+            limits = ProcessLimits(
+                self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s()
+            )
             control = os.pipe()[0] if cancelled else self._control
-            collector = ProcessTree(after, job.limits, control, limits, job.term_s, 0, lambda stream, data: None, lambda: None)
+            collector = ProcessTree(
+                after, job.limits, control, limits, job.term_s, 0, lambda stream, data: None, lambda: None
+            )
             if collector.start(kept=result):
                 return False
             collector.wait(now_s() + min(job.after_s, CANCELLED_AFTER_S if cancelled else job.after_s))
@@ -236,7 +255,8 @@ class Executor:
     def _try_finish(self, text: bytes) -> bool:
         """Write the complete exit file or nothing, and return True if trying again would not help.
 
-        A file that the task put in its place is left there. Then the outcome stays unknown, which is the task's own fault.
+        A file that the task put in its place is left there. Then the outcome stays unknown, which is the task's own
+        fault.
         """
         try:
             self._log.sync()
@@ -260,8 +280,9 @@ def main(packed_job: list[dict[str, object]]) -> None:
     Args:
         packed_job: A :class:`node.tasks.executor.job.JobSpec`, converted by ``packed``.
 
-    Descriptor 2 receives a traceback. Descriptor 3 is the locked file ``lock``, held until this process ends and never read. Descriptor 4 is
-    the writing end of ``news``. Descriptor 5 is the task's folder, since its path may later lead elsewhere.
+    Descriptor 2 receives a traceback. Descriptor 3 is the locked file ``lock``, held until this process ends and never
+    read. Descriptor 4 is the writing end of ``news``. Descriptor 5 is the task's folder, since its path may later lead
+    elsewhere.
     """
     job: JobSpec = Received(packed_job)  # type: ignore[assignment]
     pane = None

@@ -1,7 +1,8 @@
 """Masks secret values in a task's output: variables that the requester sent, and an agent's login.
 
-Masked are the value itself, each line of a multi-line value, and its base64 forms at any position in the encoded text, also if
-the value arrives in pieces. Other transformations (reversed, hashed, wrapped differently) are not masked, and neither are files.
+Masked are the value itself, each line of a multi-line value, and its base64 forms at any position in the encoded text,
+also if the value arrives in pieces. Other transformations (reversed, hashed, wrapped differently) are not masked, and
+neither are files.
 
 An executor imports this module only for tasks with such values, so it imports little.
 """
@@ -33,7 +34,9 @@ def forms_of(values: Iterable[bytes]) -> list[bytes]:
 
 
 def _encoded(value: bytes, before: int) -> set[bytes]:
-    """Encode a value in base64 as it looks after some other bytes, without the characters that also depend on its neighbours."""
+    """Encode a value in base64 as it looks after some other bytes, without the characters that also depend on its
+    neighbours.
+    """
     whole = b64encode(bytes(before) + value)[(0, 2, 3)[before] : (before + len(value)) * 8 // 6]
     folded = {whole[at : at + FOLD_CHARS] for at in range(0, len(whole), FOLD_CHARS)} if before == 0 else set()
     return {form for one in {whole, *folded} for form in (one, one.translate(_URL))}
@@ -82,7 +85,11 @@ class Masker:
         places = {form: found for form in self._forms if (found := data.find(form)) >= 0}
         while True:
             end = len(data) if last else self._beginning(data, at)
-            start, form = min(((place, form) for form, place in places.items()), default=(end, b""), key=lambda one: (one[0], -len(one[1])))
+            start, form = min(
+                ((place, form) for form, place in places.items()),
+                default=(end, b""),
+                key=lambda one: (one[0], -len(one[1])),
+            )
             if start >= end:
                 return bytes(seen + data[at:end]), data[end:]
             seen += data[at:start] + MASK
@@ -95,7 +102,9 @@ class Masker:
                     places[old] = place
 
     def _beginning(self, data: bytes, at: int) -> int:
-        """Return the offset at which the end of some data may be the beginning of a value; its length if there is none."""
+        """Return the offset at which the end of some data may be the beginning of a value; its length if
+        there is none.
+        """
         end = len(data)
         for form in self._forms:
             place = data.find(form[:1], max(at, len(data) - len(form) + 1), end)

@@ -1,8 +1,8 @@
 """Opens sockets in a sandbox's network, for use by a process outside.
 
-A forked child enters the network namespace, listens there and passes the socket back: a socket stays in the network in which it was made.
-So no process of ours runs inside, and no file inside leads out. Entering is possible because this user owns the sandbox's user
-namespace.
+A forked child enters the network namespace, listens there and passes the socket back: a socket stays in the network in
+which it was made. So no process of ours runs inside, and no file inside leads out. Entering is possible because this
+user owns the sandbox's user namespace.
 
 The command waits for this socket, so this module imports little: ``_socket`` in place of ``socket``.
 """
@@ -63,7 +63,9 @@ def listen_in_sandbox(pid: int, port: int) -> int:
             made = _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)
             made.bind(("127.0.0.1", port))
             made.listen(QUEUE_MAX)
-            theirs.sendmsg([b"x"], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, made.fileno().to_bytes(_INT_BYTES, sys.byteorder))])
+            theirs.sendmsg(
+                [b"x"], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, made.fileno().to_bytes(_INT_BYTES, sys.byteorder))]
+            )
         finally:
             os._exit(0)
     theirs.close()
@@ -85,7 +87,9 @@ def _enter(owner: int, network: int) -> None:
 
 
 def pass_sockets() -> None:
-    """Enter the network namespace on standard input, and send a TCP socket of each family through the socket on standard output."""
+    """Enter the network namespace on standard input, and send a TCP socket of each family through the socket on
+    standard output.
+    """
     _enter(fcntl.ioctl(0, _NS_GET_USERNS), 0)
     made = [_socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)]
     try:

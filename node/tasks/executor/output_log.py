@@ -1,8 +1,9 @@
 """Log of a task's output: the bytes of both streams in the order of arrival, in a folder of segment files.
 
 A segment is named by the offset at which it starts (``%016x``), and contains frames: ``[stream 1][length 4][payload]``.
-An offset counts payload bytes of both streams. A difference between the end of a segment and the name of the next is a gap: output that was cut
-at the log's size limit, or lost because the disk was full. The requester stores the output that it followed in the same format.
+An offset counts payload bytes of both streams. A difference between the end of a segment and the name of the next is a
+gap: output that was cut at the log's size limit, or lost because the disk was full. The requester stores the output
+that it followed in the same format.
 
 A task can access its own log and replace any part of it. So all files are opened with ``open_at``, and files that were
 changed count as lost.
@@ -16,7 +17,7 @@ from __future__ import annotations
 import os
 
 from mesh.base.disk import sync_to_disk
-from node.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_file, open_inner
 
 STDOUT = 1
 STDERR = 2
@@ -31,11 +32,13 @@ SEGMENTS_OF_LIMIT = 16
 LOG_BYTES_MIN = (SEGMENTS_OF_LIMIT + 1) * FRAME_BYTES_MAX
 """Smallest size limit of a log, so that a beginning and an end can be kept; a lower limit counts as this one."""
 SEGMENTS_MAX = 64
-"""Segment files of one log; with more, the middle of the log is cut. A worker that reports more gaps than this, plus one for each 48 KiB
-that it sent, loses its connection; the next connection continues after the stored output.
+"""Segment files of one log; with more, the middle of the log is cut. A worker that reports more gaps than this, plus
+one for each 48 KiB that it sent, loses its connection; the next connection continues after the stored output.
 """
 LISTED_MAX = 1_024
-"""Names read from the folder of a log, which a task may have filled with files; output in further segments is not shown."""
+"""Names read from the folder of a log, which a task may have filled with files; output in further segments is not
+shown.
+"""
 NAME_CHARS = 16
 
 
@@ -87,12 +90,12 @@ def whole_frames(data: bytes) -> tuple[int, int]:
 class LogWriter:
     """Appends output to a log; above the size limit, its beginning and its end are kept.
 
-    Appending never raises, neither on a full disk nor after the task has tampered with the log. Output that cannot be written is counted
-    and leaves a gap, so that the program that prints is not blocked.
+    Appending never raises, neither on a full disk nor after the task has tampered with the log. Output that cannot be
+    written is counted and leaves a gap, so that the program that prints is not blocked.
 
     Args:
-        at: Descriptor of the folder that contains ``log``, kept open by the caller. ``log`` is made on the first append; an
-            existing log is continued after its last complete frame.
+        at: Descriptor of the folder that contains ``log``, kept open by the caller. ``log`` is made on the first
+            append; an existing log is continued after its last complete frame.
         bytes_max: Size of all segments together, including frame headers; LOG_BYTES_MIN if that is more.
 
     Raises:
@@ -201,7 +204,9 @@ class LogWriter:
             self._fd = -1
 
     def _drop_empty(self) -> None:
-        """Delete a segment that stayed empty because the disk was full, so that further output does not leave many of them."""
+        """Delete a segment that stayed empty because the disk was full, so that further output does not leave many of
+        them.
+        """
         if self._segments and self._segments[-1][1] == 0:
             start, _ = self._segments.pop()
             self._remove(start)

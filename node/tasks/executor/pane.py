@@ -1,8 +1,8 @@
 """The tmux pane of a terminal, whose session its executor leads.
 
-On macOS a session's leader cannot give up its terminal, and its exit revokes the terminal for everybody (xnu: ``cttyioctl``,
-``proc_exit``). So the executor keeps the pane, and a command gets a process group and the foreground, as from a shell. What the kernel
-does only for a leader, the executor passes on.
+On macOS a session's leader cannot give up its terminal, and its exit revokes the terminal for everybody (xnu:
+``cttyioctl``, ``proc_exit``). So the executor keeps the pane, and a command gets a process group and the foreground, as
+from a shell. What the kernel does only for a leader, the executor passes on.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import signal
 import termios
 from contextlib import suppress
 
-from node.system.processes import send_signal
+from node.base.system.processes import send_signal
 
 
 class Pane:

@@ -1,4 +1,5 @@
-"""Runs one command of a task until its end, and watches its output, its time, its limits and all processes that it starts.
+"""Runs one command of a task until its end, and watches its output, its time, its limits and all processes that it
+starts.
 
 An executor imports this module at its start, so it imports little.
 """
@@ -9,8 +10,8 @@ import os
 import select
 import time
 
-from node.system.optional_calls import open_pidfd
-from node.system.processes import LINUX, descendants, parents, send_signal
+from node.base.system.optional_calls import open_pidfd
+from node.base.system.processes import LINUX, descendants, parents, send_signal
 from node.tasks.executor.limits import CHECK_S, ProcessLimits
 from node.tasks.executor.sandbox_status import open_command, read_status
 from node.tasks.executor.spawn import spawn, uses_bwrap
@@ -84,9 +85,16 @@ class ProcessTree:
     """
 
     def __init__(
-        self, command: JobSpec | JobStep, limits: Mapping[str, int], control: int, task_limits: ProcessLimits, term_s: float, grace_s: float,
-        on_output: Callable[[int, bytes], None], on_progress: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        command: JobSpec | JobStep,
+        limits: Mapping[str, int],
+        control: int,
+        task_limits: ProcessLimits,
+        term_s: float,
+        grace_s: float,
+        on_output: Callable[[int, bytes], None],
+        on_progress: Callable[[], None],
+    ) -> None:
         self.pid = self._proxy = 0
         self.status: int | None = None
         self.outcome = "exited"
@@ -121,7 +129,8 @@ class ProcessTree:
         Args:
             kept: Descriptor of a file for its standard output, in place of ``on_output``; -1 for none.
             given: Its standard input; None for the one in the job, or none.
-            tty: Terminal of the executor's session or of none, for all three streams and as its controlling terminal; -1 for none.
+            tty: Terminal of the executor's session or of none, for all three streams and as its controlling terminal;
+                -1 for none.
 
         Returns:
             0, or the error number that explains why it did not start.
@@ -180,10 +189,14 @@ class ProcessTree:
     def _round(self) -> None:
         """Wait for the next event and handle it."""
         grew, pause_ms, terminal = False, self._pause_ms(), self.terminal
-        for fd, events in self._poll.poll(pause_ms if terminal is None else min(pause_ms, terminal.prepare(self._poll))):
+        for fd, events in self._poll.poll(
+            pause_ms if terminal is None else min(pause_ms, terminal.prepare(self._poll))
+        ):
             if fd in self._streams:
                 grew = self._read_stream(fd) or grew
-            elif (self._input is not None and self._input.handle(fd, events)) or (terminal is not None and terminal.handle(fd)):
+            elif (self._input is not None and self._input.handle(fd, events)) or (
+                terminal is not None and terminal.handle(fd)
+            ):
                 continue
             elif fd == self._control and b"c" in os.read(fd, 64) and self._stage == RUNNING:
                 self._end("cancelled")
@@ -268,7 +281,9 @@ class ProcessTree:
             self._stage, self._due = LINGERING, now_s() + self._grace_s
 
     def _is_over(self) -> bool:
-        """Check whether all processes have ended and the output is complete, or is held open by another process for too long."""
+        """Check whether all processes have ended and the output is complete, or is held open by another process for too
+        long.
+        """
         if self._childless_s is None:
             return self.unkillable > 0
         return not self._streams or now_s() >= self._childless_s + self._grace_s

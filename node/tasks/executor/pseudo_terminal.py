@@ -1,7 +1,8 @@
-"""Terminal of a command that was started with ``run -t``: its output goes to the log, and its keys come from the FIFO ``input``.
+"""Terminal of a command that was started with ``run -t``: its output goes to the log, and its keys come from the FIFO
+``input``.
 
-Keys are never delivered late: they are dropped when they are 2 s old, also if they wait unread in the terminal, and when
-their viewer's screen was 2 s behind. The file ``taken`` has the number of such losses and the reason of the last.
+Keys are never delivered late: they are dropped when they are 2 s old, also if they wait unread in the terminal, and
+when their viewer's screen was 2 s behind. The file ``taken`` has the number of such losses and the reason of the last.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ import termios
 from collections import deque
 from collections.abc import Callable
 
-from node.system.key_frames import INTERRUPT, LATE_MS, KeyJudge, Stamp, steady_ms
-from node.system.open_at import open_fifo, open_file, read_file
-from node.system.processes import LINUX
-from node.system.tty_frames import REASONS, WINDOW_BYTES, TtyFrame, split_frames_untrusted
+from node.base.system.late_keys import INTERRUPT, LATE_MS, KeyJudge, Stamp, steady_ms
+from node.base.system.open_at import open_fifo, open_file, read_file
+from node.base.system.processes import LINUX
+from node.base.system.tty_frames import REASONS, WINDOW_BYTES, TtyFrame, split_frames_untrusted
 
 READ_BYTES = 64 * 1024
 UNREAD_BYTES_MAX = 3072 if LINUX else 768
@@ -73,7 +74,9 @@ class PseudoTerminal:
         clock: Reads the steady clock.
     """
 
-    def __init__(self, folder: int, size: tuple[int, int], write: Callable[[bytes], int], clock: Callable[[], int] = steady_ms) -> None:
+    def __init__(
+        self, folder: int, size: tuple[int, int], write: Callable[[bytes], int], clock: Callable[[], int] = steady_ms
+    ) -> None:
         self._master, self.device = os.openpty()
         os.set_blocking(self._master, False)
         modes = termios.tcgetattr(self.device)
@@ -95,7 +98,9 @@ class PseudoTerminal:
         self._publish("")
 
     def prepare(self, poll: select.poll) -> int:
-        """Deliver or drop the keys that are due, and register with a poll; returns the milliseconds until the next call."""
+        """Deliver or drop the keys that are due, and register with a poll; returns the milliseconds until the next
+        call.
+        """
         now_ms = self._clock()
         self._flush_unread(now_ms)
         self._deliver(now_ms)
@@ -165,13 +170,18 @@ class PseudoTerminal:
         return not reason
 
     def _deliver(self, now_ms: int) -> None:
-        """Write the waiting keys for which the terminal has room; the kernel acts on Ctrl-C only while it is not full."""
-        while self._queued and (self._queued[0].keys == INTERRUPT or self._waiting() + len(self._queued[0].keys) <= UNREAD_BYTES_MAX):
+        """Write the waiting keys for which the terminal has room; the kernel acts on Ctrl-C only while it
+        is not full.
+        """
+        while self._queued and (
+            self._queued[0].keys == INTERRUPT or self._waiting() + len(self._queued[0].keys) <= UNREAD_BYTES_MAX
+        ):
             frame = self._queued.popleft()
             if not self._passes(frame, now_ms):
                 continue
             count = self._type(frame.keys)
-            if count and (_LINE_END.search(frame.keys) or not self._reads_lines()):  # A line that is being edited cannot be read yet.
+            # A line that is being edited cannot be read yet.
+            if count and (_LINE_END.search(frame.keys) or not self._reads_lines()):
                 self._unread.append((frame.typed_ms, self._written))
             if count < len(frame.keys):
                 self._queued.appendleft(frame._replace(keys=frame.keys[count:]))

@@ -1,7 +1,8 @@
 """Exit status of a command in a sandbox, to tell a signal from an exit code above 128.
 
-``bwrap`` reports signal n as exit code 128 + n, like a shell. Since Linux 6.15 the kernel keeps the command's own status for a process that holds
-its pidfd. On older systems, and for commands that end within milliseconds, only the exit code is known.
+``bwrap`` reports signal n as exit code 128 + n, like a shell. Since Linux 6.15 the kernel keeps the command's own
+status for a process that holds its pidfd. On older systems, and for commands that end within milliseconds, only the
+exit code is known.
 """
 
 from __future__ import annotations
@@ -9,10 +10,12 @@ from __future__ import annotations
 import fcntl
 import os
 
-from node.system.optional_calls import open_pidfd
+from node.base.system.optional_calls import open_pidfd
 
 _GET_INFO = 0xC040FF0B
-"""PIDFD_GET_INFO with the first version of its structure, of 64 bytes: the mask is at the start, the exit status at the end."""
+"""PIDFD_GET_INFO with the first version of its structure, of 64 bytes: the mask is at the start, the exit status at the
+end.
+"""
 _INFO_EXIT = 1 << 3
 
 

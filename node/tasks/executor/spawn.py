@@ -1,7 +1,8 @@
 """Starts a task's command as a child of its executor, within its limits and in its sandbox if it has one.
 
-For a sandbox the child is ``bwrap``, with an empty environment. It reads the sandbox's arguments and the task's environment from two
-descriptors. The program is looked up beforehand, because ``bwrap`` does not report why a command could not start.
+For a sandbox the child is ``bwrap``, with an empty environment. It reads the sandbox's arguments and the task's
+environment from two descriptors. The program is looked up beforehand, because ``bwrap`` does not report why a command
+could not start.
 
 An executor imports this module at its start, so it imports little.
 """
@@ -12,8 +13,8 @@ import errno
 import os
 import select
 
-from node.system.optional_calls import memory_file
-from node.system.processes import LINUX
+from node.base.system.optional_calls import memory_file
+from node.base.system.processes import LINUX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -46,7 +47,9 @@ def uses_bwrap(command: JobSpec | JobStep) -> bool:
     return command.sandbox is not None and bool(command.sandbox.seccomp)
 
 
-def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1, *, on_tty: bool = False) -> tuple[int, int, int]:
+def spawn(
+    command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1, *, on_tty: bool = False
+) -> tuple[int, int, int]:
     """Start a command in a process group of its own.
 
     Args:
@@ -67,7 +70,9 @@ def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: 
         return 0, 0, error.errno or 1
 
 
-def _spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool) -> tuple[int, int, int]:
+def _spawn(
+    command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool
+) -> tuple[int, int, int]:
     files = search(command.argv[0], os.fsencode(command.env.get("PATH", "")))
     sandbox = command.sandbox
     worst = _look_inside(command, sandbox, files) if sandbox and sandbox.seccomp else 0
@@ -107,7 +112,11 @@ def filled_pipe(content: bytes) -> int:
 
 
 def _spawn_sandboxed(
-    command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int], first: Sequence[bytes]
+    command: JobSpec | JobStep,
+    sandbox: SandboxLaunch,
+    limits: Mapping[str, int],
+    fds: dict[int, int],
+    first: Sequence[bytes],
 ) -> tuple[int, int, int]:
     opened = [memory_file(b"".join(word + b"\0" for word in sandbox.arguments)), memory_file(sandbox.seccomp)]
     program = os.fsencode(sandbox.program)
@@ -133,13 +142,20 @@ def _spawn_sandboxed(
     return pid, proxy, worst
 
 
-def _spawn_with_profile(command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int], on_tty: bool) -> tuple[int, int, int]:
-    """Start ``sandbox-exec``, whose last arguments are the profile and ``--``; both it and the variables get the proxy's real port."""
+def _spawn_with_profile(
+    command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int], on_tty: bool
+) -> tuple[int, int, int]:
+    """Start ``sandbox-exec``, whose last arguments are the profile and ``--``; both it and the variables get the
+    proxy's real port.
+    """
     program, (*words, profile, last), env, proxy = os.fsencode(sandbox.program), sandbox.arguments, command.env, 0
     if (route := sandbox.egress) is not None:
         proxy, port = _start_loopback_proxy(route)
         profile = profile.replace(b'"localhost:%d"' % route.port, b'"localhost:%d"' % port)
-        env = {name: f"http://127.0.0.1:{port}" if value == f"http://127.0.0.1:{route.port}" else value for name, value in env.items()}
+        env = {
+            name: f"http://127.0.0.1:{port}" if value == f"http://127.0.0.1:{route.port}" else value
+            for name, value in env.items()
+        }
     pid, worst = _fork(limits, [program], [program, *words, profile, last, *command.argv], env, fds, on_tty)
     if worst and proxy:
         os.kill(proxy, _SIGKILL)
@@ -150,8 +166,8 @@ def _spawn_with_profile(command: JobSpec | JobStep, sandbox: SandboxLaunch, limi
 def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
     """Start an egress proxy on a free port of this machine's loopback, and return its pid and the port.
 
-    It ends with the executor, which alone holds the other end of its pipe. The executor keeps the socket, so that no other program
-    can take the port that the task may reach.
+    It ends with the executor, which alone holds the other end of its pipe. The executor keeps the socket, so that no
+    other program can take the port that the task may reach.
     """
     import _socket
     import sys
@@ -198,7 +214,10 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int) -> None:
     from node.tasks.executor.netns import listen_in_sandbox, read_sandbox_pid
 
     sandbox = read_sandbox_pid(0)
-    listening, forwarded = listen_in_sandbox(sandbox, route.port), {listen_in_sandbox(sandbox, port): port for port in route.forwarded}
+    listening, forwarded = (
+        listen_in_sandbox(sandbox, route.port),
+        {listen_in_sandbox(sandbox, port): port for port in route.forwarded},
+    )
     os.write(1, b"g")
     os.close(1)
     # Loading the proxy takes as long as starting the command, and many commands never connect.
@@ -261,7 +280,12 @@ def _fault_of(path: str, sandbox: SandboxLaunch) -> int:
 
 
 def _fork(
-    limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int], on_tty: bool = False
+    limits: Mapping[str, int],
+    files: list[bytes],
+    argv: list[bytes],
+    env: Mapping[str, str],
+    fds: dict[int, int],
+    on_tty: bool = False,
 ) -> tuple[int, int]:
     """Fork and execute the first of the files that can be executed; descriptor -1 stands for empty input."""
     reading, writing = os.pipe()
@@ -278,7 +302,13 @@ def _fork(
 
 
 def _exec_child(
-    limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int], writing: int, on_tty: bool
+    limits: Mapping[str, int],
+    files: list[bytes],
+    argv: list[bytes],
+    env: Mapping[str, str],
+    fds: dict[int, int],
+    writing: int,
+    on_tty: bool,
 ) -> None:
     """Run in the forked child: replace it by the command, or report the error and exit."""
     import _signal  # type: ignore[import-not-found]
@@ -306,7 +336,9 @@ def _exec_child(
 
 
 def _take_terminal(tty: int) -> None:
-    """Become the foreground of a terminal: as a process group if it is the executor's controlling terminal, else as a new session."""
+    """Become the foreground of a terminal: as a process group if it is the executor's controlling terminal, else as a
+    new session.
+    """
     import _signal
     import fcntl
     import termios
@@ -339,7 +371,8 @@ def _limit(limits: Mapping[str, int]) -> None:
         soft, hard = resource.getrlimit(kind)
         most = wanted if hard == _UNLIMITED else min(wanted, hard)
         if name == "cpu":
-            # The soft limit sends SIGXCPU, which explains the end; a program that ignores it is killed at the hard limit.
+            # The soft limit sends SIGXCPU, which explains the end; a program that ignores it is killed at the hard
+            # limit.
             soft, most = most, most + _LAST_CPU_S if hard == _UNLIMITED else min(most + _LAST_CPU_S, hard)
         elif name == "nofile" and soft != _UNLIMITED:
             # Keep a lower soft limit: some programs loop over all possible descriptors and would become slow.

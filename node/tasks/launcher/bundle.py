@@ -1,7 +1,8 @@
-"""The bundle of an executor: compiled code of all modules that it and its children import, sent to it together with its job.
+"""The bundle of an executor: compiled code of all modules that it and its children import, sent to it together with its
+job.
 
-So an executor reads no file of the installation. An update of HiveMesh, which removes and replaces those files, therefore breaks no running
-task, and none that the node still starts before it is restarted.
+So an executor reads no file of the installation. An update of HiveMesh, which removes and replaces those files,
+therefore breaks no running task, and none that the node still starts before it is restarted.
 """
 
 from __future__ import annotations

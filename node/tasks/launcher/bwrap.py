@@ -1,11 +1,11 @@
 """Builds the sandbox of a task: the files of this machine that it can see, as arguments for ``bwrap``.
 
-A task sees the system's programs, read-only; a few files in ``/etc`` that programs need; and its own folders, at the same paths as
-outside. It sees no home, no ``/run``, no socket of this machine and no process except its own. It can write only to its own
-folder and to small memory file systems that end with it (docs/THREATS.md, "what may run here").
+A task sees the system's programs, read-only; a few files in ``/etc`` that programs need; and its own folders, at the
+same paths as outside. It sees no home, no ``/run``, no socket of this machine and no process except its own. It can
+write only to its own folder and to small memory file systems that end with it (docs/THREATS.md, "what may run here").
 
-``bwrap`` reads its arguments from a descriptor and has an empty environment itself. So no value appears on a command line, and no
-variable of a task reaches a program outside its sandbox.
+``bwrap`` reads its arguments from a descriptor and has an empty environment itself. So no value appears on a command
+line, and no variable of a task reaches a program outside its sandbox.
 """
 
 from __future__ import annotations
@@ -14,12 +14,22 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
+from node.base.config.sandbox_paths import is_below
 from node.tasks.executor.job import EgressRoute, SandboxLaunch
-from node.tasks.launcher.mounts import Bind, is_below, without_needless_links
+from node.tasks.launcher.mounts import Bind, without_needless_links
 from node.tasks.launcher.system_links import linked_binds
 
 NETWORK_OFF, NETWORK_ON, NETWORK_HOST = "off", "on", "host"
-_PROXIED = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy", "YARN_HTTP_PROXY", "YARN_HTTPS_PROXY")
+_PROXIED = (
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "all_proxy",
+    "YARN_HTTP_PROXY",
+    "YARN_HTTPS_PROXY",
+)
 _DIRECT = "localhost,127.0.0.1,::1"
 
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store")
@@ -48,11 +58,6 @@ SYSTEM_FILES = (
 )
 NETWORK_FILES = ("/etc/resolv.conf",)
 _SHARED = (("tmp", "/tmp"), ("tmp", "/var/tmp"), ("run", "/run"), ("shm", "/dev/shm"))
-_CLOSED = (
-    "/", "/boot", "/dev", "/etc", "/home", "/proc", "/root", "/run", "/sys", "/tmp", "/var", "/var/run", "/var/tmp", "/Users", "/Volumes",
-    "/private", "/private/etc", "/private/tmp", "/private/var", "/private/var/folders", "/private/var/tmp", "/System",
-)  # fmt: skip
-"""Folders that cannot be shown to tasks as a whole, because they contain sockets, devices, homes or everything."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +93,9 @@ class Sandbox:
         return self.program.endswith("/sandbox-exec")
 
     def is_used(self, setting: str) -> bool:
-        """Return whether tasks run in it, by ``tasks.sandbox``; that of macOS refuses some tasks, so ``auto`` does not choose it."""
+        """Return whether tasks run in it, by ``tasks.sandbox``; that of macOS refuses some tasks, so ``auto`` does not
+        choose it.
+        """
         return self.works and (setting == "require" if self.is_seatbelt else setting != "off")
 
 
@@ -100,7 +107,9 @@ def sandbox_label(setting: str, network: str, found: Sandbox) -> str:
         network: Setting ``tasks.network``.
         found: The sandbox that this machine can make.
     """
-    return f"{'sandbox-exec' if found.is_seatbelt else 'bwrap'}, network {network}" if found.is_used(setting) else "none"
+    return (
+        f"{'sandbox-exec' if found.is_seatbelt else 'bwrap'}, network {network}" if found.is_used(setting) else "none"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,17 +133,19 @@ class SandboxSpec:
 
 
 def task_binds(folder: str, *, names: Iterable[str] = ("tree", "repo", "home", "tmp")) -> tuple[Bind, ...]:
-    """List the mounts for a task's own folders: its work tree, its temporary repository, its home and its folder for temporary files.
+    """List the mounts for a task's own folders: its work tree, its temporary repository, its home and its folder for
+    temporary files.
 
-    The log, the exit status and the lock beside them belong to the executor and stay hidden. All these folders are on disk, not in memory, so
-    their size counts for the disk limit.
+    The log, the exit status and the lock beside them belong to the executor and stay hidden. All these folders are on
+    disk, not in memory, so their size counts for the disk limit.
 
     Args:
         folder: The task's folder, absolute.
         names: Names of folders below it; missing ones are skipped.
 
     Returns:
-        The mounts, writable; ``tmp`` is also mounted as ``/tmp`` and ``/var/tmp``, ``run`` as ``/run``, and ``shm`` as ``/dev/shm``.
+        The mounts, writable; ``tmp`` is also mounted as ``/tmp`` and ``/var/tmp``, ``run`` as ``/run``, and ``shm`` as
+        ``/dev/shm``.
     """
     own = tuple(Bind(f"{folder}/{name}", writable=True, optional=True) for name in names)
     return (*(Bind(f"{folder}/{name}", inside, writable=True) for name, inside in _SHARED), *own)
@@ -143,26 +154,6 @@ def task_binds(folder: str, *, names: Iterable[str] = ("tree", "repo", "home", "
 def read_binds(paths: Iterable[str]) -> tuple[Bind, ...]:
     """List read-only mounts for further files and folders of this machine; missing ones are skipped."""
     return tuple(Bind(path, optional=True) for path in paths)
-
-
-def refused_path(path: str, kept: Iterable[str]) -> str:
-    """Explain why a path must not be shown to tasks.
-
-    Args:
-        path: Path as set by a user, with links resolved.
-        kept: Folders that no task may see: the node's home, and the agents' and keys' folders; absolute, with links resolved.
-
-    Returns:
-        The reason for users, or empty if the path is allowed.
-    """
-    if not path.startswith("/") or "\0" in path or os.path.normpath(path) != path:
-        return "it is not a normalized absolute path"
-    if path in _CLOSED or any(is_below(path, top) for top in ("/proc", "/sys", "/dev", "/run", "/var/run", "/private/var/run", "/System/Volumes")):
-        return "it contains files that no task may see; list the folders below it that tasks need"
-    for folder in kept:
-        if is_below(folder, path) or is_below(path, folder):
-            return f"no task may see {folder}"
-    return ""
 
 
 def is_system(path: str) -> bool:
@@ -184,8 +175,14 @@ def inside_path(path: str, roots: Iterable[str], exists: Callable[[str], bool], 
     """
     seen = tuple(roots)
     # Nix's profiles are links into its store, and lie in folders that no task sees.
-    entries = (real if "/nix/store" in seen and is_below(real := os.path.realpath(entry), "/nix/store") else entry for entry in path.split(":") if entry.startswith("/"))
-    kept = [entry for entry in entries if entry in partial or any(is_below(os.path.normpath(entry), root) for root in seen)]
+    entries = (
+        real if "/nix/store" in seen and is_below(real := os.path.realpath(entry), "/nix/store") else entry
+        for entry in path.split(":")
+        if entry.startswith("/")
+    )
+    kept = [
+        entry for entry in entries if entry in partial or any(is_below(os.path.normpath(entry), root) for root in seen)
+    ]
     return ":".join(dict.fromkeys(entry for entry in kept if exists(entry)))
 
 
@@ -196,7 +193,12 @@ def roots_of(binds: Iterable[Bind]) -> tuple[str, ...]:
 
 def proxy_variables(port: int) -> dict[str, str]:
     """Return the variables that send programs to the egress proxy."""
-    return {**dict.fromkeys(_PROXIED, f"http://127.0.0.1:{port}"), "NO_PROXY": _DIRECT, "no_proxy": _DIRECT, "NODE_USE_ENV_PROXY": "1"}
+    return {
+        **dict.fromkeys(_PROXIED, f"http://127.0.0.1:{port}"),
+        "NO_PROXY": _DIRECT,
+        "no_proxy": _DIRECT,
+        "NODE_USE_ENV_PROXY": "1",
+    }
 
 
 def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
@@ -225,7 +227,9 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
         words += ["--setenv", name, value]
     egress = spec.egress if spec.network == NETWORK_ON else None
     moved = tuple((bind.target, bind.source) for bind in spec.binds if bind.target != bind.source)
-    return SandboxLaunch(sandbox.program, tuple(map(os.fsencode, words)), sandbox.seccomp, roots_of(spec.binds), env, egress, moved)
+    return SandboxLaunch(
+        sandbox.program, tuple(map(os.fsencode, words)), sandbox.seccomp, roots_of(spec.binds), env, egress, moved
+    )
 
 
 _NAMESPACES = (
@@ -246,6 +250,6 @@ def _system(network: str, links: Mapping[str, str]) -> list[str]:
     words: list[str] = []
     for path in (*SYSTEM_FOLDERS, *SYSTEM_FILES, *(NETWORK_FILES if network == NETWORK_HOST else ())):
         words += ["--symlink", links[path], path] if path in links else ["--ro-bind-try", path, path]
-    # /proc must be read-only: there the kernel lets uid 0 change its settings without a capability. Some of them name programs that it runs
-    # outside of every sandbox, and one line can remove a whole disk.
+    # /proc must be read-only: there the kernel lets uid 0 change its settings without a capability. Some of them name
+    # programs that it runs outside of every sandbox, and one line can remove a whole disk.
     return [*words, "--proc", "/proc", "--remount-ro", "/proc", "--dev", "/dev"]

@@ -1,7 +1,9 @@
-"""The node's connection to an executor: starts it, finds it again after a restart, receives its notifications and cancels it.
+"""The node's connection to an executor: starts it, finds it again after a restart, receives its notifications and
+cancels it.
 
-The lock that an executor holds shows whether it runs (see ``executor.main``); a pid would only be a guess. The node opens the lock and
-both FIFOs before the executor exists, so that a crash of the node at any moment leaves no executor unnoticed.
+The lock that an executor holds shows whether it runs (see ``executor.main``); a pid would only be a guess. The node
+opens the lock and both FIFOs before the executor exists, so that a crash of the node at any moment leaves no executor
+unnoticed.
 """
 
 from __future__ import annotations
@@ -19,8 +21,8 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, OurFault
-from node.system.open_at import open_fifo, open_file, open_folder, read_file
-from node.system.optional_calls import spawn_detached
+from node.base.system.open_at import open_fifo, open_file, open_folder, read_file
+from node.base.system.optional_calls import spawn_detached
 from node.tasks.executor.job import JobSpec, packed
 from node.tasks.executor.main import LAST_WORD, MARK
 from node.tasks.executor.process_tree import widen
@@ -28,7 +30,9 @@ from node.tasks.launcher.bundle import CODE, bundled
 from node.tasks.launcher.fork_server import ForkServer
 
 EXIT_BYTES_MAX = 4_096
-"""Bytes read of a task's exit file; the rest is ignored. A file without all its fields counts as missing, and the task as `lost`."""
+"""Bytes read of a task's exit file; the rest is ignored. A file without all its fields counts as missing, and the task
+as `lost`.
+"""
 NEWS_BYTES = 4_096
 LOOK_S, FIRST_LOOK_S = 1.0, 0.001
 """Pause between two reads of a silent executor's ``news``, and the first one after its last word."""
@@ -36,8 +40,9 @@ START_S = 5.0
 """Longest time for a new executor to read its job."""
 FIRST_FREE_FD = 16
 OWN_FOLDERS = ("home", "tmp", "run", "shm", "tree", "kept", "guest", "double")
-"""Folders that every task gets. In a sandbox ``run`` and ``shm`` are its ``/run`` and ``/dev/shm``. ``kept`` is for the setup script only, and so are
-``guest`` and ``double``, which replace an agent task's home and repository while the script runs.
+"""Folders that every task gets. In a sandbox ``run`` and ``shm`` are its ``/run`` and ``/dev/shm``. ``kept`` is for the
+setup script only, and so are ``guest`` and ``double``, which replace an agent task's home and repository while the
+script runs.
 """
 _ENOENT, _ENOTDIR = 2, 20
 
@@ -47,8 +52,8 @@ class ExitStatus:
     """Outcome of a command, as recorded by its executor.
 
     Attributes:
-        outcome: ``exited``, ``timed_out``, ``cancelled``, ``unstarted``, ``unprepared`` (the step before the command failed),
-            ``hung_up`` (its pane was closed), or ``over_memory``, ``over_processes``, ``over_disk``.
+        outcome: ``exited``, ``timed_out``, ``cancelled``, ``unstarted``, ``unprepared`` (the step before the command
+            failed), ``hung_up`` (its pane was closed), or ``over_memory``, ``over_processes``, ``over_disk``.
         status: Exit code, or the negative number of a signal; None if the command never started or could not be killed.
         errno: Error number that explains why it could not start, or 0.
         lost_bytes: Output that was lost because the disk was full.
@@ -106,9 +111,9 @@ class ExecutorHandle:
     async def wait_notification(self) -> bytes | None:
         """Wait for a notification from the executor.
 
-        On macOS the end of a named FIFO is no event, and only a read finds it (xnu: ``filt_vnode_common``, ``fifo_read``). So the
-        read is repeated: soon after the last word, and regularly for an executor that is killed or of a version without that word.
-        The word itself proves nothing, since a task can write it too.
+        On macOS the end of a named FIFO is no event, and only a read finds it (xnu: ``filt_vnode_common``,
+        ``fifo_read``). So the read is repeated: soon after the last word, and regularly for an executor that is killed
+        or of a version without that word. The word itself proves nothing, since a task can write it too.
 
         Returns:
             Words of ``news``, or None when the executor has ended.
@@ -176,7 +181,10 @@ def prepare_folder(folder: Path) -> None:
         for name in ("orders", "news", "input"):
             os.mkfifo(folder / name, 0o600)
     except OSError as error:
-        raise OurFault(f"the task's folder {folder} cannot be made: {error.strerror}", hint="check the disk and the folder's permissions") from error
+        raise OurFault(
+            f"the task's folder {folder} cannot be made: {error.strerror}",
+            hint="check the disk and the folder's permissions",
+        ) from error
 
 
 def has_started(folder: Path, inode: int = 0) -> bool:
@@ -247,8 +255,9 @@ async def launch(folder: Path, job: JobSpec, inode: int = 0, fork_server: ForkSe
     Raises:
         OurFault: The process could not be started, or the folder was changed since it was prepared.
 
-    If cancelled: either no executor was started, or it received its whole job and runs. Only if it takes more than START_S to read the
-    job, or this node is killed meanwhile, does it receive a part; then it ends without running anything.
+    If cancelled: either no executor was started, or it received its whole job and runs. Only if it takes more than
+    START_S to read the job, or this node is killed meanwhile, does it receive a part; then it ends without running
+    anything.
     """
     opened: list[int] = []
     try:
@@ -261,14 +270,17 @@ async def launch(folder: Path, job: JobSpec, inode: int = 0, fork_server: ForkSe
     return ExecutorHandle(at, news, pid)
 
 
-async def launch_in_pane(folder: Path, job: JobSpec, inode: int, hand_over: Callable[[Sequence[int]], Awaitable[None]]) -> ExecutorHandle:
+async def launch_in_pane(
+    folder: Path, job: JobSpec, inode: int, hand_over: Callable[[Sequence[int]], Awaitable[None]]
+) -> ExecutorHandle:
     """Start an executor whose process another program creates; otherwise like :func:`launch`.
 
     Args:
         folder: The task's folder.
         job: The job to run.
         inode: Inode of the folder.
-        hand_over: Has a process with :data:`node.tasks.launcher.bundle.PANE_CODE` started, and sends it the executor's descriptors.
+        hand_over: Has a process with :data:`node.tasks.launcher.bundle.PANE_CODE` started, and sends it the executor's
+            descriptors.
     """
     opened: list[int] = []
     try:
@@ -293,7 +305,9 @@ async def _send_job(writing: int, data: bytes) -> None:
                 await stream.send_all(data)
 
 
-def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_server: ForkServer | None) -> tuple[int, int, int, int, bool]:
+def _start(
+    folder: Path, inode: int, job: JobSpec, opened: list[int], fork_server: ForkServer | None
+) -> tuple[int, int, int, int, bool]:
     """Open all files, spawn the executor, and close the files that only it needs.
 
     Args:
@@ -304,8 +318,8 @@ def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_serve
         fork_server: Forks the executor if it is ready.
 
     Returns:
-        Descriptors of the folder, of the reading end of the notifications and of the writing end for the job, the pid, and True if the
-        executor was forked and so has all its modules.
+        Descriptors of the folder, of the reading end of the notifications and of the writing end for the job, the pid,
+        and True if the executor was forked and so has all its modules.
     """
     at, news, writing, files = _open_files(folder, inode, opened)
     task = job.env.get(MARK, "")
@@ -320,7 +334,9 @@ def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_serve
 
 
 def _open_files(folder: Path, inode: int, opened: list[int]) -> tuple[int, int, int, list[int]]:
-    """Return the node's descriptors as :func:`_start` does, and the executor's, of which the last is the folder's too."""
+    """Return the node's descriptors as :func:`_start` does, and the executor's, of which the last is the
+    folder's too.
+    """
 
     def kept(fd: int) -> int:
         opened.append(fd)
@@ -342,7 +358,8 @@ def _open_files(folder: Path, inode: int, opened: list[int]) -> tuple[int, int, 
 def _spawn(folder: Path, task: str, fds: list[int]) -> int:
     """Spawn the executor in a session of its own, with five descriptors as its 0, 2, 3, 4 and 5.
 
-    The executor carries the task's mark itself: so a command that removes the mark from its environment is still a descendant of a marked process.
+    The executor carries the task's mark itself: so a command that removes the mark from its environment is still a
+    descendant of a marked process.
     """
     high = [fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, FIRST_FREE_FD) for fd in fds]
     actions: list[tuple[int, ...] | tuple[int, int, str, int, int]] = [
@@ -377,7 +394,10 @@ def read_exit(folder: Path, inode: int = 0) -> ExitStatus | None:
     text = _read(folder, inode, "exit", EXIT_BYTES_MAX).decode("ascii", "replace")
     fields = dict(line.partition(" ")[::2] for line in text.splitlines())
     try:
-        status, numbers = int(fields["status"]) if fields["status"] else None, {name: int(fields[name]) for name in _NUMBERS}
+        status, numbers = (
+            int(fields["status"]) if fields["status"] else None,
+            {name: int(fields[name]) for name in _NUMBERS},
+        )
         found = ExitStatus(fields["outcome"], status, **numbers)
     except (KeyError, ValueError):
         return None
@@ -385,7 +405,17 @@ def read_exit(folder: Path, inode: int = 0) -> ExitStatus | None:
 
 
 _VALID = range(1 << 47)
-_NUMBERS = ("errno", "started_ms", "ended_ms", "output_bytes", "lost_bytes", "cut_bytes", "leftovers", "unkillable", "collected")
+_NUMBERS = (
+    "errno",
+    "started_ms",
+    "ended_ms",
+    "output_bytes",
+    "lost_bytes",
+    "cut_bytes",
+    "leftovers",
+    "unkillable",
+    "collected",
+)
 
 
 def read_executor_process(folder: Path, inode: int = 0) -> tuple[int, int]:

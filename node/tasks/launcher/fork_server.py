@@ -12,8 +12,8 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
-from node.system.optional_calls import memory_file, spawn_detached
-from node.system.processes import LINUX
+from node.base.system.optional_calls import memory_file, spawn_detached
+from node.base.system.processes import LINUX
 from node.tasks.executor.fork_server import MARK_BYTES_MAX, READY, SOCKET_FD
 from node.tasks.executor.main import MARK
 from node.tasks.launcher.bundle import FORK_SERVER_CODE, bundled
@@ -26,7 +26,9 @@ CLONE_CALLS = {"x86_64": 56, "aarch64": 220}
 
 
 class ForkServer:
-    """Starts the fork server with the first task, and again if it ended. Until it is ready, and where there is none, executors are spawned."""
+    """Starts the fork server with the first task, and again if it ended. Until it is ready, and where there is none,
+    executors are spawned.
+    """
 
     def __init__(self) -> None:
         self._socket: socket.socket | None = None

@@ -1,7 +1,7 @@
 """Kills the remaining processes of a task whose executor is gone or no longer responds.
 
-They are never searched by name. Killed are the processes of this user whose environment contains the task's mark (its executor's does),
-their descendants, and the command's main process, which is known by pid and start time.
+They are never searched by name. Killed are the processes of this user whose environment contains the task's mark (its
+executor's does), their descendants, and the command's main process, which is known by pid and start time.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import signal
 import time
 from pathlib import Path
 
-from node.system.processes import DARWIN, descendants, send_signal, start_time
+from node.base.system.processes import DARWIN, descendants, send_signal, start_time
 from node.tasks.executor.main import MARK
 from node.tasks.launcher.executor_handle import has_started, read_exit, read_main_process
 
@@ -22,7 +22,9 @@ RELEASED_EXECUTOR = b"node.tasks.supervisor"
 ENVIRON_BYTES_MAX = 1 << 20
 """Bytes searched of a process's environment for a task's mark; a process with the mark after that is not found."""
 ROUNDS_MAX = 20
-"""Rounds in which a task's remaining processes are searched and killed; processes that still multiply after that are left."""
+"""Rounds in which a task's remaining processes are searched and killed; processes that still multiply after that are
+left.
+"""
 ROUND_S = 0.02
 
 
@@ -38,10 +40,11 @@ def task_processes(task: str) -> set[int]:
 
 
 def lacks_modules(folder: Path, task: str, inode: int = 0) -> bool:
-    """Check whether a task's command cannot start after its setup script, because an update removed modules that its executor still has to load.
+    """Check whether a task's command cannot start after its setup script, because an update removed modules that its
+    executor still has to load.
 
-    Only executors of the first release (commit b149e15) load modules while they run: those of the egress proxy, for each
-    sandbox. Later ones have all modules in memory (``bundle``).
+    Only executors of the first release (commit b149e15) load modules while they run: those of the egress proxy, for
+    each sandbox. Later ones have all modules in memory (``bundle``).
 
     Args:
         folder: Folder of a task with a setup script and a sandbox.
@@ -53,16 +56,19 @@ def lacks_modules(folder: Path, task: str, inode: int = 0) -> bool:
         return exit_.status == -signal.SIGPIPE
     if has_started(folder, inode):
         return False
-    # The executor and the setup script's proxy, which is a fork of it. Their sixth argument is the folder from which they load modules.
-    places = [words[5] for words in map(_command_line, _marked(task)) if len(words) > 5 and RELEASED_EXECUTOR in words[4]]
+    # The executor and the setup script's proxy, which is a fork of it. Their sixth argument is the folder from which
+    # they load modules.
+    places = [
+        words[5] for words in map(_command_line, _marked(task)) if len(words) > 5 and RELEASED_EXECUTOR in words[4]
+    ]
     return len(places) > 1 and not os.path.exists(os.path.join(places[0], b"node/tasks/outflow.py"))
 
 
 def kill_processes(folder: Path, task: str, inode: int = 0, executor: int = 0) -> int:
     """Kill all processes of a task, its executor last and only if it is running.
 
-    All processes are stopped before any is killed, and searched again until none is found, so that none can start another one
-    meanwhile. After ROUNDS_MAX rounds the remaining ones are left.
+    All processes are stopped before any is killed, and searched again until none is found, so that none can start
+    another one meanwhile. After ROUNDS_MAX rounds the remaining ones are left.
 
     Args:
         folder: The task's folder.
@@ -96,7 +102,9 @@ def _found(task: str, executor: int) -> set[int]:
 
 
 def _born(folder: Path, inode: int) -> dict[int, int]:
-    """Return the command's main process and its descendants with their start times, if that pid still belongs to the same process."""
+    """Return the command's main process and its descendants with their start times, if that pid still belongs to the
+    same process.
+    """
     pid, started = read_main_process(folder, inode)
     if not started or start_time(pid) != started:
         return {}
@@ -115,7 +123,7 @@ def _marked(task: str) -> set[int]:
     """Find the running processes whose environment contains a task's mark, except this one."""
     markers = {f"{name}={task}".encode() for name in (MARK, TERMINAL_MARK)}
     if DARWIN:
-        from node.system.darwin import arguments, entries
+        from node.base.system.darwin import arguments, entries
 
         return {one.pid for one in entries() if not markers.isdisjoint(arguments(one.pid)[1])} - {os.getpid()}
     found = set()

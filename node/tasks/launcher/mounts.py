@@ -1,7 +1,8 @@
-"""Mounts that show files of this machine in a sandbox: without the credentials among them, and with the links that lead to them.
+"""Mounts that show files of this machine in a sandbox: without the credentials among them, and with the links that lead
+to them.
 
-A credential is left out, not covered: a folder that holds one is mounted entry by entry. So a file that is written or replaced while
-the task runs stays hidden too.
+A credential is left out, not covered: a folder that holds one is mounted entry by entry. So a file that is written or
+replaced while the task runs stays hidden too.
 """
 
 from __future__ import annotations
@@ -12,24 +13,70 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from glob import glob
 
-from node.system.files import read_plain
+from node.base.config.sandbox_paths import is_below
+from node.base.system.files import read_plain
 
 ENTRIES_MAX = 1_000
 """Entries of a folder with credentials that are shown; further ones stay hidden."""
 LINKS_MAX = 40
 """Links that are followed on the way to one file, as in the kernel."""
 CREDENTIALS = (
-    ".npmrc", ".yarnrc", ".yarnrc.yml", ".bunfig.toml", ".config/pnpm/rc", ".config/pnpm/auth.ini", "Library/Preferences/pnpm/rc",
-    ".pypirc", ".netrc", ".condarc", ".config/uv/uv.toml", ".local/share/uv/credentials", ".config/pip/pip.conf", ".pip/pip.conf",
-    ".config/pypoetry/auth.toml", ".config/pdm/config.toml", ".cargo/credentials", ".cargo/credentials.toml", ".m2/settings.xml",
-    ".m2/settings-security.xml", ".gradle/gradle.properties", ".gem/credentials", ".local/share/gem/credentials", ".bundle/config",
-    ".git-credentials", ".config/git/credentials", ".local/share/keyrings", ".cache/huggingface/token", ".cache/huggingface/stored_tokens",
-    ".config/composer/auth.json", ".nuget/NuGet/NuGet.Config", ".config/gcloud", ".config/hub", ".config/glab-cli",
-)  # fmt: skip
+    ".npmrc",
+    ".yarnrc",
+    ".yarnrc.yml",
+    ".bunfig.toml",
+    ".config/pnpm/rc",
+    ".config/pnpm/auth.ini",
+    "Library/Preferences/pnpm/rc",
+    ".pypirc",
+    ".netrc",
+    ".condarc",
+    ".config/uv/uv.toml",
+    ".local/share/uv/credentials",
+    ".config/pip/pip.conf",
+    ".pip/pip.conf",
+    ".config/pypoetry/auth.toml",
+    ".config/pdm/config.toml",
+    ".cargo/credentials",
+    ".cargo/credentials.toml",
+    ".m2/settings.xml",
+    ".m2/settings-security.xml",
+    ".gradle/gradle.properties",
+    ".gem/credentials",
+    ".local/share/gem/credentials",
+    ".bundle/config",
+    ".git-credentials",
+    ".config/git/credentials",
+    ".local/share/keyrings",
+    ".cache/huggingface/token",
+    ".cache/huggingface/stored_tokens",
+    ".config/composer/auth.json",
+    ".nuget/NuGet/NuGet.Config",
+    ".config/gcloud",
+    ".config/hub",
+    ".config/glab-cli",
+)
 """Known credential files, from the user's home."""
-_IN_ANY_FOLDER = (".npmrc", ".condarc", ".netrc", ".pypirc", ".git-credentials", "credentials", "credentials.toml", "settings-security.xml")
+_IN_ANY_FOLDER = (
+    ".npmrc",
+    ".condarc",
+    ".netrc",
+    ".pypirc",
+    ".git-credentials",
+    "credentials",
+    "credentials.toml",
+    "settings-security.xml",
+)
 _BELOW_ANY_FOLDER = ("*/credentials.toml", "etc/npmrc", "*/etc/npmrc", "node/*/etc/npmrc", "versions/node/*/etc/npmrc")
-_SETTINGS = (".cargo/config", ".cargo/config.toml", ".config/go/env", ".gradle/init.gradle", ".gradle/init.gradle.kts", ".gemrc", ".config/mise/config.toml")
+_SETTINGS = (
+    ".cargo/config",
+    ".cargo/config.toml",
+    ".config/go/env",
+    ".gradle/init.gradle",
+    ".gradle/init.gradle.kts",
+    ".gemrc",
+    ".config/mise/config.toml",
+)
 _SETTINGS_IN_ANY_FOLDER = ("pip.conf", "settings.xml", "conf/settings.xml", "libexec/conf/settings.xml")
 """These and _SETTINGS are hidden only if they hold a login."""
 _LOGIN = re.compile(rb"token|passw|passphrase|secret|api.?key|authoriz|bearer|://[^/\s]*@", re.IGNORECASE)
@@ -60,13 +107,9 @@ class Bind:
         return self.inside or self.source
 
 
-def is_below(path: str, folder: str) -> bool:
-    """Check whether a path is a folder itself or lies below it; both must be absolute and normalized."""
-    return path == folder or path.startswith(folder.rstrip("/") + "/")
-
-
 def credentials_in(path: str, home: str) -> list[str]:
-    """List the known credential files at or below a path, as paths below it; one that contains the path counts as the path itself.
+    """List the known credential files at or below a path, as paths below it; one that contains the path counts as the
+    path itself.
 
     Args:
         path: File or folder, which may lead through links.
@@ -74,14 +117,21 @@ def credentials_in(path: str, home: str) -> list[str]:
     """
     real = os.path.realpath(path)
     in_home = (*CREDENTIALS, *_SETTINGS, *filter(_has_login, list_folder(f"{home}/.gradle/init.d")))
-    in_folder = (*_IN_ANY_FOLDER, *_SETTINGS_IN_ANY_FOLDER, *(name for pattern in _BELOW_ANY_FOLDER for name in glob(pattern, root_dir=real)))
+    in_folder = (
+        *_IN_ANY_FOLDER,
+        *_SETTINGS_IN_ANY_FOLDER,
+        *(name for pattern in _BELOW_ANY_FOLDER for name in glob(pattern, root_dir=real)),
+    )
     found = []
     for name, top in (*((name, home) for name in in_home), *((name, real) for name in in_folder)):
         file = os.path.join(top, name)
         if not os.path.exists(file) or (name in (*_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file)):
             continue
         # Both the name and, if it is a link into a folder of dotfiles, the file behind it.
-        for one in (os.path.join(os.path.realpath(os.path.dirname(file)), os.path.basename(file)), os.path.realpath(file)):
+        for one in (
+            os.path.join(os.path.realpath(os.path.dirname(file)), os.path.basename(file)),
+            os.path.realpath(file),
+        ):
             if is_below(one, real) or is_below(real, one):
                 found.append(path + one[len(real) :])
     return list(dict.fromkeys(found))
@@ -148,4 +198,8 @@ def without_needless_links(binds: Iterable[Bind], system: Iterable[str]) -> list
     """Drop repeated mounts, and links that a mount already shows or that one would have to pass."""
     listed = list(dict.fromkeys(binds))
     mounted = [*system, *(bind.target for bind in listed if not bind.link)]
-    return [bind for bind in listed if not bind.link or not any(is_below(bind.target, one) or is_below(one, bind.target) for one in mounted)]
+    return [
+        bind
+        for bind in listed
+        if not bind.link or not any(is_below(bind.target, one) or is_below(one, bind.target) for one in mounted)
+    ]

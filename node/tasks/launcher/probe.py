@@ -1,8 +1,8 @@
 """Checks whether this machine can make a sandbox, by making one and testing its isolation from inside.
 
-Distributions restrict user namespaces in several ways, and so do containers, so a version number proves nothing. The probe runs ``bwrap`` with the
-arguments of a task, in a folder of its own, and a shell inside tries forbidden actions. Any unexpected result means that there is no
-usable sandbox.
+Distributions restrict user namespaces in several ways, and so do containers, so a version number proves nothing. The
+probe runs ``bwrap`` with the arguments of a task, in a folder of its own, and a shell inside tries forbidden actions.
+Any unexpected result means that there is no usable sandbox.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ import trio
 
 from mesh.base.printable import one_line
 from mesh.base.tls_roots import BUNDLES
-from node.supervisor import contained
-from node.system.optional_calls import memory_file
-from node.system.processes import DARWIN, LINUX
+from node.base.config.sandbox_paths import is_below
+from node.base.supervisor import contained
+from node.base.system.optional_calls import memory_file
+from node.base.system.processes import DARWIN, LINUX
 from node.tasks.launcher.bwrap import (
     SYSTEM_FOLDERS,
     Sandbox,
@@ -36,11 +37,12 @@ from node.tasks.launcher.bwrap import (
     task_binds,
 )
 from node.tasks.launcher.executor_handle import OWN_FOLDERS
-from node.tasks.launcher.mounts import is_below
 from node.tasks.launcher.seccomp import seccomp_program
 
 PROBE_S_MAX = 20.0
-"""Time limit of the sandbox probe. It is long, so that a machine that is busy while its node starts is not taken for one without a sandbox."""
+"""Time limit of the sandbox probe. It is long, so that a machine that is busy while its node starts is not taken for
+one without a sandbox.
+"""
 REASON_CHARS_MAX = 200
 """Characters shown of an error message from `bwrap`; the rest is cut."""
 EXPLANATION_CHARS_MAX = 329
@@ -65,7 +67,7 @@ for kind in user pid ipc uts net; do
 done
 true > made && true > "$TMPDIR/made" && true > /dev/shm/made && true > /run/made && printf works || exit 1
 if [ -n "$BUNDLE" ] && [ ! -r "$BUNDLE" ]; then printf ' without certificates'; fi
-"""
+"""  # noqa: E501
 _NAMESPACES = ("user", "pid", "ipc", "uts", "net")
 _DISABLE_USERNS = (0, 8)
 
@@ -108,7 +110,10 @@ async def probe_sandbox(environ: Mapping[str, str], folder: Path, machine: str, 
     """
     with contained("the test of the sandbox"):
         return await _probe(environ, folder, machine, shown)
-    return Sandbox(reason="the test of the sandbox failed with an unexpected error of HiveMesh", mend="to report it: hivemesh debug bundle")
+    return Sandbox(
+        reason="the test of the sandbox failed with an unexpected error of HiveMesh",
+        mend="to report it: hivemesh debug bundle",
+    )
 
 
 async def _probe(environ: Mapping[str, str], folder: Path, machine: str, shown: Sequence[str]) -> Sandbox:
@@ -119,13 +124,21 @@ async def _probe(environ: Mapping[str, str], folder: Path, machine: str, shown: 
             return await seatbelt.probe(folder)
         return Sandbox(reason=f"sandbox-exec did not end within {PROBE_S_MAX:.0f} s", mend="try again: hivemesh doctor")
     if not LINUX:
-        return Sandbox(reason="sandboxes need bubblewrap, which exists only for Linux", mend="nothing to do; tasks run without a sandbox here")
+        return Sandbox(
+            reason="sandboxes need bubblewrap, which exists only for Linux",
+            mend="nothing to do; tasks run without a sandbox here",
+        )
     program = shutil.which("bwrap", path=environ.get("PATH") or SYSTEM_PATH)
     if program is None:
-        return Sandbox(reason="bubblewrap is not installed", mend="install it (apt install bubblewrap), then: hivemesh doctor")
+        return Sandbox(
+            reason="bubblewrap is not installed", mend="install it (apt install bubblewrap), then: hivemesh doctor"
+        )
     seccomp = seccomp_program(machine)
     if seccomp is None:
-        return Sandbox(reason=f"this processor architecture ({machine}) is not supported", mend="nothing to do; tasks run without a sandbox here")
+        return Sandbox(
+            reason=f"this processor architecture ({machine}) is not supported",
+            mend="nothing to do; tasks run without a sandbox here",
+        )
     bundle, place = _certificates()
     # The other paths of the setting stay out: a wrong one must not make the probe fail.
     extra = [place] if any(path != "/" and is_below(place, path) for path in shown) else []
@@ -134,7 +147,11 @@ async def _probe(environ: Mapping[str, str], folder: Path, machine: str, shown: 
             found = Sandbox(program, seccomp, _options(await _run([program, "--version"])), _links())
             output = await _try(found, folder, {"PATH": _inside_path(environ), "BUNDLE": bundle}, extra)
         except OSError as error:
-            return Sandbox(reason=f"{program} does not run: {error.strerror}", mend="reinstall bubblewrap, then: hivemesh doctor", is_blocked=True)
+            return Sandbox(
+                reason=f"{program} does not run: {error.strerror}",
+                mend="reinstall bubblewrap, then: hivemesh doctor",
+                is_blocked=True,
+            )
         if output == _WORKS:
             return found
         if output == _NO_CERTIFICATES:
@@ -143,7 +160,11 @@ async def _probe(environ: Mapping[str, str], folder: Path, machine: str, shown: 
         mend = _fix(output, program)
         reason = one_line(output.decode("utf-8", "replace"), min(REASON_CHARS_MAX, EXPLANATION_CHARS_MAX - len(mend)))
         return Sandbox(reason=reason or "bwrap gave no error message", mend=mend, is_blocked=True)
-    return Sandbox(reason=f"{program} did not end within {PROBE_S_MAX:.0f} s", mend="reinstall bubblewrap, then: hivemesh doctor", is_blocked=True)
+    return Sandbox(
+        reason=f"{program} did not end within {PROBE_S_MAX:.0f} s",
+        mend="reinstall bubblewrap, then: hivemesh doctor",
+        is_blocked=True,
+    )
 
 
 def _options(output: bytes) -> tuple[str, ...]:
@@ -158,13 +179,17 @@ def _links() -> tuple[tuple[str, str], ...]:
 
 
 def _inside_path(environ: Mapping[str, str]) -> str:
-    """Return the PATH of the test shell; NixOS has ``readlink`` only in its store, behind links that the sandbox lacks."""
+    """Return the PATH of the test shell; NixOS has ``readlink`` only in its store, behind links that the
+    sandbox lacks.
+    """
     program = shutil.which("readlink", path=environ.get("PATH"))
     return f"{SYSTEM_PATH}:{os.path.dirname(os.path.realpath(program))}" if program else SYSTEM_PATH
 
 
 def _certificates() -> tuple[str, str]:
-    """Find the file of the system's certificates, and the path that a sandbox must show if it lacks them; both empty without one."""
+    """Find the file of the system's certificates, and the path that a sandbox must show if it lacks them; both empty
+    without one.
+    """
     bundle = next((path for path in BUNDLES if os.access(path, os.R_OK)), "")
     if os.path.islink(bundle) and any(is_below(os.path.dirname(bundle), root) for root in roots_of(())):
         return bundle, os.path.dirname(os.path.normpath(os.path.join(os.path.dirname(bundle), os.readlink(bundle))))
@@ -172,7 +197,9 @@ def _certificates() -> tuple[str, str]:
 
 
 async def _try(sandbox: Sandbox, folder: Path, variables: Mapping[str, str], shown: Sequence[str]) -> bytes:
-    """Run the test shell in a sandbox with further variables and readable paths, and return its output or the error message of ``bwrap``."""
+    """Run the test shell in a sandbox with further variables and readable paths, and return its output or the error
+    message of ``bwrap``.
+    """
     place = Path(await trio.to_thread.run_sync(partial(tempfile.mkdtemp, dir=folder, prefix="probe-")))
     try:
         for name in (*OWN_FOLDERS, "outside"):
@@ -204,7 +231,9 @@ async def _run(argv: list[str], pass_fds: tuple[int, ...] = ()) -> bytes:
 
 
 def _is_apparmor(output: bytes) -> bool:
-    """Return whether a refusal is AppArmor's, which lets ``bwrap`` make its namespaces but gives it no rights in them."""
+    """Return whether a refusal is AppArmor's, which lets ``bwrap`` make its namespaces but gives it no
+    rights in them.
+    """
     with suppress(OSError):
         if APPARMOR_SWITCH.read_bytes().strip() == b"1":
             return True
@@ -214,7 +243,13 @@ def _is_apparmor(output: bytes) -> bool:
 def _fix(output: bytes, program: str) -> str:
     if b"namespace" in output or b"uid map" in output or b"ermission" in output or b"not permitted" in output:
         if _is_apparmor(output):
-            return _APPARMOR_MEND if os.path.realpath(program) == _APPARMOR_PROGRAM else f"use apt's {_APPARMOR_PROGRAM}, and run {_APPARMOR_MEND}"
-        return "allow user namespaces for bwrap (docs/CLI.md, tasks.sandbox, explains how on each system), then: hivemesh doctor"
+            return (
+                _APPARMOR_MEND
+                if os.path.realpath(program) == _APPARMOR_PROGRAM
+                else f"use apt's {_APPARMOR_PROGRAM}, and run {_APPARMOR_MEND}"
+            )
+        return (
+            "allow user namespaces for bwrap (docs/CLI.md, tasks.sandbox, explains how on each system), then: "
+            "hivemesh doctor"
+        )
     return "see the requirements in docs/CLI.md, tasks.sandbox; then: hivemesh doctor"
-

@@ -1,9 +1,9 @@
 """Filter of system calls in a sandbox, as the BPF program that the kernel runs before each call.
 
-Namespaces and dropped capabilities isolate a task. The filter blocks calls that have been used to break out all the same: new user
-namespaces, key rings, BPF, io_uring, page faults handled by the task, input into a terminal, and socket families that do not belong
-to a network namespace. Calls for which programs have a fallback fail as unknown to the kernel (ENOSYS)
-(docs/THREATS.md, "what may run here").
+Namespaces and dropped capabilities isolate a task. The filter blocks calls that have been used to break out all the
+same: new user namespaces, key rings, BPF, io_uring, page faults handled by the task, input into a terminal, and socket
+families that do not belong to a network namespace. Calls for which programs have a fallback fail as unknown to the
+kernel (ENOSYS) (docs/THREATS.md, "what may run here").
 """
 
 from __future__ import annotations
@@ -43,7 +43,9 @@ _X86_64 = _Numbers(0xC000003E, 56, 272, 16, 41, (103, 248, 249, 250, 298, 321, 3
 _ARM_64 = _Numbers(0xC00000B7, 220, 97, 29, 198, (116, 217, 218, 219, 241, 280, 282))
 _RISC_V = _Numbers(0xC00000F3, 220, 97, 29, 198, (116, 217, 218, 219, 241, 280, 282))
 _KNOWN = {"x86_64": _X86_64, "aarch64": _ARM_64, "riscv64": _RISC_V}
-"""System call numbers by architecture. ``unknown`` holds syslog, add_key, request_key, keyctl, perf_event_open, bpf and userfaultfd, in this order."""
+"""System call numbers by architecture. ``unknown`` holds syslog, add_key, request_key, keyctl, perf_event_open, bpf and
+userfaultfd, in this order.
+"""
 
 
 def seccomp_program(machine: str) -> bytes | None:
@@ -66,7 +68,12 @@ def seccomp_program(machine: str) -> bytes | None:
         program.test(_AT_LEAST, _X32, "unknown")
     for number in (*numbers.unknown, *_IO_URING, _CLONE3):
         program.test(_EQUAL, number, "unknown")
-    for number, label in ((numbers.clone, "flags"), (numbers.unshare, "flags"), (numbers.ioctl, "ioctl"), (numbers.socket, "socket")):
+    for number, label in (
+        (numbers.clone, "flags"),
+        (numbers.unshare, "flags"),
+        (numbers.ioctl, "ioctl"),
+        (numbers.socket, "socket"),
+    ):
         program.test(_EQUAL, number, label)
     program.end("allowed", _ALLOW)
     program.label("flags", _FIRST_AT)

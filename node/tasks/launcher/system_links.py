@@ -1,6 +1,8 @@
-"""Files outside ``/usr`` that the system's language runtimes and its certificates link to, which differ between distributions.
+"""Files outside ``/usr`` that the system's language runtimes and its certificates link to, which differ between
+distributions.
 
-Only the links of these packages are followed, and only to files that every user may read: other packages keep passwords in ``/etc``.
+Only the links of these packages are followed, and only to files that every user may read: other packages keep passwords
+in ``/etc``.
 """
 
 from __future__ import annotations
@@ -11,12 +13,22 @@ import stat
 from collections.abc import Iterator
 from glob import glob
 
-from node.tasks.launcher.mounts import Bind, is_below, links_to, list_folder, show
+from node.base.config.sandbox_paths import is_below
+from node.tasks.launcher.mounts import Bind, links_to, list_folder, show
 
 PACKAGES = (
-    "lib*/jvm/*", "share/maven*", "share/gradle*", "share/groovy*", "share/ant", "share/scala*", "lib*/R", "lib*/python3*", "lib*/mono",
-    "lib*/ghc*", "lib*/dotnet",
-)  # fmt: skip
+    "lib*/jvm/*",
+    "share/maven*",
+    "share/gradle*",
+    "share/groovy*",
+    "share/ant",
+    "share/scala*",
+    "lib*/R",
+    "lib*/python3*",
+    "lib*/mono",
+    "lib*/ghc*",
+    "lib*/dotnet",
+)
 """Patterns of their folders below ``/usr``."""
 CERTIFICATES = ("ssl/certs", "ssl/cert.pem", "ssl/ca-bundle.pem", "pki/tls/certs", "pki/tls/cert.pem", "pki/java")
 """Places of root certificates below ``/etc``."""
@@ -30,12 +42,20 @@ def linked_binds(root: str = "") -> tuple[Bind, ...]:
     Args:
         root: Folder that stands for ``/``.
     """
-    return _search(root, *(os.stat(folder).st_mtime_ns for folder in (f"{root}/etc", f"{root}/etc/ssl") if os.path.isdir(folder)))
+    return _search(
+        root, *(os.stat(folder).st_mtime_ns for folder in (f"{root}/etc", f"{root}/etc/ssl") if os.path.isdir(folder))
+    )
 
 
 @functools.lru_cache(maxsize=1)
 def _search(root: str, *_changed_ns: int) -> tuple[Bind, ...]:
-    starts = [link for pattern in PACKAGES for top in glob(f"{root}/usr/{pattern}") if not os.path.islink(top) for link in _links_in(top, _DEPTH_MAX)]
+    starts = [
+        link
+        for pattern in PACKAGES
+        for top in glob(f"{root}/usr/{pattern}")
+        if not os.path.islink(top)
+        for link in _links_in(top, _DEPTH_MAX)
+    ]
     for place in (f"{root}/etc/{name}" for name in CERTIFICATES):
         # All links of a folder of certificates lead to the same few folders.
         samples = {os.path.dirname(os.readlink(one)): one for one in list_folder(place) if os.path.islink(one)}
@@ -46,7 +66,14 @@ def _search(root: str, *_changed_ns: int) -> tuple[Bind, ...]:
             binds += [*links_to(start), Bind(folder)]
     links = [bind for bind in binds if bind.link]
     folders = dict.fromkeys(bind.source for bind in binds if not bind.link)
-    return tuple(dict.fromkeys((*links, *(bind for folder in folders for bind in show(folder, "/nonexistent", _private(folder, _DEPTH_MAX))))))
+    return tuple(
+        dict.fromkeys(
+            (
+                *links,
+                *(bind for folder in folders for bind in show(folder, "/nonexistent", _private(folder, _DEPTH_MAX))),
+            )
+        )
+    )
 
 
 def _links_in(folder: str, depth: int) -> Iterator[str]:
@@ -58,7 +85,9 @@ def _links_in(folder: str, depth: int) -> Iterator[str]:
 
 
 def _folder_to_show(real: str, root: str) -> str:
-    """Return the package's folder that holds a file; only the file in a folder that holds keys too, and nothing outside the system's settings."""
+    """Return the package's folder that holds a file; only the file in a folder that holds keys too, and nothing outside
+    the system's settings.
+    """
     if is_below(real, f"{root}/var/lib/ca-certificates"):
         return f"{root}/var/lib/ca-certificates"
     parts = real.removeprefix(root).split("/")

@@ -1,4 +1,5 @@
-"""TMPDIR of a task. On macOS it is reached through a short link, since programs make sockets in it, whose paths have at most 103 bytes.
+"""TMPDIR of a task. On macOS it is reached through a short link, since programs make sockets in it, whose paths have at
+most 103 bytes.
 
 The files stay in the task's folder, so they count for its disk limit and are deleted with it.
 """
@@ -10,8 +11,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from node.home.lock import is_own_folder
-from node.system.processes import DARWIN
+from node.base.home.lock import is_own_folder
+from node.base.system.processes import DARWIN
 
 LINKS = Path(f"/tmp/hivemesh-{os.getuid()}/t")
 """Folder of the links, for all homes of this user."""

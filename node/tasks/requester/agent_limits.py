@@ -1,4 +1,5 @@
-"""Limits of tasks that agents submit: number, depth, running time and budget, taken from what the calling agent has left.
+"""Limits of tasks that agents submit: number, depth, running time and budget, taken from what the calling agent has
+left.
 
 An agent may delegate work with at most its own rights (docs/THREATS.md, "Coding agents"). So its tasks get no
 permissions in advance, and the tasks of a chain of agents together stay within the budget of the first one.
@@ -15,18 +16,19 @@ import trio
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import TaskId
-from node.agents.catalog import KEEPS_BUDGET
-from node.control.caller import CallingAgent, ProcessKey
-from node.messages.agents import AgentSpec
+from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.config.policy_rules import duration_text
+from node.base.messages.agents import AgentSpec
+from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks.agent.conversations import earlier_usage
 from node.tasks.agent.monitor import MICRO_A_CENT, AgentMonitor, reserved_cents, submitted_cents
-from node.tasks.policy.rules import duration_text
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task
 
 BUDGET_CENTS = 200
-"""Budget of an agent that another agent started, in hundredths of a dollar; a higher ``--budget-usd`` is lowered to it."""
+"""Budget of an agent that another agent started, in hundredths of a dollar; a higher ``--budget-usd`` is lowered to it.
+"""
 TIMEOUT_S = 3600
 """Running time of a task that an agent started; a longer ``--timeout`` is lowered to it."""
 OPEN_MAX = 4
@@ -51,7 +53,12 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
         Refused: A limit of the agent is reached.
     """
     if task.spec.agent is not None:
-        task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, agent=dataclasses.replace(task.spec.agent, caller=agent.address if agent else "")))
+        task = dataclasses.replace(
+            task,
+            spec=dataclasses.replace(
+                task.spec, agent=dataclasses.replace(task.spec.agent, caller=agent.address if agent else "")
+            ),
+        )
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
@@ -59,19 +66,35 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
         depth = parent.agent_depth + 1 if parent else 1
         if depth > DEPTH_MAX:
-            raise _refusal(f"an agent started this task for another agent, and such a chain ends after {DEPTH_MAX} tasks")
-        if sum(not one.final or (one.terminal is not None and one.key.attempt == 1) for one in context.store.submitted_by(caller)) >= OPEN_MAX:
-            raise Refused(f"{OPEN_MAX} tasks that this agent started have not ended, which is the limit", reason="agent_limit", hint="wait for one, or cancel one: hivemesh tasks")
+            raise _refusal(
+                f"an agent started this task for another agent, and such a chain ends after {DEPTH_MAX} tasks"
+            )
+        if (
+            sum(
+                not one.final or (one.terminal is not None and one.key.attempt == 1)
+                for one in context.store.submitted_by(caller)
+            )
+            >= OPEN_MAX
+        ):
+            raise Refused(
+                f"{OPEN_MAX} tasks that this agent started have not ended, which is the limit",
+                reason="agent_limit",
+                hint="wait for one, or cancel one: hivemesh tasks",
+            )
         timeout_s = min(task.spec.timeout_s, TIMEOUT_S, _time_left_s(context, parent) if parent else TIMEOUT_S)
         spec = dataclasses.replace(task.spec, timeout_s=timeout_s)
         if spec.agent is not None:
             shares = await _budget_left_cents(context, parent), session_share_cents(context, agent)
-            spec = dataclasses.replace(spec, agent=_limited_agent(spec.agent, min((one for one in shares if one is not None), default=None)))
+            spec = dataclasses.replace(
+                spec, agent=_limited_agent(spec.agent, min((one for one in shares if one is not None), default=None))
+            )
         yield dataclasses.replace(task, spec=spec, agent_depth=depth, agent_caller=caller)
 
 
 def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:
-    """Return the id that is recorded with an agent's tasks: that of the task in which it works, or a hash of its process."""
+    """Return the id that is recorded with an agent's tasks: that of the task in which it works, or a hash of its
+    process.
+    """
     parent = _own_task(context, agent)
     return parent.key.task if parent else process_caller_id(agent.process)
 
@@ -81,7 +104,10 @@ def session_share_cents(context: TaskContext, agent: CallingAgent) -> int | None
     if (found := context.brakes.session_left(agent)) is None:
         return None
     (left_cents, since_ms), caller = found, caller_id(context, agent)
-    return max(0, left_cents - submitted_cents(context, caller, since_ms) - context.brakes.job_cents(caller, since_ms)) // 2
+    return (
+        max(0, left_cents - submitted_cents(context, caller, since_ms) - context.brakes.job_cents(caller, since_ms))
+        // 2
+    )
 
 
 def process_caller_id(process: ProcessKey) -> TaskId:
@@ -96,12 +122,18 @@ def _own_task(context: TaskContext, agent: CallingAgent) -> Task | None:
 
 def limits_note(task: Task) -> str:
     """Return a line that names the limits of a task that an agent submitted."""
-    budget = f" and ${task.spec.agent.budget_cents / 100:.2f}" if task.spec.agent and task.spec.agent.budget_cents else ""
+    budget = (
+        f" and ${task.spec.agent.budget_cents / 100:.2f}" if task.spec.agent and task.spec.agent.budget_cents else ""
+    )
     return f"limits of this task, because an agent started it: {duration_text(task.spec.timeout_s)}{budget}"
 
 
 def _refusal(message: str) -> Refused:
-    return Refused(message, reason="agent_limit", hint="do the work in this task, or ask your user to start it in a terminal that no agent started")
+    return Refused(
+        message,
+        reason="agent_limit",
+        hint="do the work in this task, or ask your user to start it in a terminal that no agent started",
+    )
 
 
 def _time_left_s(context: TaskContext, parent: Task) -> int:
@@ -124,7 +156,10 @@ async def _budget_left_cents(context: TaskContext, parent: Task | None) -> int |
     budget_cents = limit_budget(own, parent.caps).budget_cents if own else 0
     if own is None or not budget_cents:
         return 0 if parent.agent_depth else None
-    with context.opened(parent) as at, closing(AgentMonitor(at, own.agent, earlier_usage(context, parent), high=True)) as monitor:
+    with (
+        context.opened(parent) as at,
+        closing(AgentMonitor(at, own.agent, earlier_usage(context, parent), high=True)) as monitor,
+    ):
         spent_micro = (await trio.to_thread.run_sync(monitor.read_all)).spent_micro
     return max(0, budget_cents - reserved_cents(context, parent) - spent_micro // MICRO_A_CENT) // 2
 
@@ -138,4 +173,6 @@ def _limited_agent(spec: AgentSpec, left_cents: int | None) -> AgentSpec:
         return spec
     if left_cents == 0:
         raise _refusal("the calling agent has no budget left for another agent")
-    return dataclasses.replace(spec, budget_cents=min(spec.budget_cents or BUDGET_CENTS, BUDGET_CENTS, left_cents or BUDGET_CENTS))
+    return dataclasses.replace(
+        spec, budget_cents=min(spec.budget_cents or BUDGET_CENTS, BUDGET_CENTS, left_cents or BUDGET_CENTS)
+    )

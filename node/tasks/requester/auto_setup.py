@@ -1,6 +1,7 @@
 """Decides whether a task gets automatic setup: by its option, or by the answer that a person gave once for the clone.
 
-The answer is kept for the clone and not for the repository, because a fork has the same root commits and another author.
+The answer is kept for the clone and not for the repository, because a fork has the same root commits and another
+author.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.printable import escaped_exactly
-from node.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
+from node.base.git.command import GitFailed
+from node.base.git.repository import Repository
+from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
+from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
-from node.tasks.git.command import GitFailed
-from node.tasks.git.repository import Repository
-from node.tasks.requester.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.tasks.state.context import TaskContext
 
 MANIFEST_BYTES_MAX = 64 << 20
@@ -49,7 +50,9 @@ def too_old(worker: str) -> str:
     return f"{worker} runs a version that cannot install a project's dependencies"
 
 
-async def decide_auto_setup(context: TaskContext, choice: AutoSetupChoice, worker: NodeId, snapshot: Snapshot, sent: Path, start: str) -> tuple[AutoSetup | None, tuple[str, ...]]:
+async def decide_auto_setup(
+    context: TaskContext, choice: AutoSetupChoice, worker: NodeId, snapshot: Snapshot, sent: Path, start: str
+) -> tuple[AutoSetup | None, tuple[str, ...]]:
     """Decide on automatic setup for a tree.
 
     Args:
@@ -64,31 +67,51 @@ async def decide_auto_setup(context: TaskContext, choice: AutoSetupChoice, worke
         The setup, or None if the task runs without; and notes for the user.
 
     Raises:
-        Refused: A person must be asked first (``auto_setup``), or the option is given for a worker that is too old (``version``).
+        Refused: A person must be asked first (``auto_setup``), or the option is given for a worker that is too old
+            (``version``).
     """
     answers = {answer: _answer_id(snapshot.repository, answer) for answer in (True, False)}
     if choice.asks_again or choice.answer is not None:
-        await context.store.replace_agreed_setups(list(answers.values()), [] if choice.answer is None else [answers[choice.answer]])
+        await context.store.replace_agreed_setups(
+            list(answers.values()), [] if choice.answer is None else [answers[choice.answer]]
+        )
     stored = next((answer for answer, id_ in answers.items() if context.store.has_agreed_setup(id_)), None)
     member = context.directory.member(worker)
     if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
         update = f"hivemesh update {member.name}" if member.mine else "update hivemesh there"
         if choice.is_forced:
             raise Refused(too_old(member.name), reason="version", hint=f"leave out --auto-setup, or: {update}")
-        return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(stored)
+        return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(
+            stored
+        )
     if choice.is_forced or stored:
         return AutoSetup(() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)), ()
     if stored is None and choice.may_ask and (installs := await find_installs(context, snapshot.commit, sent, start)):
-        listed = "" if snapshot.setup else ", ".join(f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}" for one in installs)
+        listed = (
+            ""
+            if snapshot.setup
+            else ", ".join(
+                f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}"
+                for one in installs
+            )
+        )
         what = f"can first run {listed}, with" if listed else "can use"
-        raise Refused(f"tasks of this clone {what} that machine's own toolchains and package mirror", reason=AUTO_SETUP, hint="add --auto-setup or --no-setup")
+        raise Refused(
+            f"tasks of this clone {what} that machine's own toolchains and package mirror",
+            reason=AUTO_SETUP,
+            hint="add --auto-setup or --no-setup",
+        )
     return None, ()
 
 
 def _answer_id(repository: Repository, answer: bool) -> bytes:
-    """Name an answer for a clone and all its work trees; another repository that is later put at the same path has another name."""
+    """Name an answer for a clone and all its work trees; another repository that is later put at the same path has
+    another name.
+    """
     place = os.fsencode(os.path.realpath(repository.objects))
-    return (b"clone yes " if answer else b"clone no ") + digest(place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone")
+    return (b"clone yes " if answer else b"clone no ") + digest(
+        place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone"
+    )
 
 
 async def find_installs(context: TaskContext, commit: str, sent: Path, start: str) -> tuple[Install, ...]:
@@ -99,14 +122,21 @@ async def find_installs(context: TaskContext, commit: str, sent: Path, start: st
     """
 
     async def git(*words: str, bytes_max: int) -> bytes:
-        return await context.isolated_git.run(list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max)
+        return await context.isolated_git.run(
+            list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max
+        )
 
     try:
         listed = await git("ls-tree", "-r", "-z", "--name-only", commit, bytes_max=LISTED_BYTES_MAX)
     except GitFailed as failed:
         raise explain(failed) from failed
     folders, contents = await trio.to_thread.run_sync(list_folders, os.fsdecode(listed).split("\0")), {}
-    for path in {posixpath.join(folder, name) for folder, _ in find_projects(folders, start) for name in READ if name in folders[folder]}:
+    for path in {
+        posixpath.join(folder, name)
+        for folder, _ in find_projects(folders, start)
+        for name in READ
+        if name in folders[folder]
+    }:
         try:
             contents[path] = await git("cat-file", "blob", f"{commit}:{path}", bytes_max=MANIFEST_BYTES_MAX)
         except (GitFailed, Refused):

@@ -1,4 +1,5 @@
-"""Result import: turns the pack that a task returned into a ref in the user's repository and files in the task's directory.
+"""Result import: turns the pack that a task returned into a ref in the user's repository and files in the task's
+directory.
 
 The worker is not trusted. So the pack is first unpacked and checked in a separate repository, ``back`` in the
 task's directory, which borrows the objects of the user's repository and of the snapshot. Only valid objects that
@@ -15,13 +16,13 @@ import re
 from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.open_at import open_file
-from node.system.remove import remove_parts
-from node.tasks.git.bare import make_bare
-from node.tasks.git.command import GitFailed, last_line
-from node.tasks.git.tree_check import refuse_clashes
-from node.tasks.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
+from node.base.git.bare import make_bare
+from node.base.git.command import GitFailed, last_line
+from node.base.git.tree_check import refuse_clashes
+from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import open_file
+from node.base.system.remove import remove_parts
 from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import (
@@ -43,13 +44,17 @@ COMMITS_MAX = 10_000
 LISTED_MAX = 1_000
 """Number of artifacts of a task that are listed; all of them are stored."""
 WAITS = "its result waits in"
-"""Start of the note about a result that was not imported. It is stored with the task and looked for later, so it must not change."""
+"""Start of the note about a result that was not imported. It is stored with the task and looked for later, so it must
+not change.
+"""
 _COUNTED = re.compile(r"(\d+) (file|insertion|deletion)")
 
 
 def list_files(folder: Path) -> list[str]:
     """List the files below a directory by relative path, sorted; at most LISTED_MAX."""
-    found = (os.path.relpath(os.path.join(place, name), folder) for place, _, names in os.walk(folder) for name in names)
+    found = (
+        os.path.relpath(os.path.join(place, name), folder) for place, _, names in os.walk(folder) for name in names
+    )
     return sorted(itertools.islice(found, LISTED_MAX))
 
 
@@ -103,7 +108,9 @@ class _Import:
         self._ref = ref_of(task.text_id, task.key.attempt)
 
     async def _run(self, *args: str, **env: str) -> bytes:
-        return await self._git.run(list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG)
+        return await self._git.run(
+            list(args), cwd=self._back, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
+        )
 
     async def take(self, result: int) -> ImportedResult:
         """Import the result.
@@ -120,7 +127,9 @@ class _Import:
             await index_pack(self._git, self._back, read_chunks(result, head.size))
             if self._task.spec.tree:
                 tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
-                await check_origin(self._git, self._back, self._task.spec.tree, tops, os.fstat(result).st_size - head.size)
+                await check_origin(
+                    self._git, self._back, self._task.spec.tree, tops, os.fstat(result).st_size - head.size
+                )
             if head.unmerged and not head.tip and (only := await self._only_unmerged()):
                 self._notes.append("the task left its changes in a stash or on another branch")
                 head = self._head = dataclasses.replace(head, tip=only, unmerged="")
@@ -133,21 +142,26 @@ class _Import:
         ref = await self._copy_to_repository(head.tip, self._ref) if head.tip else ""
         if head.unmerged and await self._copy_to_repository(head.unmerged, f"{self._ref}-left"):
             left = f"{self._ref}-left"
-            self._notes.append(f"stashes and commits on other branches are under {left}; the first one: git diff {self._head.tip or self._task.spec.tree} {left}^2")
+            self._notes.append(
+                f"stashes and commits on other branches are under {left}; the first one: "
+                f"git diff {self._head.tip or self._task.spec.tree} {left}^2"
+            )
         if ref or not head.tip:
             await remove_parts(self._folder, ("result",), self._task.inode)
-        return ImportedResult(
-            dataclasses.replace(found, ref=ref, artifacts=artifacts), "; ".join(self._notes)
-        )
+        return ImportedResult(dataclasses.replace(found, ref=ref, artifacts=artifacts), "; ".join(self._notes))
 
     async def _only_unmerged(self) -> str:
-        """Return the commit of the only stash or branch that the task left; empty if there are several, or it is not based on the sent tree."""
+        """Return the commit of the only stash or branch that the task left; empty if there are several, or it is not
+        based on the sent tree.
+        """
         listed = await self._run("rev-list", "--parents", self._head.unmerged, f"^{self._task.spec.tree}")
         parents = {commit: before for commit, *before in map(str.split, listed.decode().splitlines())}
         sent, *left = parents.pop(self._head.unmerged, [""])
         if len(left) != 1 or left[0] not in parents or not any(sent in before for before in parents.values()):
             return ""
-        if len(parents[left[0]]) < 2 or not (await self._run("log", "--max-count=1", "--format=%s", f"{left[0]}^2")).startswith(b"index on "):
+        if len(parents[left[0]]) < 2 or not (
+            await self._run("log", "--max-count=1", "--format=%s", f"{left[0]}^2")
+        ).startswith(b"index on "):
             return left[0]
         return await self._unstash(left[0], untracked=parents[left[0]][2:3])
 
@@ -161,7 +175,15 @@ class _Import:
             files = await self._run("ls-tree", "-r", "-z", commit)
             await self._git.run(["update-index", "-z", "--index-info"], cwd=self._back, env=env, feed=files)
         tree = (await self._run("write-tree", **env)).decode().strip()
-        made = await self._run("commit-tree", tree, "-p", f"{stash}^1", "-m", "what the run left in a stash", GIT_AUTHOR_EMAIL=COLLECTOR_EMAIL)
+        made = await self._run(
+            "commit-tree",
+            tree,
+            "-p",
+            f"{stash}^1",
+            "-m",
+            "what the run left in a stash",
+            GIT_AUTHOR_EMAIL=COLLECTOR_EMAIL,
+        )
         return made.decode().strip()
 
     async def _prepare(self) -> None:
@@ -174,7 +196,8 @@ class _Import:
         await remove_parts(self._folder, ("back", "artifacts"), self._task.inode)
         if sent:
             await self._check_repository()
-        # Through the snapshot git also reads the objects that the snapshot borrows from the user's repository and submodules.
+        # Through the snapshot git also reads the objects that the snapshot borrows from the user's repository and
+        # submodules.
         make_bare(back, sha256=len(sent) == 64, alternates=[self._folder / "sent" / "objects"] if sent else [])
         # Artifacts are checked out unchanged, whatever .gitattributes the result contains.
         (back / "info").mkdir()
@@ -184,14 +207,18 @@ class _Import:
         try:
             await self._own_git.run(["rev-parse", "--git-dir"], cwd=self._top)
         except (GitFailed, Refused) as fault:
-            raise Refused(f"the repository of that task cannot be opened: {fault.message}", reason="no_repository") from fault
+            raise Refused(
+                f"the repository of that task cannot be opened: {fault.message}", reason="no_repository"
+            ) from fault
 
     async def _check_tip(self) -> TaskResult:
         """Check the returned commit and count its changes."""
         tip, sent = self._head.tip, self._task.spec.tree or ""
         commits, author = await self._check(tip)
         # Without renames, as `diff` and `apply` list the files.
-        stat = (await self._run("diff", "--shortstat", "--no-renames", "--no-ext-diff", "--no-textconv", sent, tip)).decode()
+        stat = (
+            await self._run("diff", "--shortstat", "--no-renames", "--no-ext-diff", "--no-textconv", sent, tip)
+        ).decode()
         counts = {word: int(count) for count, word in _COUNTED.findall(stat)}
         files, insertions, deletions = (counts.get(word, 0) for word in ("file", "insertion", "deletion"))
         return TaskResult(tip, "", commits, files, insertions, deletions, uncommitted=author == COLLECTOR_EMAIL)
@@ -217,14 +244,18 @@ class _Import:
         return len(commits), commits[0][1] if commits else ""
 
     async def _check_out_artifacts(self) -> int:
-        """Check out the artifacts as plain files in the task's directory. Links are left out, so that none is ever followed.
+        """Check out the artifacts as plain files in the task's directory. Links are left out, so that none is ever
+        followed.
 
         Returns:
             Number of files.
         """
         totals = await count_tree(self._git, self._back, self._head.artifacts, kind=b"tree")
         if self._free_bytes(self._folder) < totals.file_bytes + DISK_FREE_BYTES_MIN:
-            raise Refused(f"the artifacts need {totals.file_bytes} bytes and the disk is too full; free some disk space", reason="disk_full")
+            raise Refused(
+                f"the artifacts need {totals.file_bytes} bytes and the disk is too full; free some disk space",
+                reason="disk_full",
+            )
         refuse_clashes(totals, case_sensitive=is_case_sensitive(self._folder))
         fresh = self._folder / "artifacts.new"
         await remove_parts(self._folder, (fresh.name,), self._task.inode)
@@ -236,8 +267,15 @@ class _Import:
         if links:
             self._notes.append("symbolic links among the artifacts were left out")
             paths = b"\0".join(links) + b"\0"
-            await self._git.run(["update-index", "-z", "--force-remove", "--stdin"], cwd=fresh, env={"GIT_DIR": str(self._back), **env}, feed=paths)
-        await self._git.run(["checkout-index", "-q", "-a"], cwd=fresh, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG)
+            await self._git.run(
+                ["update-index", "-z", "--force-remove", "--stdin"],
+                cwd=fresh,
+                env={"GIT_DIR": str(self._back), **env},
+                feed=paths,
+            )
+        await self._git.run(
+            ["checkout-index", "-q", "-a"], cwd=fresh, env={"GIT_DIR": str(self._back), **env}, config=TAKE_CONFIG
+        )
         fresh.rename(self._folder / "artifacts")
         return len(entries) - len(links)
 
@@ -248,10 +286,15 @@ class _Import:
             The ref, or an empty string if the repository refused it; the notes give the reason.
         """
         try:
-            await copy_missing(self._git, self._own_git, self._back, self._top, [tip, "--not", f"{self._task.spec.tree}^@"])
+            await copy_missing(
+                self._git, self._own_git, self._back, self._top, [tip, "--not", f"{self._task.spec.tree}^@"]
+            )
             await self._create_ref(ref, tip)
         except (GitFailed, Refused, OurFault) as fault:
-            self._notes.append(f"the result could not be written to the repository ({fault.message}); hivemesh diff and hivemesh apply try again")
+            self._notes.append(
+                f"the result could not be written to the repository ({fault.message}); "
+                "hivemesh diff and hivemesh apply try again"
+            )
             return ""
         return ref
 

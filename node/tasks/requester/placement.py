@@ -1,4 +1,6 @@
-"""Placement of tasks that may run on any machine (`NODE any`): picks the one with the most room that may run them and meets the requirements."""
+"""Placement of tasks that may run on any machine (`NODE any`): picks the one with the most room that may run them and
+meets the requirements.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +13,15 @@ import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, TaskId
-from mesh.base.ports import Channel, Member
-from node.agents.catalog import AGENTS
-from node.messages.agents import AgentSpec
-from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
-from node.peers.on_demand import DIALLED_MAX, LINK_S
-from node.tasks.git.repository import find_repository
-from node.tasks.state.channels import closing, receive_message
+from mesh.base.ports import Member
+from node.base.agents.catalog import AGENTS
+from node.base.git.repository import find_repository
+from node.base.messages.agents import AgentSpec
+from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.base.peers.asking import open_channel
+from node.base.peers.channels import receive_message
+from node.base.peers.on_demand import DIALLED_MAX, LINK_S
+from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -96,14 +100,17 @@ def _read_requirement(text: str) -> Requirement:
     what, _, value = text.partition("=")
     if text == "gpu" or (what, value in SYSTEMS) == ("os", True) or (what, value in AGENTS) == ("agent", True):
         return Requirement(what, value)
-    raise Usage(f"--where does not know {text[:40]!r}", hint=f"write os={'|'.join(SYSTEMS)}, gpu or agent={'|'.join(AGENTS)}")
+    raise Usage(
+        f"--where does not know {text[:40]!r}", hint=f"write os={'|'.join(SYSTEMS)}, gpu or agent={'|'.join(AGENTS)}"
+    )
 
 
 def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement]) -> Choice:
     """Pick a machine.
 
-    A machine on which the task would wait for a hold or a quota is picked only if there is no other. Those that run it without asking a
-    person come first, then those with a free slot. Among equals, free slots, processors, memory and quota count, and warm caches.
+    A machine on which the task would wait for a hold or a quota is picked only if there is no other. Those that run it
+    without asking a person come first, then those with a free slot. Among equals, free slots, processors, memory and
+    quota count, and warm caches.
 
     Args:
         candidates: The user's other machines.
@@ -119,7 +126,9 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     fitting = [candidate for candidate in candidates if not unfit[candidate.node]]
     if not fitting:
         reasons = _listed([f"{candidate.name} ({unfit[candidate.node]})" for candidate in candidates])
-        message = f"no machine fits: {'; '.join(reasons)}" if reasons else "there is no other machine of yours in this mesh"
+        message = (
+            f"no machine fits: {'; '.join(reasons)}" if reasons else "there is no other machine of yours in this mesh"
+        )
         raise Refused(message, reason="no_machine", hint="drop a requirement of --where, or see hivemesh peers")
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
@@ -139,7 +148,13 @@ def answer_s(member: Member) -> float:
 
 def _starts_at_once(candidate: Candidate, requirements: Sequence[Requirement]) -> bool:
     told = candidate.capacity
-    return told is not None and not why_unfit(candidate, requirements) and not told.braked and told.verdict == "allow" and told.busy + told.waiting < told.slots
+    return (
+        told is not None
+        and not why_unfit(candidate, requirements)
+        and not told.braked
+        and told.verdict == "allow"
+        and told.busy + told.waiting < told.slots
+    )
 
 
 def _listed(texts: list[str]) -> list[str]:
@@ -163,7 +178,10 @@ def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool,
 def _usual(candidates: Sequence[Candidate]) -> tuple[float, float]:
     """Return the mean idle processors and free memory, which count for a machine that does not tell its own."""
     told = [one.capacity for one in candidates if one.capacity is not None]
-    idle, free = [one.idle_pct / 100 for one in told if one.processors], [one.free_mb for one in told if one.free_mb is not None]
+    idle, free = (
+        [one.idle_pct / 100 for one in told if one.processors],
+        [one.free_mb for one in told if one.free_mb is not None],
+    )
     return sum(idle) / max(1, len(idle)), sum(free) / max(1, len(free))
 
 
@@ -201,10 +219,16 @@ def _state(candidate: Candidate) -> str:
         f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken",
         f"{capacity.waiting} wait" if capacity.waiting else "",
         "asks a person first" if capacity.verdict == "ask" else "",
-        f"{round(capacity.idle_pct / 100, 1):g} of {capacity.processors} processors idle" if capacity.processors else "",
+        f"{round(capacity.idle_pct / 100, 1):g} of {capacity.processors} processors idle"
+        if capacity.processors
+        else "",
         "" if capacity.free_mb is None else f"{round(capacity.free_mb / 1000, 1):g} GB free",
         "" if capacity.quota_pct is None else f"{capacity.quota_pct}% of the quota used",
-        "has the repository and its setup" if capacity.has_setup else "has the repository" if capacity.has_mirror else "",
+        "has the repository and its setup"
+        if capacity.has_setup
+        else "has the repository"
+        if capacity.has_mirror
+        else "",
     )
     return ", ".join(filter(None, facts))
 
@@ -220,9 +244,17 @@ class Placement:
         self._context = context
 
     async def pick(
-        self, kind: int, agent: str, cwd: Path | None, timeout_s: int, requirements: Sequence[Requirement], *, by_agent: bool = False
+        self,
+        kind: int,
+        agent: str,
+        cwd: Path | None,
+        timeout_s: int,
+        requirements: Sequence[Requirement],
+        *,
+        by_agent: bool = False,
     ) -> Choice:
-        """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick one.
+        """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
+        one.
 
         Args:
             kind: Kind of the task.
@@ -273,7 +305,9 @@ class Placement:
         found.append(Candidate(member.node, member.name, capacity, why_not))
 
     def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
-        """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to hold."""
+        """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to
+        hold.
+        """
         context, agent = self._context, AgentSpec(request.agent, "-") if request.agent else None
         spec = TaskSpec(request.kind, (), request.project, request.repository, None, request.timeout_s, agent=agent)
         planned = Task(Key(REQUESTED, context.me, TaskId(bytes(16)), 1), member.node, spec, "queued", context.now_ms())
@@ -292,8 +326,7 @@ class Placement:
 
 async def request_capacity(context: TaskContext, node: NodeId, request: AskCapacity) -> Capacity:
     """Ask another machine for its capacity; raises Unreachable or PeerFault."""
-    channel: Channel = await context.channels.open_channel(node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request))
-    async with closing(channel):
+    async with open_channel(context.channels, node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request)) as channel:
         capacity = await receive_message(channel)
     if not isinstance(capacity, Capacity):
         raise PeerFault("does not report its capacity; update hivemesh there")

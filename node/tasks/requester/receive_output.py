@@ -11,13 +11,15 @@ import trio
 
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import PeerFault
-from node.messages.tasks import Output, OutputGap
-from node.messages.transfer import RESULT_BYTES_MAX, ResultChunk
-from node.system.open_at import open_file
+from node.base.messages.tasks import Output, OutputGap
+from node.base.messages.transfer import RESULT_BYTES_MAX, ResultChunk
+from node.base.system.open_at import open_file
 from node.tasks.executor.output_log import FRAME_BYTES_MAX, SEGMENTS_MAX, LogWriter
 
 FLUSH_BYTES = 4 << 20
-"""Interval at which a growing result file is flushed to disk. After a power cut only the part behind the last flush is downloaded again."""
+"""Interval at which a growing result file is flushed to disk. After a power cut only the part behind the last flush is
+downloaded again.
+"""
 
 
 class OutputReceiver:

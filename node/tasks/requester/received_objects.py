@@ -1,4 +1,6 @@
-"""Git objects from another machine in a repository that borrows the user's: checks where they come from, and copies them to the user's."""
+"""Git objects from another machine in a repository that borrows the user's: checks where they come from, and copies
+them to the user's.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +12,18 @@ from pathlib import Path
 
 import trio
 
-from node.tasks.git.command import Git, feed_all
-from node.tasks.git.unpack import TAKE_CONFIG
+from node.base.git.command import Git, feed_all
+from node.base.git.unpack import TAKE_CONFIG
 from node.tasks.state.result import BadResult
 
 LOOSE_MAX = 100
-"""Number of objects from which on they are added to the repository as a pack and not as loose objects, as ``git fetch`` does."""
+"""Number of objects from which on they are added to the repository as a pack and not as loose objects, as ``git fetch``
+does.
+"""
 LISTED_BYTES_MAX = 256 << 20
-"""Size of the object list that is compared during an import. A result with a longer list is not imported and stays in the task's directory."""
+"""Size of the object list that is compared during an import. A result with a longer list is not imported and stays in
+the task's directory.
+"""
 CHUNK_BYTES = 1 << 20
 
 
@@ -52,13 +58,17 @@ async def check_origin(git: Git, back: Path, sent: str, tops: Sequence[str], pac
     """
     form = f"--object-format={'sha256' if len(sent) == 64 else 'sha1'}"
     index = b"".join(path.read_bytes() for path in (back / "objects" / "pack").glob("*.idx"))
-    rows = [line.split(b" ") for line in (await git.run(["show-index", form], feed=index)).splitlines()] if index else []
+    rows = (
+        [line.split(b" ") for line in (await git.run(["show-index", form], feed=index)).splitlines()] if index else []
+    )
     came = {name for at, name, *_ in rows if int(at) < pack_bytes - len(sent) // 2}
     borrowed = {name for _, name, *_ in rows} - came
     fresh = set((await _list(git, back, *tops, "--not", sent)).split())
     # The worker leaves out objects that it had from older commits, for example a file that is as it once was again.
     not_received = (fresh | borrowed) - came
-    if not_received <= set((await _list(git, back, f"{sent}^{{tree}}")).split()) or not_received <= set((await _list(git, back, sent)).split()):
+    if not_received <= set((await _list(git, back, f"{sent}^{{tree}}")).split()) or not_received <= set(
+        (await _list(git, back, sent)).split()
+    ):
         return
     raise BadResult("the result refers to objects of your repository that were not sent to the worker")
 
@@ -74,13 +84,17 @@ async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions:
         revisions: The commits, as arguments of ``git rev-list``.
     """
     ids = await _list(git, back, *revisions)
-    known = await own_git.run(["cat-file", "--buffer", "--batch-check"], cwd=top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX)
+    known = await own_git.run(
+        ["cat-file", "--buffer", "--batch-check"], cwd=top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX
+    )
     missing = [line.split(b" ")[0] for line in known.splitlines() if line.endswith(b" missing")]
     if not missing:
         return
     with tempfile.TemporaryFile(dir=back.parent) as pack:
         args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
-        async with git.open(args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG, stdout=pack.fileno()) as process:
+        async with git.open(
+            args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG, stdout=pack.fileno()
+        ) as process:
             await feed_all(process, b"".join(one + b"\n" for one in missing))
         into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]
         async with own_git.open(into, cwd=top, config=TAKE_CONFIG) as process:

@@ -1,4 +1,6 @@
-"""Continuation of an agent task (`hivemesh say`): the same conversation on the same machine, in the tree as the agent left it."""
+"""Continuation of an agent task (`hivemesh say`): the same conversation on the same machine, in the tree as the agent
+left it.
+"""
 
 from __future__ import annotations
 
@@ -12,22 +14,22 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
-from node.control.caller import CallingAgent
-from node.messages.auto_setup import AutoSetup
-from node.messages.tasks import STATES, Hop
-from node.system.open_at import inode_of
-from node.system.remove import remove_folder
-from node.tasks.git.bare import copy_alternates, copy_objects, make_bare
-from node.tasks.git.command import GitFailed
-from node.tasks.git.repository import find_repository
+from node.base.git.bare import copy_alternates, copy_objects, make_bare
+from node.base.git.command import GitFailed
+from node.base.git.repository import find_repository
+from node.base.git.snapshot import setup_in
+from node.base.git.tree_refs import copy_tree_refs
+from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.tasks import STATES, Hop
+from node.base.operations.caller import CallingAgent
+from node.base.system.open_at import inode_of
+from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import find_installs
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
-from node.tasks.requester.snapshot import setup_in
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.requester.tree_refs import copy_tree_refs
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -65,10 +67,13 @@ def newest_task(context: TaskContext, task: Task) -> Task:
     return newest
 
 
-async def continue_conversation(context: TaskContext, submitter: TaskSubmitter, tracker: TaskTracker, task: Task, follow_up: FollowUp) -> Task:
+async def continue_conversation(
+    context: TaskContext, submitter: TaskSubmitter, tracker: TaskTracker, task: Task, follow_up: FollowUp
+) -> Task:
     """Submit a task that continues the conversation of an agent whose task has ended.
 
-    The new task has its own output, cost and result; its changes are counted from the end of the conversation's newest task.
+    The new task has its own output, cost and result; its changes are counted from the end of the conversation's newest
+    task.
 
     Args:
         context: Shared dependencies of the task code.
@@ -90,7 +95,9 @@ async def continue_conversation(context: TaskContext, submitter: TaskSubmitter, 
     if task.key.side != REQUESTED or task.spec.agent is None:
         raise Usage("only an agent task that this machine requested can be continued", hint="see hivemesh tasks")
     if (step := task.spec.step) is not None:
-        raise Refused("this task is a step of a job", reason="job", hint=f'hivemesh job say {step.job[:12]}/{step.step} "TEXT"')
+        raise Refused(
+            "this task is a step of a job", reason="job", hint=f'hivemesh job say {step.job[:12]}/{step.step} "TEXT"'
+        )
     check_prompt(follow_up.prompt)
     before = newest_task(context, task)
     async with context.locks.hold(before.key):
@@ -98,7 +105,9 @@ async def continue_conversation(context: TaskContext, submitter: TaskSubmitter, 
         return await _continue(context, submitter, tracker, newest_task(context, before), follow_up)
 
 
-async def _continue(context: TaskContext, submitter: TaskSubmitter, tracker: TaskTracker, before: Task, follow_up: FollowUp) -> Task:
+async def _continue(
+    context: TaskContext, submitter: TaskSubmitter, tracker: TaskTracker, before: Task, follow_up: FollowUp
+) -> Task:
     agent_request = before.spec.agent
     assert agent_request is not None, "only agents have conversations"
     _check(before)
@@ -117,11 +126,28 @@ async def _continue(context: TaskContext, submitter: TaskSubmitter, tracker: Tas
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
             auto_setup = AutoSetup(await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder)))
         earlier = context.with_fleet_use(before.spec, before.worker)
-        spec = dataclasses.replace(earlier, lessons="", tree=tree, setup=setup, auto_setup=auto_setup, agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task))
+        spec = dataclasses.replace(
+            earlier,
+            lessons="",
+            tree=tree,
+            setup=setup,
+            auto_setup=auto_setup,
+            agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task),
+        )
         now_ms = context.now_ms()
         until_ms = now_ms + int(context.times.reach_s * 1000)
         hops = (Hop(STATES.index("queued"), now_ms),)
-        new_task = Task(key, before.worker, spec, "queued", now_ms, until_ms=until_ms, inode=inode_of(folder), hops=hops, origin=before.origin)
+        new_task = Task(
+            key,
+            before.worker,
+            spec,
+            "queued",
+            now_ms,
+            until_ms=until_ms,
+            inode=inode_of(folder),
+            hops=hops,
+            origin=before.origin,
+        )
         async with limited_task(context, new_task, follow_up.calling_agent) as task:
             await context.store.put(task)
     except BaseException:
@@ -146,15 +172,25 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
         return None
     repository = await find_repository(context.own_git, Path(os.fsdecode(before.origin)))
     if repository is None:
-        raise Refused("the repository of that task is no longer on this machine", reason="no_repository", hint="start a new task with hivemesh delegate")
+        raise Refused(
+            "the repository of that task is no longer on this machine",
+            reason="no_repository",
+            hint="start a new task with hivemesh delegate",
+        )
     try:
         make_bare(folder / "sent", sha256=repository.sha256, alternates=[repository.objects])
         copy_objects(sent_tree(context, before), folder / "sent")
         copy_alternates(sent_tree(context, before), folder / "sent")
         copy_tree_refs(sent_tree(context, before), folder / "sent")
-        await context.isolated_git.run(["cat-file", "-e", f"{tip or sent}^{{tree}}"], cwd=folder, env={"GIT_DIR": str(folder / "sent")})
+        await context.isolated_git.run(
+            ["cat-file", "-e", f"{tip or sent}^{{tree}}"], cwd=folder, env={"GIT_DIR": str(folder / "sent")}
+        )
     except GitFailed as failed:
-        raise Refused("the agent's changes are no longer in the repository", reason="no_tree", hint="start a new task with hivemesh delegate") from failed
+        raise Refused(
+            "the agent's changes are no longer in the repository",
+            reason="no_tree",
+            hint="start a new task with hivemesh delegate",
+        ) from failed
     except OSError as error:
         raise OurFault(f"the tree of that task cannot be copied: {error.strerror}", hint="check the disk") from error
     return tip or sent
@@ -168,10 +204,26 @@ def _check(before: Task) -> None:
     """
     name = base32(before.key.task)[:12]
     if not before.final:
-        raise Refused(f"the agent is still working ({before.state})", reason="not_over", hint=f"wait until it has ended: hivemesh wait {name}")
+        raise Refused(
+            f"the agent is still working ({before.state})",
+            reason="not_over",
+            hint=f"wait until it has ended: hivemesh wait {name}",
+        )
     if before.agent is None or not before.agent.session:
-        raise Refused("the conversation of that agent was not kept", reason="no_conversation", hint="start a new one with hivemesh delegate")
+        raise Refused(
+            "the conversation of that agent was not kept",
+            reason="no_conversation",
+            hint="start a new one with hivemesh delegate",
+        )
     if before.spec.tree is not None and before.result is None:
-        raise Refused("the agent's changes are not on this machine, so it cannot continue from them", reason="no_tree", hint=f"see the reason: hivemesh task {name}")
+        raise Refused(
+            "the agent's changes are not on this machine, so it cannot continue from them",
+            reason="no_tree",
+            hint=f"see the reason: hivemesh task {name}",
+        )
     if before.result is not None and before.result.tip and not before.result.ref:
-        raise Refused("the agent's changes are not in the repository yet", reason="no_tree", hint=f"import them with: hivemesh diff {name}")
+        raise Refused(
+            "the agent's changes are not in the repository yet",
+            reason="no_tree",
+            hint=f"import them with: hivemesh diff {name}",
+        )

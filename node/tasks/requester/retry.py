@@ -11,10 +11,10 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
-from node.control.caller import CallingAgent
-from node.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
-from node.system.open_at import inode_of
-from node.system.remove import remove_folder
+from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
+from node.base.operations.caller import CallingAgent
+from node.base.system.open_at import inode_of
+from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
@@ -35,11 +35,20 @@ def check_variables_given(env: Mapping[str, bytes], spec: TaskSpec) -> None:
     """
     check_variables(env)
     if set(env) != set(spec.env):
-        raise Refused("the task uses environment variables whose values are not stored", reason="no_env", hint=f"set them here and try again: {', '.join(spec.env)}")
+        raise Refused(
+            "the task uses environment variables whose values are not stored",
+            reason="no_env",
+            hint=f"set them here and try again: {', '.join(spec.env)}",
+        )
 
 
 async def retry_task(
-    context: TaskContext, submitter: TaskSubmitter, tracker: TaskTracker, key: Key, env: Mapping[str, bytes], calling_agent: CallingAgent | None = None
+    context: TaskContext,
+    submitter: TaskSubmitter,
+    tracker: TaskTracker,
+    key: Key,
+    env: Mapping[str, bytes],
+    calling_agent: CallingAgent | None = None,
 ) -> Task:
     """Send a task to the same machine again, with the tree that was sent before.
 
@@ -76,7 +85,11 @@ async def retry_task(
         make_folder(folder)
         try:
             async with limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as fresh:
-                changed = [] if task.final else [apply_requester_event(task, Superseded(fresh_key.attempt), context.now_ms()).task]
+                changed = (
+                    []
+                    if task.final
+                    else [apply_requester_event(task, Superseded(fresh_key.attempt), context.now_ms()).task]
+                )
                 await context.store.put(*changed, fresh)
         except BaseException:
             with trio.CancelScope(shield=True):
@@ -97,23 +110,40 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
     """
     attempt = task.key.attempt
     if (step := task.spec.step) is not None:
-        raise Refused("this task is a step of a job", reason="job", hint=f"hivemesh job retry {step.job[:12]}/{step.step}")
+        raise Refused(
+            "this task is a step of a job", reason="job", hint=f"hivemesh job retry {step.job[:12]}/{step.step}"
+        )
     if task.spec.terminal is not None:
         raise Refused("that is a terminal, not a run", reason="terminal", hint=f"hivemesh restart {task.text_id}")
     if context.store.get(dataclasses.replace(task.key, attempt=attempt + 1)) is not None:
-        raise Refused(f"that task was retried already: attempt {attempt + 1} exists", reason="not_over", hint=f"hivemesh task {task.text_id}")
+        raise Refused(
+            f"that task was retried already: attempt {attempt + 1} exists",
+            reason="not_over",
+            hint=f"hivemesh task {task.text_id}",
+        )
     if attempt >= ATTEMPT_MAX:
-        raise Refused(f"that task was tried {ATTEMPT_MAX} times, which is the limit", reason="limit", hint="submit it as a new task")
+        raise Refused(
+            f"that task was tried {ATTEMPT_MAX} times, which is the limit",
+            reason="limit",
+            hint="submit it as a new task",
+        )
     unreachable_s = tracker.unreachable_s(task.key)
     if not task.final and (task.state == "queued" or not lease_is_over(task.spec, unreachable_s)):
         lease_s = (task.spec.partition_s or LEASE_S) + LEASE_SLACK_S
         raise Refused(
-            f"attempt {attempt} has not ended ({task.state}) and its machine was last seen {int(unreachable_s)} s ago, so the task could run twice",
+            f"attempt {attempt} has not ended ({task.state}) and its machine was last seen {int(unreachable_s)} s "
+            "ago, so the task could run twice",
             reason="not_over",
-            hint=f"hivemesh cancel {task.text_id} first, or retry once its machine has been unreachable for {lease_s} s",
+            hint=(
+                f"hivemesh cancel {task.text_id} first, or retry once its machine has been unreachable for {lease_s} s"
+            ),
         )
     if task.spec.kind in INPUT_KINDS:
-        raise Refused("the task had input, which is not stored", reason="no_input", hint=f"run the command again, with the input: hivemesh run {'-t' if task.spec.tty else '-i'}")
+        raise Refused(
+            "the task had input, which is not stored",
+            reason="no_input",
+            hint=f"run the command again, with the input: hivemesh run {'-t' if task.spec.tty else '-i'}",
+        )
     check_variables_given(env, task.spec)
 
 
@@ -160,4 +190,6 @@ def _copy_tree(sent: Path, fresh: Path) -> None:
     try:
         shutil.copytree(sent, fresh, copy_function=os.link)
     except (OSError, shutil.Error) as error:
-        raise OurFault(f"the tree of that task cannot be copied: {error}", hint="check the disk, or submit the task again") from error
+        raise OurFault(
+            f"the tree of that task cannot be copied: {error}", hint="check the disk, or submit the task again"
+        ) from error

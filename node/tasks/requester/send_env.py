@@ -6,9 +6,11 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from mesh.base.errors import PeerFault
 from mesh.base.ports import Channel
-from node.messages.tasks import PURPOSE_LEND, TASK_MESSAGES, Lend, Lent, Values
-from node.tasks.policy.environment import denied_variable
-from node.tasks.state.channels import closing, receive_message
+from node.base.config.task_environment import denied_variable
+from node.base.messages.tasks import TASK_MESSAGES, Lend, Lent, Values
+from node.base.peers.asking import open_channel
+from node.base.peers.channels import receive_message
+from node.base.peers.purposes import PURPOSE_LEND
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_HERE
 from node.tasks.state.events import OfferRefused
@@ -41,8 +43,7 @@ async def send_env(context: TaskContext, task: Task, send_offer: Callable[[Task]
         await _pass_here(context, task, values, send_offer)
         return
     request = Lend(task.key.task, task.key.attempt, task.spec.env)
-    channel = await context.channels.open_channel(task.worker, PURPOSE_LEND, TASK_MESSAGES.encode(request))
-    async with closing(channel):
+    async with open_channel(context.channels, task.worker, PURPOSE_LEND, TASK_MESSAGES.encode(request)) as channel:
         refusal = await _answer(channel)
         if refusal is None:
             await channel.send(TASK_MESSAGES.encode(Values(tuple(values[name] for name in task.spec.env))))
@@ -53,7 +54,9 @@ async def send_env(context: TaskContext, task: Task, send_offer: Callable[[Task]
             await context.advance_requested(task.key, refusal)
 
 
-async def _pass_here(context: TaskContext, task: Task, values: Mapping[str, bytes], send_offer: Callable[[Task], Awaitable[None]]) -> None:
+async def _pass_here(
+    context: TaskContext, task: Task, values: Mapping[str, bytes], send_offer: Callable[[Task], Awaitable[None]]
+) -> None:
     """Give the values to this machine's own worker, for a task in one of its clusters."""
     if why := denied_variable(context.directory.me.name, task.spec.env, context.settings.env):
         await context.advance_requested(task.key, OfferRefused("env", why))

@@ -1,6 +1,8 @@
-"""Sends the standard input of commands (``run -i``), or their keys (``run -t``), from the user's command line to their workers.
+"""Sends the standard input of commands (``run -i``), or their keys (``run -t``), from the user's command line to their
+workers.
 
-This node stores no input. The command line keeps what the worker has not confirmed, and sends it again after a lost connection or a restart.
+This node stores no input. The command line keeps what the worker has not confirmed, and sends it again after a lost
+connection or a restart.
 """
 
 from __future__ import annotations
@@ -14,22 +16,23 @@ import trio
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import Channel
-from node.control.caller import CallingAgent
-from node.messages.tasks import (
+from node.base.messages.tasks import (
     INPUT_BYTES_MAX,
     INPUT_KINDS,
     KIND_TTY,
-    PURPOSE_INPUT,
     TASK_MESSAGES,
     Input,
     InputChunk,
     InputTaken,
     TtyState,
 )
-from node.system.open_at import open_file, read_file
+from node.base.operations.caller import CallingAgent
+from node.base.peers.asking import open_channel
+from node.base.peers.channels import receive_message
+from node.base.peers.purposes import PURPOSE_INPUT
+from node.base.system.open_at import open_file, read_file
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -53,14 +56,20 @@ class InputSender:
         self._connected: list[Key] = []
 
     async def run(self) -> None:
-        """Cancel tasks whose input was cut off, because a command must not take part of its input for all of it. Runs until cancelled."""
+        """Cancel tasks whose input was cut off, because a command must not take part of its input for all of it. Runs
+        until cancelled.
+        """
         while True:
             await trio.sleep(self._context.times.abandoned_s / 4)
             await self.cancel_abandoned(trio.current_time())
 
     async def cancel_abandoned(self, now_s: float) -> None:
         """Cancel the tasks with incomplete input to which no command has been connected for too long."""
-        waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind in INPUT_KINDS and not self._is_complete(task)}
+        waiting = {
+            task.key
+            for task in self._context.store.live(REQUESTED)
+            if task.spec.kind in INPUT_KINDS and not self._is_complete(task)
+        }
         self._last_seen_s = {key: self._last_seen_s.get(key, now_s) for key in waiting}
         for key in waiting:
             if key not in self._connected and now_s - self._last_seen_s[key] > self._context.times.abandoned_s:
@@ -70,22 +79,30 @@ class InputSender:
         with self._context.opened(task) as at:
             return bool(read_file(at, "input-sent", 1))
 
-    async def send(self, key: Key, offset: int, receive: Receive, report: Report, agent: CallingAgent | None = None, on_tty: OnTty | None = None) -> bool:
+    async def send(
+        self,
+        key: Key,
+        offset: int,
+        receive: Receive,
+        report: Report,
+        agent: CallingAgent | None = None,
+        on_tty: OnTty | None = None,
+    ) -> bool:
         """Send input as it arrives from the command line.
 
         Args:
             key: The task.
             offset: Offset of the first byte that the command line can still send.
             receive: Returns the next piece of input; empty at its end.
-            report: Called first with the offset at which to begin, then with each offset up to which the worker has the input, and
-                whether the command needs no more.
+            report: Called first with the offset at which to begin, then with each offset up to which the worker has the
+                input, and whether the command needs no more.
             agent: Agent that sends the input; None for a user.
-            on_tty: For a command on a terminal, called with the worker's reports in place of ``report``. The pieces are then frames of
-                keys, which are never sent again.
+            on_tty: For a command on a terminal, called with the worker's reports in place of ``report``. The pieces are
+                then frames of keys, which are never sent again.
 
         Returns:
-            True if the command needs no more input; False if the connection to the worker was lost, and the input must be sent again
-            from the last reported offset.
+            True if the command needs no more input; False if the connection to the worker was lost, and the input must
+            be sent again from the last reported offset.
 
         Raises:
             Usage: The task takes no input from here.
@@ -101,7 +118,11 @@ class InputSender:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._wait_final, key, nursery.cancel_scope)
-                is_over = await (self._send_keys(task, receive, on_tty) if task.spec.kind == KIND_TTY else self._send(task, offset, receive, report))
+                is_over = await (
+                    self._send_keys(task, receive, on_tty)
+                    if task.spec.kind == KIND_TTY
+                    else self._send(task, offset, receive, report)
+                )
                 nursery.cancel_scope.cancel()
         finally:
             self._connected.remove(key)
@@ -117,8 +138,10 @@ class InputSender:
 
         with suppress(Unreachable):
             request = TASK_MESSAGES.encode(Input(task.key.task, task.key.attempt))
-            channel = await self._context.channels.open_channel(task.worker, PURPOSE_INPUT, request)
-            async with closing(channel), trio.open_nursery() as nursery:
+            async with (
+                open_channel(self._context.channels, task.worker, PURPOSE_INPUT, request) as channel,
+                trio.open_nursery() as nursery,
+            ):
                 nursery.start_soon(send)
                 with suppress(Unreachable, PeerFault):
                     while report and isinstance(state := await receive_message(channel), TtyState):
@@ -142,8 +165,7 @@ class InputSender:
             await self._context.signals.next(task.key).wait()
         try:
             request = TASK_MESSAGES.encode(Input(task.key.task, task.key.attempt))
-            channel = await self._context.channels.open_channel(task.worker, PURPOSE_INPUT, request, bulk=True)
-            async with closing(channel):
+            async with open_channel(self._context.channels, task.worker, PURPOSE_INPUT, request, bulk=True) as channel:
                 taken = await _receive_taken(channel)
                 start = max(offset, taken.offset)
                 await record_and_report(start, taken.over)
@@ -167,7 +189,9 @@ async def _receive_taken(channel: Channel) -> InputTaken:
 
 
 async def _exchange(channel: Channel, start: int, receive: Receive, report: Report) -> bool:
-    """Send input and pass on the worker's reports; returns True when the command needs no more, and False if the channel was lost."""
+    """Send input and pass on the worker's reports; returns True when the command needs no more, and False if the
+    channel was lost.
+    """
     is_over = False
 
     async def send() -> None:

@@ -13,19 +13,22 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.ports import Channel
-from node.messages.tasks import TASK_MESSAGES
-from node.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk
-from node.system.remove import remove_parts
-from node.tasks.git.bare import quoted
-from node.tasks.git.command import Git, GitFailed, feed_all
-from node.tasks.requester.snapshot import LISTED_BYTES_MAX, explain
+from node.base.git.bare import quoted
+from node.base.git.command import Git, GitFailed, feed_all
+from node.base.git.snapshot import LISTED_BYTES_MAX, explain
+from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk
+from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Key, Task
 
 EARLIER_MAX = 64
-"""Number of sent trees remembered until the node restarts. Uncommitted files that are part of one are not sent again."""
+"""Number of sent trees remembered until the node restarts. Uncommitted files that are part of one are not sent again.
+"""
 KEPT_BYTES_MAX = 64 << 20
-"""Size above which the full copy of an ended task's tree is deleted; its objects are then read from the user's repository again."""
+"""Size above which the full copy of an ended task's tree is deleted; its objects are then read from the user's
+repository again.
+"""
 _READ_BYTES = 16 * PACK_CHUNK_BYTES_MAX
 
 _log = logging.getLogger(__name__)
@@ -44,7 +47,9 @@ class PackSender:
         self._progress: dict[Key, tuple[int, int]] = {}
 
     def progress(self, key: Key) -> tuple[int, int] | None:
-        """Return the sent and the total bytes of a tree that is being sent (total 0 until the pack is made); None if none is."""
+        """Return the sent and the total bytes of a tree that is being sent (total 0 until the pack is made); None if
+        none is.
+        """
         return self._progress.get(key)
 
     async def send(self, channel: Channel, task: Task, known: tuple[bytes, ...]) -> None:
@@ -92,10 +97,16 @@ class PackSender:
         try:
             await copy_all_objects(self._context.isolated_git, sent_tree(self._context, task), commit)
         except Refused as refused:
-            _log.warning("the tree of task %s was not copied and still depends on the user's repository: %s", task.text_id, refused.message)
+            _log.warning(
+                "the tree of task %s was not copied and still depends on the user's repository: %s",
+                task.text_id,
+                refused.message,
+            )
 
     async def reattach_tree(self, task: Task) -> None:
-        """Delete the copied objects of an ended task if they are large, and read them from the user's repository again."""
+        """Delete the copied objects of an ended task if they are large, and read them from the user's
+        repository again.
+        """
         objects = self._context.folder_of(task.key) / "sent" / "objects"
         lender = objects / "info" / "lender"
         if lender.exists() and _packed_bytes(objects.parent) > KEPT_BYTES_MAX:
@@ -112,16 +123,20 @@ def sent_tree(context: TaskContext, task: Task) -> Path:
     with context.opened(task) as at:
         sent = context.folder_of(task.key) / "sent"
         if at < 0 or not sent.is_dir() or sent.is_symlink():
-            raise Refused("the tree of that task is no longer stored on this machine; submit the task again", reason="no_tree")
+            raise Refused(
+                "the tree of that task is no longer stored on this machine; submit the task again", reason="no_tree"
+            )
         return sent
 
 
-async def write_pack(git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Iterable[Path] = ()) -> None:
+async def write_pack(
+    git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Iterable[Path] = ()
+) -> None:
     """Write a pack with everything that a commit reaches and the receiver does not have.
 
     Args:
         git: Runs git without anybody's configuration.
-        sent: Repository made by :func:`node.tasks.requester.snapshot.take_snapshot`.
+        sent: Repository made by :func:`node.base.git.snapshot.take_snapshot`.
         commit: Commit of the snapshot.
         pack: Descriptor of an empty file.
         known: Commits that the receiver has; unknown ones are ignored.
@@ -146,7 +161,11 @@ async def write_pack(git: Git, sent: Path, commit: str, pack: int, known: Iterab
 
 def _check_size(pack_bytes: int) -> None:
     if pack_bytes > PACK_BYTES_MAX:
-        raise Refused(f"this tree is larger than {PACK_BYTES_MAX >> 20} MiB when packed; keep large files out of git, or run without the tree: --no-tree", reason="limit")
+        raise Refused(
+            f"this tree is larger than {PACK_BYTES_MAX >> 20} MiB when packed; "
+            "keep large files out of git, or run without the tree: --no-tree",
+            reason="limit",
+        )
 
 
 def _packed_bytes(sent: Path) -> int:
@@ -154,7 +173,9 @@ def _packed_bytes(sent: Path) -> int:
 
 
 async def _list_new(git: Git, sent: Path, env: dict[str, str], commit: str, known: Iterable[bytes]) -> bytes | None:
-    """List the objects that the given commits do not reach, as input of pack-objects; None if none of them is complete here."""
+    """List the objects that the given commits do not reach, as input of pack-objects; None if none of them is complete
+    here.
+    """
     if not (feed := b"".join(one.hex().encode() + b"\n" for one in known)):
         return None
     found = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=sent, env=env, feed=feed)
@@ -164,7 +185,13 @@ async def _list_new(git: Git, sent: Path, env: dict[str, str], commit: str, know
     wanted = b"".join([commit.encode() + b"\n", *(b"^" + one + b"\n" for one in common)])
     try:
         # The aggressive form treats every given commit as known, even if the new commit does not descend from it.
-        return await git.run(["rev-list", "--objects-edge-aggressive", "--stdin"], cwd=sent, env=env, feed=wanted, stdout_bytes_max=LISTED_BYTES_MAX)
+        return await git.run(
+            ["rev-list", "--objects-edge-aggressive", "--stdin"],
+            cwd=sent,
+            env=env,
+            feed=wanted,
+            stdout_bytes_max=LISTED_BYTES_MAX,
+        )
     except GitFailed:
         return None
 
@@ -174,7 +201,7 @@ async def copy_all_objects(git: Git, sent: Path, commit: str) -> None:
 
     Args:
         git: Runs git without anybody's configuration.
-        sent: Repository made by :func:`node.tasks.requester.snapshot.take_snapshot`.
+        sent: Repository made by :func:`node.base.git.snapshot.take_snapshot`.
         commit: Commit of the snapshot.
 
     Raises:

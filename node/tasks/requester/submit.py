@@ -1,4 +1,6 @@
-"""Task submission: validates a user's request, takes a snapshot of the tree, records the task and hands it to the tracker."""
+"""Task submission: validates a user's request, takes a snapshot of the tree, records the task and hands it to the
+tracker.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +14,12 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
-from node.control.caller import CallingAgent
-from node.messages.agents import AgentSpec
-from node.messages.auto_setup import AutoSetup
-from node.messages.tasks import (
+from node.base.git.repository import find_repository
+from node.base.git.snapshot import Snapshot, take_snapshot
+from node.base.git.untracked import UntrackedFile
+from node.base.messages.agents import AgentSpec
+from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
     KIND_AGENT,
     KIND_INPUT,
@@ -27,17 +31,15 @@ from node.messages.tasks import (
     TaskSpec,
     TtySpec,
 )
-from node.messages.terminals import TerminalSpec
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.open_at import inode_of
-from node.system.remove import remove_folder
-from node.tasks.git.repository import find_repository
+from node.base.messages.terminals import TerminalSpec
+from node.base.operations.caller import CallingAgent
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import inode_of
+from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.send_pack import copy_all_objects
-from node.tasks.requester.snapshot import Snapshot, take_snapshot
 from node.tasks.requester.tracker import TaskTracker
-from node.tasks.requester.untracked import UntrackedFile
 from node.tasks.requester.validate import check_variables, checked_command, checked_patterns, checked_seconds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import OfferSending
@@ -47,7 +49,8 @@ from node.tasks.state.task import REQUESTED, Key, Task
 REQUESTED_MAX = 256
 """Number of unfinished tasks that this machine may have requested; the next one is refused."""
 REPOSITORIES_MAX = 64
-"""Number of repositories whose last snapshot is remembered. Large files that did not change since are stored only once."""
+"""Number of repositories whose last snapshot is remembered. Large files that did not change since are stored only once.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,8 +142,8 @@ class TaskSubmitter:
 
         Raises:
             Usage: The command or the machine is invalid.
-            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup`` or ``auto_setup``); an agent has no tree
-                (``no_repository``); too many tasks; the disk is full.
+            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup`` or ``auto_setup``); an
+                agent has no tree (``no_repository``); too many tasks; the disk is full.
             OurFault: The disk cannot be written.
 
         If cancelled: nothing is recorded, or the task is and continues.
@@ -159,14 +162,21 @@ class TaskSubmitter:
             auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
             if snapshot and run_request.detach and not self._is_linked(run_request.node):
                 await copy_all_objects(context.isolated_git, folder / "sent", snapshot.commit)
-            spec = dataclasses.replace(self._spec(run_request, command, snapshot, timeout_s), artifacts=artifacts, cluster=run_request.cluster, auto_setup=auto_setup)
+            spec = dataclasses.replace(
+                self._spec(run_request, command, snapshot, timeout_s),
+                artifacts=artifacts,
+                cluster=run_request.cluster,
+                auto_setup=auto_setup,
+            )
             if run_request.takes_input:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             if run_request.terminal is not None:
                 spec = await self._for_terminal(spec, run_request)
             spec = context.with_fleet_use(_for_agent(spec, run_request.agent), run_request.node)
             if self.lessons is not None and context.needs_briefing(run_request.node):
-                spec = dataclasses.replace(spec, lessons=await self.lessons(spec, snapshot.repository.top if snapshot else folder))
+                spec = dataclasses.replace(
+                    spec, lessons=await self.lessons(spec, snapshot.repository.top if snapshot else folder)
+                )
             new_task = self._new_task(key, run_request, spec, snapshot)
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
@@ -193,42 +203,75 @@ class TaskSubmitter:
         """
         context = self._context
         if node == context.me and not cluster:
-            raise Usage("a task cannot be sent to this machine itself", hint="run the command directly, or name another machine: hivemesh peers")
+            raise Usage(
+                "a task cannot be sent to this machine itself",
+                hint="run the command directly, or name another machine: hivemesh peers",
+            )
         member = context.directory.me if node == context.me else context.directory.member(node)
         if member is None or member.state in ("expelled", "expired"):
             raise Usage("no such machine in this mesh", hint="see hivemesh peers")
         if cluster and cluster not in (context.clusters.named if node == context.me else member.clusters):
             raise Usage(f"{member.name} is not running as the gateway of {cluster}", hint="see hivemesh cluster list")
         if len(context.store.live(REQUESTED)) >= REQUESTED_MAX:
-            raise Refused(f"this machine already has {REQUESTED_MAX} unfinished tasks, which is the limit", reason="limit", hint="wait for one or cancel one: hivemesh tasks")
+            raise Refused(
+                f"this machine already has {REQUESTED_MAX} unfinished tasks, which is the limit",
+                reason="limit",
+                hint="wait for one or cancel one: hivemesh tasks",
+            )
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
-            raise Refused(f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine", reason="disk_full", hint="free some disk space")
+            raise Refused(
+                f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
+                reason="disk_full",
+                hint="free some disk space",
+            )
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
-        if spec.tree is None and run_request.cwd and (repository := await find_repository(self._context.own_git, run_request.cwd)):
+        if (
+            spec.tree is None
+            and run_request.cwd
+            and (repository := await find_repository(self._context.own_git, run_request.cwd))
+        ):
             folder = _folder_in(repository.top, run_request.cwd)
-            spec = dataclasses.replace(spec, project=repository.project, repository=repository.repository_id, folder=folder)
-        return dataclasses.replace(spec, kind=KIND_TERMINAL, partition_s=0, tty=run_request.tty, terminal=run_request.terminal)
+            spec = dataclasses.replace(
+                spec, project=repository.project, repository=repository.repository_id, folder=folder
+            )
+        return dataclasses.replace(
+            spec, kind=KIND_TERMINAL, partition_s=0, tty=run_request.tty, terminal=run_request.terminal
+        )
 
-    async def _agree_on_setup(self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path) -> tuple[AutoSetup | None, tuple[str, ...]]:
+    async def _agree_on_setup(
+        self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path
+    ) -> tuple[AutoSetup | None, tuple[str, ...]]:
         """Check the consent to a tree's setup; returns its automatic setup or None, and notes for the user."""
         if snapshot is None or run_request.cwd is None or not run_request.setup:
             if run_request.auto_setup.is_forced or run_request.auto_setup.asks_again:
-                raise Usage("there is nothing to set up, because no files are sent", hint="--auto-setup and --ask-setup need a git repository whose files go along")
+                raise Usage(
+                    "there is nothing to set up, because no files are sent",
+                    hint="--auto-setup and --ask-setup need a git repository whose files go along",
+                )
             return None, ()
         if snapshot.setup:
             await self._check_setup(snapshot.setup, run_request)
         start = os.fsdecode(_folder_in(snapshot.repository.top, run_request.cwd))
-        return await decide_auto_setup(self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start)
+        return await decide_auto_setup(
+            self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start
+        )
 
     async def _check_setup(self, setup: bytes, run_request: RunRequest) -> None:
-        """Require the user's consent once per content of a setup script: it runs unasked, and the repository may be a fresh clone."""
+        """Require the user's consent once per content of a setup script: it runs unasked, and the repository may be a
+        fresh clone.
+        """
         store = self._context.store
         if store.has_agreed_setup(setup):
             return
         if not run_request.setup_yes:
             hint = "read the script, then add --yes, which is needed once for each content; --no-setup skips the script"
-            raise Refused("this tree's setup script .hivemesh/setup would run there first, and nobody on this machine has agreed to its content yet", reason="setup", hint=hint)
+            raise Refused(
+                "this tree's setup script .hivemesh/setup would run there first, and nobody on this machine has "
+                "agreed to its content yet",
+                reason="setup",
+                hint=hint,
+            )
         await store.agree_setup(setup)
 
     async def _snapshot(self, run_request: RunRequest, folder: Path) -> Snapshot | None:
@@ -239,16 +282,25 @@ class TaskSubmitter:
             if run_request.agent is not None:
                 # An agent would work in an empty directory, and cost money, for changes that cannot come back.
                 hint = "git init here makes one; with --no-tree the agent works without files"
-                raise Refused("the current directory is not in a git repository, so the agent gets no files and its changes cannot come back", reason="no_repository", hint=hint)
+                raise Refused(
+                    "the current directory is not in a git repository, so the agent gets no files and its changes "
+                    "cannot come back",
+                    reason="no_repository",
+                    hint=hint,
+                )
             return None
         sent, earlier = folder / "sent", self._sent.pop(repository.top, None)
-        snapshot = await take_snapshot(self._context.own_git, repository, sent, yes=run_request.yes, ref=run_request.ref, earlier=earlier)
+        snapshot = await take_snapshot(
+            self._context.own_git, repository, sent, yes=run_request.yes, ref=run_request.ref, earlier=earlier
+        )
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:
             del self._sent[next(iter(self._sent))]
         return snapshot
 
-    def _spec(self, run_request: RunRequest, argv: tuple[bytes, ...], snapshot: Snapshot | None, timeout_s: int) -> TaskSpec:
+    def _spec(
+        self, run_request: RunRequest, argv: tuple[bytes, ...], snapshot: Snapshot | None, timeout_s: int
+    ) -> TaskSpec:
         settings = self._context.settings
         partition_s = settings.partition_wait_s if settings.partition == "kill" else 0
         if snapshot is None or run_request.cwd is None:
@@ -256,7 +308,18 @@ class TaskSubmitter:
         repository = snapshot.repository
         folder = _folder_in(repository.top, run_request.cwd)
         setup = snapshot.setup if run_request.setup else b""
-        return TaskSpec(KIND_RUN, argv, repository.project, repository.repository_id, snapshot.commit, timeout_s, tuple(run_request.env), folder, partition_s, setup=setup)
+        return TaskSpec(
+            KIND_RUN,
+            argv,
+            repository.project,
+            repository.repository_id,
+            snapshot.commit,
+            timeout_s,
+            tuple(run_request.env),
+            folder,
+            partition_s,
+            setup=setup,
+        )
 
     def _new_task(self, key: Key, run_request: RunRequest, spec: TaskSpec, snapshot: Snapshot | None) -> Task:
         context = self._context
@@ -275,7 +338,9 @@ class TaskSubmitter:
         )
 
     def _offered_at_once(self, task: Task) -> Task:
-        """Return a task without a tree for a connected worker as offered already, which saves a write to the disk; any other one unchanged."""
+        """Return a task without a tree for a connected worker as offered already, which saves a write to the disk; any
+        other one unchanged.
+        """
         if task.spec.tree or task.spec.env or not self._is_linked(task.worker):
             return task
         return apply_requester_event(task, OfferSending(self._tracker.signed_offer(task)), task.created_ms).task
@@ -305,4 +370,7 @@ def make_folder(folder: Path) -> None:
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise OurFault(f"{folder} cannot be created: {error.strerror}", hint="check the disk and the permissions of the parent directory") from error
+        raise OurFault(
+            f"{folder} cannot be created: {error.strerror}",
+            hint="check the disk and the permissions of the parent directory",
+        ) from error

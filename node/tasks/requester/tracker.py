@@ -22,13 +22,11 @@ from mesh.base.crypto import Context
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel
-from node.messages.auto_setup import AUTO_SETUP
-from node.messages.steps import ParcelChunk, WantParcel
-from node.messages.tasks import (
+from node.base.git.tree_refs import stored_tree_refs
+from node.base.messages.auto_setup import AUTO_SETUP
+from node.base.messages.steps import StepFileChunk, WantStepFiles
+from node.base.messages.tasks import (
     OFFER_LIFE_MS_MAX,
-    PURPOSE_CANCEL,
-    PURPOSE_FOLLOW,
-    PURPOSE_OFFER,
     STATES,
     TASK_MESSAGES,
     Cancel,
@@ -40,18 +38,18 @@ from node.messages.tasks import (
     TaskReport,
     TaskUnknown,
 )
-from node.messages.transfer import ResultChunk, ResultTaken, WantPack
-from node.supervisor import contained
-from node.system.open_at import open_folder
+from node.base.messages.transfer import ResultChunk, ResultTaken, WantPack
+from node.base.peers.asking import open_channel
+from node.base.peers.channels import closing, receive_message
+from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
+from node.base.supervisor import contained
+from node.base.system.open_at import open_folder
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.auto_setup import too_old
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
-from node.tasks.requester.tree_refs import stored_tree_refs
-from node.tasks.state.brakes import NODE_STARTING, Wait
-from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -65,9 +63,10 @@ from node.tasks.state.events import (
 )
 from node.tasks.state.lease import LastSeen, is_given_up, lease_is_over
 from node.tasks.state.result import ImportedResult
+from node.tasks.state.start_conditions import NODE_STARTING, Wait
 from node.tasks.state.state_machine import Transition
 from node.tasks.state.task import FINAL, REQUESTED, Key, Task
-from node.tasks.step import parcel
+from node.tasks.step import step_files
 
 OFFER_BYTES_MAX = 58 * 1024
 """Upper bound for a stored offer; the stored bytes of a longer one are not decoded."""
@@ -78,7 +77,9 @@ PAUSE_S_MIN = 0.05
 TREE_SENDS_MAX = 2
 """Number of times the tree of one offer is sent; a second time if the worker's own copy turned out to be incomplete."""
 LONG_WAIT_MS = 60_000
-"""A task that may wait longer than this for its worker gets its own copy of the tree, so that the user's repository may change meanwhile."""
+"""A task that may wait longer than this for its worker gets its own copy of the tree, so that the user's repository may
+change meanwhile.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -142,7 +143,9 @@ class TaskTracker:
         return encode(Offer(body, self._context.signing_key.sign(Context.OFFER, self._context.mesh, body)))
 
     def unreachable_s(self, key: Key) -> float:
-        """Return for how many seconds a task's worker has been unreachable, counted from this node's start at the earliest."""
+        """Return for how many seconds a task's worker has been unreachable, counted from this node's start at the
+        earliest.
+        """
         return 0.0 if key in self._open_channels else self._last_seen.unreachable_s(key, self._context.clock().steady_s)
 
     def ahead(self, key: Key) -> int:
@@ -150,7 +153,9 @@ class TaskTracker:
         return self._ahead.get(key, 0)
 
     def with_wait(self, task: Task) -> Task:
-        """Return a task with the reason and detail of the brake that keeps it from being offered; they are not stored."""
+        """Return a task with the reason and detail of the brake that keeps it from being offered; they are
+        not stored.
+        """
         wait = self._waits.get(task.key) if task.state in ("queued", "offered") else None
         return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)
 
@@ -198,9 +203,13 @@ class TaskTracker:
         """End a task whose worker is no longer in this mesh; the coroutine that tracks it then finds it final."""
         task = self._context.store.get(key)
         if task is not None and task.state == "queued":
-            await self._context.advance_requested(key, OfferRefused("expelled", "the machine was removed from this mesh; nothing was started"))
+            await self._context.advance_requested(
+                key, OfferRefused("expelled", "the machine was removed from this mesh; nothing was started")
+            )
         else:
-            await self._context.advance_requested(key, TaskLost("expelled", "the machine was removed from this mesh; the task may have run"))
+            await self._context.advance_requested(
+                key, TaskLost("expelled", "the machine was removed from this mesh; the task may have run")
+            )
         self.wake(key)
 
     def wake(self, key: Key) -> None:
@@ -215,9 +224,16 @@ class TaskTracker:
             if key not in self._logs:
                 await self._track_until_final(key)
         if failure.error is not None and failure.is_unforeseen:
-            await self._context.advance_requested(key, TaskLost(OurFault.kind, f"{failure.error.message} on this machine; the task may have run"))
+            await self._context.advance_requested(
+                key, TaskLost(OurFault.kind, f"{failure.error.message} on this machine; the task may have run")
+            )
         elif failure.error is not None:
-            await self._context.advance_requested(key, TaskLost("log", "the directory for the output was replaced or damaged on this machine; the task may have run"))
+            await self._context.advance_requested(
+                key,
+                TaskLost(
+                    "log", "the directory for the output was replaced or damaged on this machine; the task may have run"
+                ),
+            )
 
     async def _track_until_final(self, key: Key) -> None:
         """Perform the next step of a task until it is final."""
@@ -301,13 +317,23 @@ class TaskTracker:
             await self._pack_sender.detach_tree(task)
 
     def _lost_event(self, task: Task) -> TaskLost | None:
-        """Return the event that gives up an unreachable task; None while it may still report, and for one that was never sent."""
+        """Return the event that gives up an unreachable task; None while it may still report, and for one that was
+        never sent.
+        """
         if task.state == "queued":
             return None
         if task.spec.partition_s and lease_is_over(task.spec, self.unreachable_s(task.key)):
-            return TaskLost("lease", f"the machine was unreachable for {task.spec.partition_s} s, after which it ends such tasks; the task may have run")
+            return TaskLost(
+                "lease",
+                f"the machine was unreachable for {task.spec.partition_s} s, after which it ends such tasks; "
+                "the task may have run",
+            )
         if is_given_up(task, self._context.settings.keep_d, self._context.now_ms(), self.unreachable_s(task.key)):
-            return TaskLost("unheard", "the machine was unreachable for so long that it no longer has this task on record; the task may have run")
+            return TaskLost(
+                "unheard",
+                "the machine was unreachable for so long that it no longer has this task on record; "
+                "the task may have run",
+            )
         return None
 
     async def _advance(self, task: Task) -> None:
@@ -350,10 +376,12 @@ class TaskTracker:
 
     async def send_cancel(self, task: Task) -> None:
         """Ask a worker once to end a task; raises Unreachable or PeerFault."""
-        channel = await self._context.channels.open_channel(
-            task.worker, PURPOSE_CANCEL, TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt))
-        )
-        async with closing(channel):
+        async with open_channel(
+            self._context.channels,
+            task.worker,
+            PURPOSE_CANCEL,
+            TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt)),
+        ) as channel:
             await self._apply_report(task.key, await receive_message(channel))
 
     async def _send_offer(self, task: Task) -> None:
@@ -364,7 +392,9 @@ class TaskTracker:
             return
         message = TASK_MESSAGES.encode(decode_untrusted(Offer, offer, bytes_max=OFFER_BYTES_MAX))
         try:
-            channel = await self._context.channels.open_channel(task.worker, PURPOSE_OFFER, message, bulk=task.spec.tree is not None)
+            channel = await self._context.channels.open_channel(
+                task.worker, PURPOSE_OFFER.number, message, bulk=task.spec.tree is not None
+            )
         except Unreachable:
             if first:
                 await self._context.advance_requested(task.key, OfferUnsent())
@@ -372,15 +402,16 @@ class TaskTracker:
         self._unsent.discard(task.key)
         async with closing(channel):
             reply = await receive_message(channel)
-            if isinstance(reply, WantParcel):
-                await parcel.send(channel, parcel.load(self._context, task, parcel.PARCEL))
+            if isinstance(reply, WantStepFiles):
+                await step_files.send(channel, step_files.load(self._context, task, step_files.FILES))
                 reply = await receive_message(channel)
             elif isinstance(reply, WantPack) and (refusal := _not_understood(task, reply)) is not None:
                 await self._context.advance_requested(task.key, refusal)
                 return
             for _ in range(TREE_SENDS_MAX):
                 if isinstance(reply, WantPack):
-                    # If the worker refuses the tree before its end, it reports that and closes the channel, so only sending fails.
+                    # If the worker refuses the tree before its end, it reports that and closes the channel, so only
+                    # sending fails.
                     with suppress(Unreachable):
                         if not await self._send_tree(channel, task, reply.known, offer):
                             return
@@ -421,7 +452,9 @@ class TaskTracker:
 
     @asynccontextmanager
     async def _connected(self, key: Key) -> AsyncIterator[None]:
-        """Count the worker as reachable while a channel is open: a silent link ends within seconds, and its channels with it."""
+        """Count the worker as reachable while a channel is open: a silent link ends within seconds, and its channels
+        with it.
+        """
         self._open_channels.add(key)
         try:
             yield
@@ -439,7 +472,7 @@ class TaskTracker:
         """Follow output, state and result until the task is final or the link is lost."""
         log, download = self._logs[task.key], self._downloads[task.key]
         follow = TASK_MESSAGES.encode(Follow(task.key.task, task.key.attempt, log.end, download.end))
-        channel = await self._context.channels.open_channel(task.worker, PURPOSE_FOLLOW, follow, bulk=True)
+        channel = await self._context.channels.open_channel(task.worker, PURPOSE_FOLLOW.number, follow, bulk=True)
         receiver = OutputReceiver(log)
         async with self._connected(task.key), closing(channel):
             while True:
@@ -449,8 +482,13 @@ class TaskTracker:
                     self._context.signals.wake_output(task.key)
                 elif isinstance(message, ResultChunk):
                     await download.take_untrusted(message)
-                elif isinstance(message, ParcelChunk) and task.spec.step is not None:
-                    await parcel.store(self._context, task, parcel.REPORT, await parcel.receive(channel, parcel.REPORT, message))
+                elif isinstance(message, StepFileChunk) and task.spec.step is not None:
+                    await step_files.store(
+                        self._context,
+                        task,
+                        step_files.REPORT,
+                        await step_files.receive(channel, step_files.REPORT, message),
+                    )
                 else:
                     imported = None
                     if isinstance(message, TaskReport) and STATES[message.state] in FINAL:

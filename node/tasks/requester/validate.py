@@ -6,9 +6,9 @@ import os
 from collections.abc import Mapping, Sequence
 
 from mesh.base.errors import Usage
-from node.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, TIMEOUT_S_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
-from node.messages.transfer import ARTIFACT_BYTES_MAX, ARTIFACTS_MAX
-from node.tasks.policy.environment import why_never_sent
+from node.base.config.task_environment import why_never_sent
+from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, TIMEOUT_S_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
+from node.base.messages.transfer import ARTIFACT_BYTES_MAX, ARTIFACTS_MAX
 
 
 def checked_command(argv: Sequence[str]) -> tuple[bytes, ...]:
@@ -53,7 +53,11 @@ def check_variables(values: Mapping[str, bytes]) -> None:
     if sum(map(len, values.values())) > VALUES_BYTES_MAX:
         longest = max(values, key=lambda name: len(values[name]))
         hint = "put it into a file in the tree"
-        raise Usage(f"the values of the environment variables are too long: at most {VALUES_BYTES_MAX} bytes, and {longest} has {len(values[longest])}", hint=hint)
+        raise Usage(
+            "the values of the environment variables are too long: "
+            f"at most {VALUES_BYTES_MAX} bytes, and {longest} has {len(values[longest])}",
+            hint=hint,
+        )
 
 
 def checked_patterns(patterns: Sequence[str]) -> tuple[str, ...]:
@@ -73,8 +77,16 @@ def checked_patterns(patterns: Sequence[str]) -> tuple[str, ...]:
         raise Usage(f"a task can have at most {ARTIFACTS_MAX} --artifact patterns", hint="name a folder, or use **")
     for one in patterns:
         parts = one.split("/")
-        if not one.isprintable() or not 0 < len(one.encode("utf-8", "replace")) <= ARTIFACT_BYTES_MAX or ".." in parts or not parts[0]:
-            raise Usage(f"--artifact {one[:40]!r} does not name files in the tree", hint="give a path or pattern from the current directory on, such as --artifact 'dist/*.whl'")
+        if (
+            not one.isprintable()
+            or not 0 < len(one.encode("utf-8", "replace")) <= ARTIFACT_BYTES_MAX
+            or ".." in parts
+            or not parts[0]
+        ):
+            raise Usage(
+                f"--artifact {one[:40]!r} does not name files in the tree",
+                hint="give a path or pattern from the current directory on, such as --artifact 'dist/*.whl'",
+            )
     return tuple(patterns)
 
 
@@ -96,24 +108,3 @@ def checked_seconds(asked_s: int | None, default_s: int) -> int:
     if not 1 <= asked_s <= TIMEOUT_S_MAX:
         raise Usage("--timeout must be between 1 second and 30 days", hint="--timeout 90s, 15m, 2h")
     return asked_s
-
-
-def checked_digest(text: str) -> bytes:
-    """Parse a digest as ``inbox --json`` prints it.
-
-    Args:
-        text: 64 hexadecimal digits.
-
-    Returns:
-        32 bytes.
-
-    Raises:
-        Usage: The text is not a digest.
-    """
-    try:
-        digest = bytes.fromhex(text)
-    except ValueError:
-        digest = b""
-    if len(digest) != 32:
-        raise Usage("a digest has 64 hexadecimal digits", hint="copy it from hivemesh inbox --json")
-    return digest

@@ -1,1 +1,3 @@
-"""State of tasks: the task value, its state machine, the database, and the dependencies that the task code shares. Used on both sides."""
+"""State of tasks: the task value, its state machine, the database, and the dependencies that the task code shares. Used
+on both sides.
+"""

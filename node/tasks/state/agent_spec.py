@@ -9,17 +9,19 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from mesh.base.errors import Usage
-from node.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
-from node.control.protocol import PROMPT_BYTES_MAX
-from node.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
-from node.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
-from node.tasks.policy.rules import TaskCaps
+from mesh.base.quantities import plain_usd
+from node.base.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
+from node.base.config.policy_rules import TaskCaps
+from node.base.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
+from node.base.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
+from node.base.operations.protocol import PROMPT_BYTES_MAX
 
 RULES_BYTES_MAX = 4 * 1024
 """Total size of the `--allow` rules of one agent task; more are refused."""
 _MODEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@\[\]-]{0,99}")
 _RULE = re.compile(r"([A-Z][A-Za-z]*|mcp__[A-Za-z0-9_.*-]+)(\(.+\))?")
-"""A permission rule of Claude Code: a tool, and in parentheses the uses that it allows. Other texts never match a tool."""
+"""A permission rule of Claude Code: a tool, and in parentheses the uses that it allows. Other texts never match a tool.
+"""
 _EFFORT = re.compile(r"[a-z]{1,32}")
 
 
@@ -64,16 +66,33 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
         raise Usage(f"{agent_request.effort[:40]!r} is not a valid effort", hint="--effort high, for example")
     rules = tuple(agent_request.rules)
     if len(rules) > RULES_MAX or sum(len(rule.encode("utf-8", "replace")) for rule in rules) > RULES_BYTES_MAX:
-        raise Usage(f"too many --allow rules: at most {RULES_MAX} rules and {RULES_BYTES_MAX} bytes in total", hint="--allow Bash allows every command")
+        raise Usage(
+            f"too many --allow rules: at most {RULES_MAX} rules and {RULES_BYTES_MAX} bytes in total",
+            hint="--allow Bash allows every command",
+        )
     if any(not rule.strip() or not rule.isprintable() or len(rule.encode()) > 300 for rule in rules):
-        raise Usage("--allow needs a permission rule in the agent's own syntax", hint="--allow Bash, --allow 'Bash(make *)'")
+        raise Usage(
+            "--allow needs a permission rule in the agent's own syntax", hint="--allow Bash, --allow 'Bash(make *)'"
+        )
     if agent_request.agent == CLAUDE and (invalid := next((rule for rule in rules if not _RULE.fullmatch(rule)), "")):
-        raise Usage(f"--allow {invalid[:40]!r} is not a permission rule and would never match", hint=f"--allow {_corrected_rule(invalid)}")
+        raise Usage(
+            f"--allow {invalid[:40]!r} is not a permission rule and would never match",
+            hint=f"--allow {_corrected_rule(invalid)}",
+        )
     budget_cents = _cents(agent_request.budget_usd)
     if agent_request.agent not in KEEPS_BUDGET and (rules or budget_cents):
-        word, why = ("--allow", "asks for no permissions in a task: only its sandbox limits it") if rules else ("--budget-usd", "reports its usage only at the end")
-        raise Usage(f"{word} cannot be used with {agent_request.agent}, which {why}", hint=f"leave {word} out" + ("" if rules else "; --timeout limits its time"))
-    return AgentSpec(agent_request.agent, agent_request.prompt, agent_request.model, agent_request.effort, budget_cents, rules)
+        word, why = (
+            ("--allow", "asks for no permissions in a task: only its sandbox limits it")
+            if rules
+            else ("--budget-usd", "reports its usage only at the end")
+        )
+        raise Usage(
+            f"{word} cannot be used with {agent_request.agent}, which {why}",
+            hint=f"leave {word} out" + ("" if rules else "; --timeout limits its time"),
+        )
+    return AgentSpec(
+        agent_request.agent, agent_request.prompt, agent_request.model, agent_request.effort, budget_cents, rules
+    )
 
 
 def _corrected_rule(rule: str) -> str:
@@ -107,7 +126,10 @@ def _cents(text: str) -> int:
     """Parse a budget in dollars into cents; an empty text is 0."""
     if not text:
         return 0
-    if not re.fullmatch(r"[0-9]{1,6}(\.[0-9]{1,2})?", text) or not 0 < (cents := round(float(text) * 100)) <= BUDGET_CENTS_MAX:
+    if (
+        not re.fullmatch(r"[0-9]{1,6}(\.[0-9]{1,2})?", amount := plain_usd(text))
+        or not 0 < (cents := round(float(amount) * 100)) <= BUDGET_CENTS_MAX
+    ):
         raise Usage(f"--budget-usd {text[:40]!r} is not a valid budget", hint="--budget-usd 5, or --budget-usd 2.50")
     return cents
 
@@ -118,9 +140,20 @@ def is_valid_spec(spec: TaskSpec) -> bool:
     if spec.terminal is None and (spec.kind == KIND_TTY) != (spec.tty is not None):
         return False
     if agent is None:
-        return spec.kind != KIND_AGENT and bool(spec.argv) and bool(spec.argv[0]) and not any(b"\0" in argument for argument in spec.argv)
+        return (
+            spec.kind != KIND_AGENT
+            and bool(spec.argv)
+            and bool(spec.argv[0])
+            and not any(b"\0" in argument for argument in spec.argv)
+        )
     words = (not agent.model or _MODEL.fullmatch(agent.model), not agent.effort or _EFFORT.fullmatch(agent.effort))
-    return spec.kind == KIND_AGENT and not spec.argv and "\0" not in agent.prompt and all(words) and all(rule.isprintable() for rule in agent.rules)
+    return (
+        spec.kind == KIND_AGENT
+        and not spec.argv
+        and "\0" not in agent.prompt
+        and all(words)
+        and all(rule.isprintable() for rule in agent.rules)
+    )
 
 
 def limit_budget(spec: AgentSpec, caps: TaskCaps) -> AgentSpec:
@@ -143,4 +176,8 @@ def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str,
     here = [agent for _, same, agent in known if same]
     if here:
         return here[-1], f"last used in {project}"
-    return (known[-1][2], "last used on this machine") if known else (CLAUDE, "the default, since no agent was used on this machine yet")
+    return (
+        (known[-1][2], "last used on this machine")
+        if known
+        else (CLAUDE, "the default, since no agent was used on this machine yet")
+    )

@@ -1,6 +1,7 @@
 """The clusters for which this machine is the gateway, and the folders of their tasks.
 
-Jobs of a cluster must not see the node's home. So the folder of such a task lies in a folder that the cluster shares, and a link in the home records where.
+Jobs of a cluster must not see the node's home. So the folder of such a task lies in a folder that the cluster shares,
+and a link in the home records where.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from pathlib import Path
 from mesh.base.errors import OurFault, Usage
 from mesh.base.names import name_key
 from mesh.base.ports import Directory, Member
-from node.gate.storage import read_object, write_object
+from node.base.storage.state_file import Json, StateFile
+from node.base.system.disk import sync_path
 from node.tasks.launcher.bwrap import Sandbox
 
 TABLE = "clusters.json"
@@ -51,17 +53,40 @@ def sandbox_from(fields: object) -> Sandbox:
     """Convert the result of :func:`sandbox_fields` back; raises KeyError, TypeError or ValueError."""
     if not isinstance(fields, dict):
         raise TypeError(fields)
-    options, links = tuple(map(str, fields["options"])), tuple((str(path), str(target)) for path, target in fields["links"])
-    return Sandbox(str(fields["program"]), bytes.fromhex(fields["seccomp"]), options, links, str(fields["reason"]), str(fields["mend"]))
+    options, links = (
+        tuple(map(str, fields["options"])),
+        tuple((str(path), str(target)) for path, target in fields["links"]),
+    )
+    return Sandbox(
+        str(fields["program"]),
+        bytes.fromhex(fields["seccomp"]),
+        options,
+        links,
+        str(fields["reason"]),
+        str(fields["mend"]),
+    )
 
 
 def _is_private(folder: str) -> bool:
-    """Check that a folder is still this user's alone; a shared disk may be purged, and another user may then make one of that name."""
+    """Check that a folder is still this user's alone; a shared disk may be purged, and another user may then make one
+    of that name.
+    """
     try:
         found = os.lstat(folder)
     except OSError:
         return False
     return stat.S_ISDIR(found.st_mode) and found.st_uid == os.getuid() and not found.st_mode & 0o077
+
+
+def _decode(fields: Json) -> dict[str, Cluster]:
+    return {
+        row["name"]: Cluster(**row | {"options": tuple(row["options"]), "sandbox": sandbox_from(row["sandbox"])})
+        for row in fields["clusters"]
+    }
+
+
+def _encode(named: dict[str, Cluster]) -> Json:
+    return {"clusters": [asdict(one) | {"sandbox": sandbox_fields(one.sandbox)} for one in named.values()]}
 
 
 class ClusterTable:
@@ -77,16 +102,22 @@ class ClusterTable:
 
     def __init__(self, folder: Path | None = None) -> None:
         self._folder = folder or Path(os.devnull)
-        self.named: dict[str, Cluster] = {}
+        self._file = StateFile[dict[str, Cluster]](
+            str(self._folder / TABLE),
+            {},
+            _decode,
+            _encode,
+            failure="the list of clusters cannot be written",
+            hint="check the disk",
+        )
+        self.named = self._file.state
         self.placed: dict[str, Path] = {}
         with suppress(OSError):
             self.placed = {entry.name: entry.readlink() for entry in self._folder.iterdir() if entry.is_symlink()}
-            with suppress(KeyError, TypeError, ValueError):
-                rows = (read_object(str(self._folder / TABLE)) or {})["clusters"]
-                self.named = {row["name"]: Cluster(**row | {"options": tuple(row["options"]), "sandbox": sandbox_from(row["sandbox"])}) for row in rows}
 
     def gateway_of(self, name: str, directory: Directory) -> Member | None:
-        """Find the own machine that is the gateway of a cluster; None if there is none, or if an own machine has that name.
+        """Find the own machine that is the gateway of a cluster; None if there is none, or if an own machine has that
+        name.
 
         Raises:
             Usage: Several other machines have a cluster of that name.
@@ -96,32 +127,33 @@ class ClusterTable:
         if not found or any(name_key(member.name) == name for member in (directory.me, *mine)):
             return None
         if len(found) > 1:
-            raise Usage(f"{len(found)} machines have a cluster called {name}", hint="remove it on all but one; see hivemesh cluster list")
+            raise Usage(
+                f"{len(found)} machines have a cluster called {name}",
+                hint="remove it on all but one; see hivemesh cluster list",
+            )
         return found[0]
 
     def store(self, named: dict[str, Cluster]) -> None:
         """Replace all clusters durably; raises OurFault."""
-        try:
-            write_object(str(self._folder / TABLE), {"clusters": [asdict(one) | {"sandbox": sandbox_fields(one.sandbox)} for one in named.values()]})
-        except OSError as error:
-            raise OurFault(f"the list of clusters cannot be written: {error.strerror}", hint="check the disk") from error
+        self._file.write(named)
         self.named = named
 
     def place(self, name: str, cluster: Cluster) -> None:
         """Record durably that a task's folder lies in a cluster's; raises OurFault."""
         if not _is_private(cluster.folder):
-            raise OurFault(f"the folder {cluster.folder} of {cluster.name} is missing or no longer private; on its gateway repeat hivemesh cluster add")
+            raise OurFault(
+                f"the folder {cluster.folder} of {cluster.name} is missing or no longer private; "
+                "on its gateway repeat hivemesh cluster add"
+            )
         self.forget(name)
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             (self._folder / name).symlink_to(Path(cluster.folder, name))
-            at = os.open(self._folder, os.O_RDONLY)
-            try:
-                os.fsync(at)
-            finally:
-                os.close(at)
+            sync_path(self._folder)
         except OSError as error:
-            raise OurFault(f"the place of the task's folder cannot be recorded: {error.strerror}", hint="check the disk") from error
+            raise OurFault(
+                f"the place of the task's folder cannot be recorded: {error.strerror}", hint="check the disk"
+            ) from error
         self.placed[name] = Path(cluster.folder, name)
 
     def forget(self, name: str) -> None:

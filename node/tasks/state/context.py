@@ -1,4 +1,6 @@
-"""Task context: shared dependencies of the task code, such as database, locks, directories, signing key, clock and change notifications."""
+"""Task context: shared dependencies of the task code, such as database, locks, directories, signing key, clock and
+change notifications.
+"""
 
 from __future__ import annotations
 
@@ -17,24 +19,24 @@ from mesh.base.clock import Now
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import StorageFull
 from mesh.base.names import MeshId, NodeId, TaskId
-from mesh.base.ports import AddressedSealer, Channels, Directory, Records
-from node.messages.tasks import RIGHTS_REVISION, TaskSpec
-from node.system.free_space import FreeBytes
-from node.system.inhibit_sleep import SleepInhibitor
-from node.system.open_at import open_folder
+from mesh.base.ports import Channels, Directory, Records
+from node.base.config.policy_rules import NO_CAPS, TaskCaps
+from node.base.config.run_settings import RunSettings
+from node.base.git.command import Git
+from node.base.git.mirror import Mirror, Mirrors
+from node.base.messages.tasks import RIGHTS_REVISION, TaskSpec
+from node.base.system.free_space import FreeBytes
+from node.base.system.inhibit_sleep import SleepInhibitor
+from node.base.system.open_at import open_folder
 from node.tasks.environment.user_shell import UserShell
-from node.tasks.git.command import Git
-from node.tasks.git.mirror import Mirror, Mirrors
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
-from node.tasks.policy.rules import NO_CAPS, TaskCaps
-from node.tasks.policy.settings import RunSettings
-from node.tasks.state.brakes import Brakes, Wait, passes_hold, wait_for_hold
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
 from node.tasks.state.lease import DAY_MS
 from node.tasks.state.run_times import RunTimes
+from node.tasks.state.start_conditions import StartConditions, Wait, passes_hold, wait_for_hold
 from node.tasks.state.state_machine import Transition, apply_requester_event, apply_worker_event
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import WORKED, Key, Task, folder_name
@@ -48,7 +50,9 @@ _log = logging.getLogger(__name__)
 
 
 class TaskSignals:
-    """Change notifications of tasks: wakes every coroutine that waits for a change of one task, or also for its output."""
+    """Change notifications of tasks: wakes every coroutine that waits for a change of one task, or also for
+    its output.
+    """
 
     def __init__(self) -> None:
         # An ended task never changes again, so its event must go with its last waiter.
@@ -56,7 +60,9 @@ class TaskSignals:
         self._output_events = WeakValueDictionary[Key, trio.Event]()
 
     def next(self, key: Key) -> trio.Event:
-        """Return the event that the next change sets. Read the task after this call and then wait, so that no change is missed."""
+        """Return the event that the next change sets. Read the task after this call and then wait, so that no change is
+        missed.
+        """
         return self._events.setdefault(key, trio.Event())
 
     def next_output(self, key: Key) -> trio.Event:
@@ -71,7 +77,9 @@ class TaskSignals:
         self.wake_output(key)
 
     def wake_output(self, key: Key) -> None:
-        """Wake the coroutines that wait for output of this task; the others would read the unchanged task again for each piece."""
+        """Wake the coroutines that wait for output of this task; the others would read the unchanged task again for
+        each piece.
+        """
         event = self._output_events.pop(key, None)
         if event is not None:
             event.set()
@@ -124,7 +132,6 @@ class TaskContext:
     channels: Channels
     directory: Directory
     records: Records
-    sealer: AddressedSealer
     signing_key: SigningKey
     mesh: MeshId
     folder: Path
@@ -144,7 +151,7 @@ class TaskContext:
     shell: UserShell
     clusters: ClusterTable = field(default_factory=ClusterTable)
     env_values: EnvValues = field(default_factory=EnvValues)
-    brakes: Brakes = field(default_factory=Brakes)
+    brakes: StartConditions = field(default_factory=StartConditions)
     orphans: set[str] = field(default_factory=set)
     set_aside: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=5))
     signals: TaskSignals = field(default_factory=TaskSignals)
@@ -167,7 +174,9 @@ class TaskContext:
 
     @property
     def has_mounts(self) -> bool:
-        """True if a task that starts now gets a sandbox that can show a folder at another path, which that of macOS cannot."""
+        """True if a task that starts now gets a sandbox that can show a folder at another path, which that of macOS
+        cannot.
+        """
         return self.sandbox != "none" and not self.probe.found.is_seatbelt
 
     def sandbox_of(self, caps: TaskCaps) -> str:
@@ -178,8 +187,8 @@ class TaskContext:
     def in_cluster(self, name: str) -> TaskContext:
         """Return the context for the tasks of a cluster, or this one for an empty name.
 
-        It has the sandbox that the probe found in one of the cluster's jobs. Agents get no tools there, which need a socket of this machine.
-        The values of ``tasks.check_env`` stay on this machine.
+        It has the sandbox that the probe found in one of the cluster's jobs. Agents get no tools there, which need a
+        socket of this machine. The values of ``tasks.check_env`` stay on this machine.
         """
         if not name:
             return self
@@ -190,11 +199,19 @@ class TaskContext:
     def needs_briefing(self, worker: NodeId) -> bool:
         """Tell whether a worker gets lessons and the fleet's use only with a task."""
         member = self.directory.member(worker)
-        return member is not None and member.is_mere_worker and (member.revision is None or member.revision >= RIGHTS_REVISION)
+        return (
+            member is not None
+            and member.is_mere_worker
+            and (member.revision is None or member.revision >= RIGHTS_REVISION)
+        )
 
     def with_fleet_use(self, spec: TaskSpec, worker: NodeId) -> TaskSpec:
         """Add the sums that such a worker's limits need to an agent's task."""
-        return replace(spec, fleet_use=self.brakes.use_elsewhere(worker, spec.project)) if spec.agent and self.needs_briefing(worker) else spec
+        return (
+            replace(spec, fleet_use=self.brakes.use_elsewhere(worker, spec.project))
+            if spec.agent and self.needs_briefing(worker)
+            else spec
+        )
 
     def is_mine(self, node: NodeId) -> bool:
         """Return whether a machine belongs to the owner of this machine."""
@@ -225,9 +242,15 @@ class TaskContext:
         return (self.clusters.placed.get(name) if key.side == WORKED else None) or self.folder / name
 
     def mirror_of(self, task: Task) -> Mirror | None:
-        """Return the mirror that completes a task's tree; None without a tree, in a cluster, or if the requester is unknown."""
+        """Return the mirror that completes a task's tree; None without a tree, in a cluster, or if the requester is
+        unknown.
+        """
         requester = self.directory.member(task.key.requester)
-        return None if requester is None or task.spec.tree is None or task.spec.cluster else self.mirrors.mirror(requester.owner, task.spec)
+        return (
+            None
+            if requester is None or task.spec.tree is None or task.spec.cluster
+            else self.mirrors.mirror(requester.owner, task.spec)
+        )
 
     def trees_in_use(self) -> dict[Path, set[str]]:
         """Return the commits that unfinished tasks and terminals need, by directory of their mirror."""
@@ -258,14 +281,17 @@ class TaskContext:
 
     def wait_of_planned(self, spec: TaskSpec, requester: NodeId) -> Wait | None:
         """Return the reason for which a task would wait here if a machine sent it now, or None."""
-        return self.wait_of(Task(Key(WORKED, requester, TaskId(bytes(16)), 1), self.me, spec, "accepted", self.now_ms()))
+        return self.wait_of(
+            Task(Key(WORKED, requester, TaskId(bytes(16)), 1), self.me, spec, "accepted", self.now_ms())
+        )
 
     def _held(self, task: Task) -> Wait | None:
         hold = self.store.hold_on(task.spec.project)
         return None if hold is None or passes_hold(task) else wait_for_hold(hold, mine=self.is_mine(task.key.requester))
 
     async def put_starting(self, task: Task) -> Wait | None:
-        """Record a task as ``starting``, unless a brake has a reason, which is returned. Every start but a person's restart of a terminal passes here.
+        """Record a task as ``starting``, unless a brake has a reason, which is returned. Every start but a person's
+        restart of a terminal passes here.
 
         Raises:
             StorageFull, Damaged, OurFault: Nothing was written.
@@ -308,7 +334,3 @@ class TaskContext:
                 await trio.sleep(FULL_DISK_PAUSE_S)
             else:
                 return
-
-
-
-

@@ -12,7 +12,8 @@ from node.tasks.state.task import WORKED
 def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, int]:
     """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
     row = connection.execute(
-        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task INDEXED BY task_live WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?",
+        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task INDEXED BY task_live WHERE side = ? AND final "
+        "= 0 AND terminal = x'' AND requester = ?",
         (WORKED, requester),
     ).fetchone()
     assert row is not None
@@ -29,7 +30,10 @@ def count_tasks(connection: Connection, side: str, requester: NodeId) -> int:
 def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:
     """Count the stored attempts at tasks by side and state, without terminals."""
     counts = Counter[tuple[str, str]]()
-    rows = connection.execute("SELECT side, is_terminal, state, count(*) FROM task INDEXED BY task_totals GROUP BY side, requester, is_terminal, state")
+    rows = connection.execute(
+        "SELECT side, is_terminal, state, count(*) FROM task INDEXED BY task_totals GROUP BY side, requester, "
+        "is_terminal, state"
+    )
     for side, is_terminal, state, count in rows:
         counts[side, state] += 0 if is_terminal else count
     return counts
@@ -37,14 +41,22 @@ def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:
 
 def count_stored_bytes(connection: Connection, requester: NodeId) -> int:
     """Return the size of all output and results that this worker stores for a requester."""
-    row = connection.execute("SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?", (WORKED, requester)).fetchone()
+    row = connection.execute(
+        "SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?", (WORKED, requester)
+    ).fetchone()
     assert row is not None
     return int(row[0])
 
 
 def count_output_bytes(connection: Connection, each_max: int) -> dict[NodeId, int]:
-    """Sum the stored output of tasks by requester, without terminals; at most ``each_max`` bytes of a task are stored."""
-    rows = connection.execute("SELECT requester, total(min(output_bytes, ?)) FROM task INDEXED BY task_totals WHERE is_terminal = 0 GROUP BY side, requester", (each_max,))
+    """Sum the stored output of tasks by requester, without terminals; at most ``each_max`` bytes of a task
+    are stored.
+    """
+    rows = connection.execute(
+        "SELECT requester, total(min(output_bytes, ?)) FROM task INDEXED BY task_totals WHERE is_terminal = 0 GROUP "
+        "BY side, requester",
+        (each_max,),
+    )
     sums = Counter[NodeId]()
     for requester, size in rows:
         sums[requester] += int(size)

@@ -9,13 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from node.messages.tasks import VALUES_BYTES_MAX, VARIABLES_MAX
+from node.base.messages.tasks import VALUES_BYTES_MAX, VARIABLES_MAX
 from node.tasks.state.task import Key
 
 ENV_LOST = "env_lost"
 """Reason of a task whose environment values were lost."""
-ENV_LOST_HERE = "this machine's node was restarted, and values of environment variables are kept in memory only; submit the task again"
-ENV_LOST_THERE = "the worker no longer has the values of the environment variables: its node was restarted, and they are kept in memory only; submit the task again"
+ENV_LOST_HERE = (
+    "this machine's node was restarted, and values of environment variables are kept in memory only; "
+    "submit the task again"
+)
+ENV_LOST_THERE = (
+    "the worker no longer has the values of the environment variables: "
+    "its node was restarted, and they are kept in memory only; submit the task again"
+)
 
 
 class EnvValues:

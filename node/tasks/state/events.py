@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from node.messages.agents import AgentReport
-from node.messages.tasks import AnswerRecord, TaskReport
-from node.tasks.policy.decide import Verdict
+from node.base.messages.agents import AgentReport
+from node.base.messages.tasks import AnswerRecord, TaskReport
+from node.tasks.policy import Verdict
 from node.tasks.state.result import ImportedResult
 
 
@@ -38,7 +38,9 @@ class OfferUnsent:
 
 @dataclass(frozen=True, slots=True)
 class TaskLost:
-    """Requester: the end of the task will never be known, for example because the worker has no record of it or was expelled."""
+    """Requester: the end of the task will never be known, for example because the worker has no record of it or was
+    expelled.
+    """
 
     reason: str
     detail: str
@@ -170,7 +172,9 @@ class RequesterUnreachable:
 
 @dataclass(frozen=True, slots=True)
 class Overspent:
-    """Worker: an agent continued although its budget was used up: that of money, or a step's ``effort``; or it has ``stalled``."""
+    """Worker: an agent continued although its budget was used up: that of money, or a step's ``effort``; or it has
+    ``stalled``.
+    """
 
     reason: str = "budget"
 
@@ -201,5 +205,20 @@ class Action(Enum):
     SETTLE = auto()
 
 
-RequesterEvent = OfferSending | OfferUnsent | WorkerReported | TaskLost | OfferRefused | GaveUp | Superseded | CancelAsked
-WorkerEvent = PolicyDecided | PersonDecided | PromptAnswered | AskExpired | SlotFree | Started | Exited | ExecutorLost | CannotStart | RequesterUnreachable | Overspent | CancelAsked
+RequesterEvent = (
+    OfferSending | OfferUnsent | WorkerReported | TaskLost | OfferRefused | GaveUp | Superseded | CancelAsked
+)
+WorkerEvent = (
+    PolicyDecided
+    | PersonDecided
+    | PromptAnswered
+    | AskExpired
+    | SlotFree
+    | Started
+    | Exited
+    | ExecutorLost
+    | CannotStart
+    | RequesterUnreachable
+    | Overspent
+    | CancelAsked
+)

@@ -27,4 +27,4 @@ SCHEMA = """
         repository TEXT NOT NULL, test TEXT NOT NULL, project TEXT NOT NULL, state TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (repository, test)
     ) STRICT, WITHOUT ROWID;
     CREATE TABLE dossier (id TEXT NOT NULL UNIQUE, at_ms INTEGER NOT NULL, body BLOB) STRICT;
-    """
+    """  # noqa: E501

@@ -1,6 +1,7 @@
 """The table of holds in ``tasks.db``. Contains only SQL.
 
-A hold is in force while its ``round`` is above ``ended``. Both only rise, so machines agree in whatever order they learn of them.
+A hold is in force while its ``round`` is above ``ended``. Both only rise, so machines agree in whatever order they
+learn of them.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.db import Connection
-from node.gate.projects.names import former_name
-from node.messages.hold import FLEET, MACHINE, PROJECT, Hold, HoldEnd
+from node.base.config.project_names import former_name
+from node.base.messages.hold import FLEET, MACHINE, PROJECT, Hold, HoldEnd
 
 SCHEMA = """
     CREATE TABLE hold (
@@ -20,9 +21,10 @@ SCHEMA = """
         since_ms INTEGER NOT NULL DEFAULT 0, by_agent INTEGER NOT NULL DEFAULT 0, own INTEGER NOT NULL DEFAULT 0
     ) STRICT, WITHOUT ROWID;
     CREATE INDEX hold_in_force ON hold (scope, since_ms) WHERE round > ended;
-    """
+    """  # noqa: E501
 ENDED_MAX = 1_000
-"""Ended holds that are remembered; the oldest is forgotten, and a machine that was away since then can bring it back."""
+"""Ended holds that are remembered; the oldest is forgotten, and a machine that was away since then can bring it back.
+"""
 _IN_FORCE = "SELECT id, round, scope, target, reason, author, since_ms, by_agent, own FROM hold WHERE round > ended"
 
 
@@ -45,30 +47,48 @@ def read_holds(connection: Connection) -> StoredHolds:
     """Read the whole table."""
     rows: list[tuple[Any, ...]] = connection.execute(f"{_IN_FORCE} ORDER BY scope, since_ms, id").fetchall()
     ended = connection.execute("SELECT id, ended, ended_ms FROM hold WHERE ended > 0 ORDER BY ended_ms DESC, id")
-    return StoredHolds(tuple(map(_hold, rows)), frozenset(row[0] for row in rows if row[8]), {id_: (last, at_ms) for id_, last, at_ms in ended})
+    return StoredHolds(
+        tuple(map(_hold, rows)),
+        frozenset(row[0] for row in rows if row[8]),
+        {id_: (last, at_ms) for id_, last, at_ms in ended},
+    )
 
 
 def hold_on(connection: Connection, project: str) -> Hold | None:
     """Read the widest hold that keeps the tasks of a project from starting here."""
     query = f"{_IN_FORCE} AND (scope IN (?, ?) OR (scope = ? AND target IN (?, ?))) ORDER BY scope, since_ms LIMIT 1"
-    return next(map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, project, former_name(project))).fetchall()), None)
+    return next(
+        map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, project, former_name(project))).fetchall()), None
+    )
 
 
-def put_holds(connection: Connection, holds: Iterable[Hold], ends: Iterable[HoldEnd], now_ms: int, *, own: bool = False) -> None:
+def put_holds(
+    connection: Connection, holds: Iterable[Hold], ends: Iterable[HoldEnd], now_ms: int, *, own: bool = False
+) -> None:
     """Write holds and ends, unless a later round is stored; a stored hold keeps its scope."""
     connection.executemany(
-        "INSERT INTO hold (id, round, scope, target, reason, author, since_ms, by_agent, own) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
-        " ON CONFLICT DO UPDATE SET round = excluded.round, reason = excluded.reason, author = excluded.author, since_ms = excluded.since_ms,"
-        " by_agent = excluded.by_agent, scope = iif(round, scope, excluded.scope), target = iif(round, target, excluded.target)"
+        "INSERT INTO hold (id, round, scope, target, reason, author, since_ms, by_agent, own) VALUES (?, ?, ?, ?, ?, "
+        "?, ?, ?, ?)"
+        " ON CONFLICT DO UPDATE SET round = excluded.round, reason = excluded.reason, author = excluded.author, "
+        "since_ms = excluded.since_ms,"
+        " by_agent = excluded.by_agent, scope = iif(round, scope, excluded.scope), target = iif(round, target, "
+        "excluded.target)"
         " WHERE excluded.round > round",
-        [(one.id, one.round, one.scope, one.target, one.reason, one.by, one.since_ms, int(one.by_agent), int(own)) for one in holds],
+        [
+            (one.id, one.round, one.scope, one.target, one.reason, one.by, one.since_ms, int(one.by_agent), int(own))
+            for one in holds
+        ],
     )
     connection.executemany(
         "INSERT INTO hold (id, ended, ended_ms) VALUES (?, ?, ?)"
         " ON CONFLICT DO UPDATE SET ended = excluded.ended, ended_ms = excluded.ended_ms WHERE excluded.ended > ended",
         [(one.id, one.round, now_ms) for one in ends],
     )
-    connection.execute("DELETE FROM hold WHERE id IN (SELECT id FROM hold WHERE round <= ended ORDER BY ended_ms DESC LIMIT -1 OFFSET ?)", (ENDED_MAX,))
+    connection.execute(
+        "DELETE FROM hold WHERE id IN (SELECT id FROM hold WHERE round <= ended ORDER BY ended_ms DESC LIMIT -1 "
+        "OFFSET ?)",
+        (ENDED_MAX,),
+    )
 
 
 def _hold(row: tuple[Any, ...]) -> Hold:

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Generic, TypeVar
 
-from node.messages.tasks import TaskSpec, has_result
-from node.tasks.policy.settings import RunSettings
+from node.base.config.run_settings import RunSettings
+from node.base.messages.tasks import TaskSpec, has_result
 from node.tasks.state.task import Task
 
 LEASE_S = 600
-"""Lease of a task that continues while its requester is unreachable. Only after this time may another attempt replace the task."""
+"""Lease of a task that continues while its requester is unreachable. Only after this time may another attempt replace
+the task.
+"""
 LEASE_SLACK_S = 30
 """Time that a requester waits beyond the lease, so that the worker has ended its side by then."""
 UNFETCHED_D_MAX = 90
@@ -41,7 +43,8 @@ def lease_is_over(spec: TaskSpec, unreachable_s: float) -> bool:
 
 
 def is_given_up(task: Task, keep_d: int, now_ms: int, unreachable_s: float = 0) -> bool:
-    """Return whether an unreachable worker can no longer report how a task ended: its time limit has passed and its record was deleted.
+    """Return whether an unreachable worker can no longer report how a task ended: its time limit has passed and its
+    record was deleted.
 
     Args:
         task: Unfinished task at its requester.
@@ -58,7 +61,9 @@ def is_given_up(task: Task, keep_d: int, now_ms: int, unreachable_s: float = 0) 
 
 
 class LastSeen(Generic[Name]):
-    """Time of the last contact with machines or tasks. One without an entry counts as seen when it is first asked about."""
+    """Time of the last contact with machines or tasks. One without an entry counts as seen when it is first asked
+    about.
+    """
 
     def __init__(self) -> None:
         self._at_s: dict[Name, float] = {}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 
-from node.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_file, open_inner
 from node.tasks.executor.output_log import (
     HEAD_BYTES,
     PAYLOAD_BYTES_MAX,
@@ -92,7 +92,10 @@ class LogReader:
             # The writer starts a segment only after the previous one is complete, so nothing more is added to this one.
             if not self._read_segment(pieces):
                 self.close()
-        return [piece if isinstance(piece, Gap) else Frame(piece.offset, piece.stream, b"".join(piece.parts)) for piece in pieces]
+        return [
+            piece if isinstance(piece, Gap) else Frame(piece.offset, piece.stream, b"".join(piece.parts))
+            for piece in pieces
+        ]
 
     def read_to(self, end: int) -> list[Piece]:
         """Read on in a complete log that ends at a given offset; missing output at its end is returned as a gap."""
@@ -150,7 +153,11 @@ class LogReader:
         view, at = memoryview(data), 0
         while at + HEAD_BYTES <= len(data):
             stream, size = data[at], int.from_bytes(data[at + 1 : at + HEAD_BYTES], "big")
-            if stream not in (STDOUT, STDERR) or not 0 < size <= PAYLOAD_BYTES_MAX or at + HEAD_BYTES + size > len(data):
+            if (
+                stream not in (STDOUT, STDERR)
+                or not 0 < size <= PAYLOAD_BYTES_MAX
+                or at + HEAD_BYTES + size > len(data)
+            ):
                 break
             self._take(stream, view[at + HEAD_BYTES : at + HEAD_BYTES + size], pieces)
             at += HEAD_BYTES + size
@@ -195,7 +202,8 @@ def _starts(at: int) -> list[int]:
 
 
 def log_end(at: int) -> int:
-    """Return the offset after the last complete frame of a log; 0 without a log. An overlong last segment counts only in part.
+    """Return the offset after the last complete frame of a log; 0 without a log. An overlong last segment counts only
+    in part.
 
     Args:
         at: Open task directory, or -1 if there is none.

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from mesh.base.codec import Range, Size
 from mesh.base.errors import PeerFault
-from node.messages.transfer import ARTIFACTS_MAX
+from node.base.messages.transfer import ARTIFACTS_MAX
 
 COUNT_MAX = (1 << 53) - 1
 """Largest integer that every JSON parser reads exactly."""
@@ -106,12 +106,22 @@ def read_result_head_untrusted(data: bytes, *, id_chars: int) -> ResultHeader:
         raise BadResult("the result has no header")
     first, *lines = data[:end].decode("ascii", "replace").split("\n")
     words = [line.partition(" ")[::2] for line in lines]
-    if first != _FIRST or any(name not in _VALIDATORS or not _VALIDATORS[name](value, id_chars) for name, value in words):
+    if first != _FIRST or any(
+        name not in _VALIDATORS or not _VALIDATORS[name](value, id_chars) for name, value in words
+    ):
         raise BadResult("the header of the result is invalid")
     values = dict(words)
     places = tuple(int(value) for name, value in words if name == "unmatched")
     left = frozenset(value for name, value in words if name == "left")
-    return ResultHeader(values.get("tip", ""), values.get("strays", ""), values.get("artifacts", ""), values.get("fault", ""), left, places, end + 2)
+    return ResultHeader(
+        values.get("tip", ""),
+        values.get("strays", ""),
+        values.get("artifacts", ""),
+        values.get("fault", ""),
+        left,
+        places,
+        end + 2,
+    )
 
 
 def _is_id(value: str, id_chars: int) -> bool:
@@ -150,7 +160,9 @@ def note_of(head: ResultHeader, artifacts: tuple[str, ...], *, named: bool = Fal
     if head.fault:
         return f"the changes could not be collected: {_FAULTS[head.fault]}"
     notes = [] if named else [_LEFT[word] for word in sorted(head.left)]
-    notes += [f"no file matches the artifact {artifacts[place - 1]!r}" for place in head.unmatched if place <= len(artifacts)]
+    notes += [
+        f"no file matches the artifact {artifacts[place - 1]!r}" for place in head.unmatched if place <= len(artifacts)
+    ]
     return "; ".join(notes)
 
 

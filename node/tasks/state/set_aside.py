@@ -1,4 +1,6 @@
-"""Sets only copies aside from within the node, before it deletes them: :mod:`node.undo` in a thread, with the node's errors."""
+"""Sets only copies aside from within the node, before it deletes them: :mod:`node.hooks.undo` in a thread, with the
+node's errors.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +13,10 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.undo.loss import Loss, NotSaved
-from node.undo.only_copies import find_only_copies
-from node.undo.save import set_aside
-from node.undo.store import Copy
+from node.hooks.undo.loss import Loss, NotSaved
+from node.hooks.undo.only_copies import find_only_copies
+from node.hooks.undo.save import set_aside
+from node.hooks.undo.store import Copy
 
 _log = logging.getLogger(__name__)
 
@@ -27,7 +29,9 @@ async def has_only_copies(loss: Loss) -> bool:
         raise _refusal(failed) from None
 
 
-async def keep_only_copies(undo_dir: Path, loss: Loss | Sequence[Loss], what: str, *, link: bool = False) -> Copy | None:
+async def keep_only_copies(
+    undo_dir: Path, loss: Loss | Sequence[Loss], what: str, *, link: bool = False
+) -> Copy | None:
     """Set aside what exists nowhere else; None if there is no such thing.
 
     Args:
@@ -40,7 +44,9 @@ async def keep_only_copies(undo_dir: Path, loss: Loss | Sequence[Loss], what: st
         Refused: Reason ``not_saved``; the caller deletes nothing.
     """
     try:
-        copy = await trio.to_thread.run_sync(partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link))
+        copy = await trio.to_thread.run_sync(
+            partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link)
+        )
     except NotSaved as failed:
         raise _refusal(failed) from None
     if copy is not None:
@@ -50,9 +56,17 @@ async def keep_only_copies(undo_dir: Path, loss: Loss | Sequence[Loss], what: st
 
 def _refusal(failed: NotSaved) -> Refused:
     hint = "mend that, or move or delete the files yourself; then run the command again"
-    return Refused(f"work that may exist nowhere else cannot be set aside, so it stays ({failed.why})", reason="not_saved", hint=hint)
+    return Refused(
+        f"work that may exist nowhere else cannot be set aside, so it stays ({failed.why})",
+        reason="not_saved",
+        hint=hint,
+    )
 
 
 def copy_json(copy: Copy | None) -> dict[str, object] | None:
     """Return the field ``set_aside`` of a command's JSON, as valid text, which can go to another machine."""
-    return None if copy is None else {"id": copy.id, "files": [os.fsencode(name).decode("utf-8", "backslashreplace") for name in copy.files]}
+    return (
+        None
+        if copy is None
+        else {"id": copy.id, "files": [os.fsencode(name).decode("utf-8", "backslashreplace") for name in copy.files]}
+    )

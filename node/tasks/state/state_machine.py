@@ -16,8 +16,9 @@ import dataclasses
 from dataclasses import dataclass
 from signal import Signals
 
-from node.messages.tasks import RECORD_BYTES_MAX, RECORDS_MAX, STATES, AnswerRecord, Hop
-from node.tasks.policy.decide import Allow, Deny
+from mesh.base.printable import truncate
+from node.base.messages.tasks import RECORD_BYTES_MAX, RECORDS_MAX, STATES, AnswerRecord, Hop
+from node.tasks.policy import Allow, Deny
 from node.tasks.state.events import (
     Action,
     AskExpired,
@@ -43,15 +44,7 @@ from node.tasks.state.events import (
     WorkerReported,
 )
 from node.tasks.state.result import ImportedResult
-from node.tasks.state.task import (
-    DETAIL_BYTES_MAX,
-    Task,
-    TerminalState,
-    state_rank,
-    truncate,
-    with_end,
-    with_state,
-)
+from node.tasks.state.task import DETAIL_BYTES_MAX, Task, TerminalState, state_rank, with_end, with_state
 
 CANCELLED_CODE = 130
 TIMED_OUT_CODE = 124
@@ -86,13 +79,19 @@ def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Tra
         case OfferUnsent():
             return Transition(_undo_sending(task))
         case TaskLost():
-            return Transition(with_end(task, "lost", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,))
+            return Transition(
+                with_end(task, "lost", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
+            )
         case OfferRefused():
-            return Transition(with_end(task, "refused", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,))
+            return Transition(
+                with_end(task, "refused", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
+            )
         case GaveUp():
             return _give_up(task, now_ms)
         case Superseded():
-            detail = f"the machine was unreachable and attempt {event.attempt} replaced this one, whose result is ignored"
+            detail = (
+                f"the machine was unreachable and attempt {event.attempt} replaced this one, whose result is ignored"
+            )
             return Transition(with_end(task, "lost", now_ms, reason="superseded", detail=detail), (Action.SETTLE,))
         case CancelAsked():
             return _cancel_request(task, now_ms)
@@ -101,7 +100,9 @@ def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Tra
 def _send_offer(task: Task, event: OfferSending, now_ms: int) -> Transition:
     """Store the offer before its last byte is sent; later deliveries repeat the same signed bytes."""
     if task.state == "queued":
-        return Transition(dataclasses.replace(with_state(task, "offered", now_ms), offer=event.offer), (Action.DELIVER,))
+        return Transition(
+            dataclasses.replace(with_state(task, "offered", now_ms), offer=event.offer), (Action.DELIVER,)
+        )
     return Transition(task, (Action.DELIVER,) if task.state == "offered" and task.offer == event.offer else ())
 
 
@@ -139,7 +140,9 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
     if task.spec.terminal is not None and report.started_ms is not None and not task.cancel_asked:
         # The request is fulfilled. A terminal lives on its own machine, so no channel or lease is kept for it.
         opened = updated if final else with_end(updated, "done", report.started_ms, reason="opened")
-        return Transition(dataclasses.replace(opened, terminal=TerminalState(task.spec.terminal.name)), (Action.SETTLE,))
+        return Transition(
+            dataclasses.replace(opened, terminal=TerminalState(task.spec.terminal.name)), (Action.SETTLE,)
+        )
     if final:
         return Transition(updated, (Action.SETTLE,))
     return Transition(updated, (Action.SEND_CANCEL, Action.WATCH) if task.cancel_asked else (Action.WATCH,))
@@ -166,13 +169,26 @@ def _give_up(task: Task, now_ms: int) -> Transition:
     """Give up a task that certainly never reached the worker; any other one is followed until its end is known."""
     if task.state != "queued":
         return Transition(task)
-    over = with_end(task, "failed", now_ms, reason="unreachable", detail="the machine could not be reached in time; nothing was started")
+    over = with_end(
+        task,
+        "failed",
+        now_ms,
+        reason="unreachable",
+        detail="the machine could not be reached in time; nothing was started",
+    )
     return Transition(over, (Action.SETTLE,))
 
 
 def _cancel_request(task: Task, now_ms: int) -> Transition:
     if task.state == "queued":
-        over = with_end(task, "cancelled", now_ms, exit_code=CANCELLED_CODE, reason="cancelled", detail="cancelled before it was sent")
+        over = with_end(
+            task,
+            "cancelled",
+            now_ms,
+            exit_code=CANCELLED_CODE,
+            reason="cancelled",
+            detail="cancelled before it was sent",
+        )
         return Transition(over, (Action.SETTLE,))
     return Transition(dataclasses.replace(task, cancel_asked=True), (Action.SEND_CANCEL,))
 
@@ -196,11 +212,17 @@ def apply_worker_event(task: Task, event: WorkerEvent, now_ms: int) -> Transitio
         case PersonDecided() | AskExpired() | PromptAnswered():
             return _apply_answer(task, event, now_ms)
         case SlotFree():
-            return Transition(with_state(task, "starting", now_ms), (Action.LAUNCH,)) if task.state == "accepted" else Transition(task)
+            return (
+                Transition(with_state(task, "starting", now_ms), (Action.LAUNCH,))
+                if task.state == "accepted"
+                else Transition(task)
+            )
         case Started():
             return _start(task, now_ms)
         case CannotStart():
-            return Transition(with_end(task, "failed", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,))
+            return Transition(
+                with_end(task, "failed", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
+            )
         case CancelAsked():
             return _cancel_work(task, now_ms, "", "cancelled before it was started")
         case RequesterUnreachable() | Overspent():
@@ -213,7 +235,10 @@ def _apply_policy(task: Task, event: PolicyDecided, now_ms: int) -> Transition:
     if task.state != "offered":
         return Transition(task)
     if isinstance(event.verdict, Deny):
-        return Transition(with_end(task, "refused", now_ms, reason=event.verdict.reason, detail=event.verdict.detail), (Action.SETTLE,))
+        return Transition(
+            with_end(task, "refused", now_ms, reason=event.verdict.reason, detail=event.verdict.detail),
+            (Action.SETTLE,),
+        )
     task = dataclasses.replace(task, caps=event.verdict.caps)
     if isinstance(event.verdict, Allow):
         return Transition(with_state(task, "accepted", now_ms), (Action.QUEUE,))
@@ -227,13 +252,27 @@ def _apply_answer(task: Task, event: PersonDecided | AskExpired | PromptAnswered
     if task.state != "asking":
         return Transition(task)
     if isinstance(event, AskExpired):
-        over = with_end(task, "refused", now_ms, reason="unanswered", detail="nobody answered the approval request in time")
+        over = with_end(
+            task, "refused", now_ms, reason="unanswered", detail="nobody answered the approval request in time"
+        )
         return Transition(over, (Action.WITHDRAW_REQUEST, Action.SETTLE))
     if event.machine:
-        task = _with_answer(task, AnswerRecord(task.request, event.allowed, truncate(event.machine, 64), truncate(event.reason, RECORD_BYTES_MAX), "", now_ms))
+        task = _with_answer(
+            task,
+            AnswerRecord(
+                task.request,
+                event.allowed,
+                truncate(event.machine, 64),
+                truncate(event.reason, RECORD_BYTES_MAX),
+                "",
+                now_ms,
+            ),
+        )
     if not event.allowed:
         why = f"a person denied the task: {event.reason}" if event.reason else "a person denied the task"
-        return Transition(with_end(task, "refused", now_ms, reason="denied", detail=why), (Action.WITHDRAW_REQUEST, Action.SETTLE))
+        return Transition(
+            with_end(task, "refused", now_ms, reason="denied", detail=why), (Action.WITHDRAW_REQUEST, Action.SETTLE)
+        )
     return Transition(with_state(task, "accepted", now_ms), (Action.WITHDRAW_REQUEST, Action.QUEUE))
 
 
@@ -252,13 +291,19 @@ def _end_early(task: Task, event: RequesterUnreachable | Overspent, now_ms: int)
     """End a task that nobody cancelled; only a running one can exceed its budget."""
     if isinstance(event, Overspent):
         return _cancel_work(task, now_ms, event.reason, "its budget was used up")
-    return _cancel_work(task, now_ms, "partition", f"the requester was unreachable for {event.wait_s} s; the task was not started")
+    return _cancel_work(
+        task, now_ms, "partition", f"the requester was unreachable for {event.wait_s} s; the task was not started"
+    )
 
 
 def _cancel_work(task: Task, now_ms: int, reason: str, detail: str) -> Transition:
-    """Cancel a task. Before the start it is final at once; later its processes are ended, and the exit file settles it."""
+    """Cancel a task. Before the start it is final at once; later its processes are ended, and the exit file
+    settles it.
+    """
     if task.state in ("starting", "running"):
-        return Transition(dataclasses.replace(task, cancel_asked=True, reason=task.reason or reason), (Action.END_PROCESSES,))
+        return Transition(
+            dataclasses.replace(task, cancel_asked=True, reason=task.reason or reason), (Action.END_PROCESSES,)
+        )
     over = with_end(task, "cancelled", now_ms, exit_code=CANCELLED_CODE, reason=reason or "cancelled", detail=detail)
     return Transition(over, (Action.WITHDRAW_REQUEST, Action.SETTLE) if task.state == "asking" else (Action.SETTLE,))
 
@@ -268,7 +313,9 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
         return Transition(task)
     if isinstance(event, ExecutorLost):
         lost = with_end(task, "lost", now_ms, reason="interrupted", detail=event.detail)
-        return Transition(dataclasses.replace(lost, output_bytes=max(task.output_bytes, event.output_bytes)), (Action.SETTLE,))
+        return Transition(
+            dataclasses.replace(lost, output_bytes=max(task.output_bytes, event.output_bytes)), (Action.SETTLE,)
+        )
     running = task
     began = event.outcome not in ("unstarted", "unprepared")
     if began and task.state == "starting":
@@ -276,17 +323,39 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
     state, reason, detail = event.final_state or _final_state(event)
     if state == "cancelled" and task.reason in _ENDED_BY_WORKER:
         state, reason, detail = _ENDED_BY_WORKER[task.reason]
-    over = with_end(running, state, event.ended_ms, exit_code=event.code, reason=reason, detail=truncate(f"{detail}{event.note}".strip(), 400))
+    over = with_end(
+        running,
+        state,
+        event.ended_ms,
+        exit_code=event.code,
+        reason=reason,
+        detail=truncate(f"{detail}{event.note}".strip(), 400),
+    )
     started_ms = event.started_ms if began else None
-    over = dataclasses.replace(over, started_ms=started_ms, output_bytes=event.output_bytes, result_bytes=event.result_bytes)
+    over = dataclasses.replace(
+        over, started_ms=started_ms, output_bytes=event.output_bytes, result_bytes=event.result_bytes
+    )
     return Transition(dataclasses.replace(over, agent=event.agent), (Action.SETTLE,))
 
 
 _ENDED_BY_WORKER = {
     "partition": ("cancelled", "partition", "the requester was unreachable for too long; the processes were ended. "),
-    "budget": ("failed", "budget", "the agent continued although its budget was used up; its processes were ended. `hivemesh say` lets it continue. "),
-    "effort": ("failed", "effort", "the agent used one and a half times the step's budget of tool calls or time; its processes were ended. "),
-    "stalled": ("failed", "stalled", "the agent had no output, no child process and no processor time for too long; its processes were ended. "),
+    "budget": (
+        "failed",
+        "budget",
+        "the agent continued although its budget was used up; its processes were ended. "
+        "`hivemesh say` lets it continue. ",
+    ),
+    "effort": (
+        "failed",
+        "effort",
+        "the agent used one and a half times the step's budget of tool calls or time; its processes were ended. ",
+    ),
+    "stalled": (
+        "failed",
+        "stalled",
+        "the agent had no output, no child process and no processor time for too long; its processes were ended. ",
+    ),
 }
 """Final state, reason and detail of a task that this worker ended itself, by the reason stored with it."""
 _LIMITS_EXCEEDED = {
@@ -311,9 +380,17 @@ def _final_state(event: Exited) -> tuple[str, str, str]:
         return "failed", "setup", "the setup of the tree failed; see the output. "
     if event.outcome == "unstarted":
         missing = event.code == 127
-        return "failed", *(("not_found", "that program was not found on the worker. ") if missing else ("not_executable", "that file cannot be executed on the worker. "))
+        return "failed", *(
+            ("not_found", "that program was not found on the worker. ")
+            if missing
+            else ("not_executable", "that file cannot be executed on the worker. ")
+        )
     if event.outcome in _LIMITS_EXCEEDED:
-        return "failed", event.outcome.removeprefix("over_"), f"{_LIMITS_EXCEEDED[event.outcome]}; the processes were ended. "
+        return (
+            "failed",
+            event.outcome.removeprefix("over_"),
+            f"{_LIMITS_EXCEEDED[event.outcome]}; the processes were ended. ",
+        )
     if event.code == 0:
         return "done", "", ""
     if event.code in _KERNEL_LIMITS:

@@ -16,11 +16,10 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
-from node.messages.agents import AgentReport
-from node.messages.hold import Hold, HoldEnd
-from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
-from node.tasks.policy.rules import NO_CAPS, TaskCaps
-from node.tasks.state.brakes import is_braked, passes_hold
+from node.base.config.policy_rules import NO_CAPS, TaskCaps
+from node.base.messages.agents import AgentReport
+from node.base.messages.hold import Hold, HoldEnd
+from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.state.counts import (
     count_by_state,
     count_output_bytes,
@@ -32,6 +31,7 @@ from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
+from node.tasks.state.start_conditions import is_braked, passes_hold
 from node.tasks.state.task import FOLDER_CHARS, WORKED, Key, Task, TerminalState, folder_name, spec_digest
 
 SCHEMA = (
@@ -95,7 +95,7 @@ SCHEMA = (
     CREATE TABLE job_action (job TEXT NOT NULL REFERENCES job ON DELETE CASCADE, id TEXT NOT NULL, body BLOB NOT NULL, UNIQUE (job, id)) STRICT;
     CREATE TABLE job_task (task TEXT PRIMARY KEY, job TEXT NOT NULL REFERENCES job ON DELETE CASCADE) STRICT, WITHOUT ROWID;
     CREATE INDEX job_tasks ON job_task (job);
-    """,
+    """,  # noqa: E501
     HISTORY_SCHEMA,
 )
 IS_WATCHED = """length(body) AND instr(origin, CAST('"is_watched":true' AS BLOB))"""
@@ -143,13 +143,15 @@ def put_task(connection: Connection, task: Task) -> list[str]:
     key = task.key
     connection.execute(
         f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
-        " ON CONFLICT DO UPDATE SET state = excluded.state, final = excluded.final, cancel_asked = excluded.cancel_asked,"
+        " ON CONFLICT DO UPDATE SET state = excluded.state, final = excluded.final, cancel_asked = "
+        "excluded.cancel_asked,"
         " exit_code = excluded.exit_code, reason = excluded.reason, detail = excluded.detail,"
         " started_ms = excluded.started_ms, ended_ms = excluded.ended_ms, output_bytes = excluded.output_bytes,"
         " until_ms = excluded.until_ms, offer = excluded.offer, request = excluded.request,"
         " inode = excluded.inode, caps = excluded.caps, agent = excluded.agent,"
         " result_bytes = excluded.result_bytes,"
-        " fetched_ms = excluded.fetched_ms, result = excluded.result, origin = excluded.origin, answers = excluded.answers,"
+        " fetched_ms = excluded.fetched_ms, result = excluded.result, origin = excluded.origin, "
+        "answers = excluded.answers,"
         " terminal = excluded.terminal",
         (
             *(key.side, key.requester, key.task, key.attempt, task.worker, encode(task.spec), task.state),
@@ -157,7 +159,14 @@ def put_task(connection: Connection, task: Task) -> list[str]:
             *(task.ended_ms, task.output_bytes, task.until_ms, task.offer, task.request, _signed(task.inode)),
             b"" if task.caps == NO_CAPS else encode(task.caps),
             b"" if task.agent is None else encode(task.agent),
-            *(task.result_bytes, task.fetched_ms, b"" if task.result is None else encode(task.result), task.origin, task.agent_depth, task.agent_caller),
+            *(
+                task.result_bytes,
+                task.fetched_ms,
+                b"" if task.result is None else encode(task.result),
+                task.origin,
+                task.agent_depth,
+                task.agent_caller,
+            ),
             encode(_Answers(task.answers)) if task.answers else b"",
             b"" if task.terminal is None else encode(task.terminal),
             *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
@@ -170,7 +179,8 @@ def put_task(connection: Connection, task: Task) -> list[str]:
             (key.side, key.requester, key.task, key.attempt, 0 if task.state == "starting" else len(task.hops)),
         )
     added = connection.executemany(
-        "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING RETURNING state",
+        "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, "
+        "?) ON CONFLICT DO NOTHING RETURNING state",
         [
             (key.side, key.requester, key.task, key.attempt, STATES[hop.state], hop.at_ms, place)
             for place, hop in enumerate(task.hops)
@@ -185,7 +195,9 @@ def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task,
 
 
 def put_starting(connection: Connection, task: Task) -> Hold | list[tuple[Task, str]]:
-    """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and return that."""
+    """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and
+    return that.
+    """
     connection.release_memory()  # Cached pages would hide a file that was damaged since.
     hold = hold_on(connection, task.spec.project) if is_braked(task) and not passes_hold(task) else None
     return hold or put_tasks(connection, [task])
@@ -237,7 +249,8 @@ def attempts_of(connection: Connection, key: Key) -> list[Task]:
 def find_tasks(connection: Connection, prefix: str) -> list[Task]:
     """Read the newest tasks, at most twenty, whose id starts with a prefix of base32 characters."""
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE text_id >= ? AND text_id < ? AND spec_digest <> ? ORDER BY created_ms DESC LIMIT 20",
+        f"SELECT {_COLUMNS} FROM task WHERE text_id >= ? AND text_id < ? AND spec_digest <> ? ORDER BY created_ms "
+        "DESC LIMIT 20",
         (prefix, prefix + "{", _EARLY_CANCEL),
     )
     return [_task(connection, row) for row in rows]
@@ -245,9 +258,14 @@ def find_tasks(connection: Connection, prefix: str) -> list[Task]:
 
 def recorded_folders(connection: Connection, names: Sequence[str]) -> set[str]:
     """Return those names of directories that belong to a stored task; reads only an index."""
-    statement = "SELECT requester, task, attempt, side FROM task INDEXED BY task_text WHERE text_id >= ?1 AND text_id < ?1 || '{'"
+    statement = (
+        "SELECT requester, task, attempt, side FROM task INDEXED BY task_text WHERE text_id >= ?1 AND text_id < ?1 || "
+        "'{'"
+    )
     rows: Iterable[Any] = connection.executemany(statement, [(name[:FOLDER_CHARS],) for name in names])
-    return {folder_name(Key(side, requester, task, attempt)) for requester, task, attempt, side in rows}.intersection(names)
+    return {folder_name(Key(side, requester, task, attempt)) for requester, task, attempt, side in rows}.intersection(
+        names
+    )
 
 
 def task_by_request(connection: Connection, request: bytes) -> Task | None:
@@ -258,7 +276,10 @@ def task_by_request(connection: Connection, request: bytes) -> Task | None:
 
 def asked_tasks(connection: Connection, job: str) -> list[Task]:
     """Read the tasks that had to be approved here and whose specification contains a job's id."""
-    rows = connection.execute(f"SELECT {_COLUMNS} FROM task INDEXED BY task_request WHERE request <> x'' AND instr(spec, ?) LIMIT 100", (job.encode(),))
+    rows = connection.execute(
+        f"SELECT {_COLUMNS} FROM task INDEXED BY task_request WHERE request <> x'' AND instr(spec, ?) LIMIT 100",
+        (job.encode(),),
+    )
     return [_task(connection, row) for row in rows]
 
 
@@ -284,7 +305,9 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
 def terminal_tasks(connection: Connection, side: str) -> list[Task]:
     """Read the terminals of one side that were opened and not removed, oldest first."""
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task INDEXED BY task_terminal WHERE side = ? AND terminal <> x'' ORDER BY created_ms, attempt", (side,)
+        f"SELECT {_COLUMNS} FROM task INDEXED BY task_terminal WHERE side = ? AND terminal <> x'' ORDER BY "
+        "created_ms, attempt",
+        (side,),
     )
     return [_task(connection, row) for row in rows]
 
@@ -292,8 +315,10 @@ def terminal_tasks(connection: Connection, side: str) -> list[Task]:
 def recent_tasks(connection: Connection, since_ms: int) -> list[Task]:
     """Read the newest tasks of both sides, at most a thousand: unfinished ones and those created since a given time."""
     rows = connection.execute(
-        f"SELECT * FROM (SELECT {_COLUMNS} FROM task INDEXED BY task_age WHERE created_ms >= ?1 AND spec_digest <> ?2 ORDER BY created_ms DESC, task LIMIT ?3)"
-        f" UNION ALL SELECT {_COLUMNS} FROM task INDEXED BY task_live WHERE final = 0 AND created_ms < ?1 ORDER BY created_ms DESC, task LIMIT ?3",
+        f"SELECT * FROM (SELECT {_COLUMNS} FROM task INDEXED BY task_age WHERE created_ms >= ?1 AND spec_digest <> ?2 "
+        "ORDER BY created_ms DESC, task LIMIT ?3)"
+        f" UNION ALL SELECT {_COLUMNS} FROM task INDEXED BY task_live WHERE final = 0 AND created_ms < ?1 ORDER BY "
+        "created_ms DESC, task LIMIT ?3",
         (since_ms, _EARLY_CANCEL, LISTED_MAX),
     )
     return [_task(connection, row) for row in rows]
@@ -305,7 +330,9 @@ def agent_tasks(connection: Connection, caller: bytes) -> list[Task]:
     return [_task(connection, row) for row in rows]
 
 
-def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0) -> list[Task]:
+def expired_tasks(
+    connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0
+) -> list[Task]:
     """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.
 
     Args:
@@ -318,7 +345,8 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, ski
     rows = connection.execute(
         f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1 AND output_bytes >= ?5"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
-        " AND NOT EXISTS (SELECT 1 FROM job_task JOIN job ON job.id = job_task.job WHERE job_task.task = text_id AND job.ended_ms IS NULL)"
+        " AND NOT EXISTS (SELECT 1 FROM job_task JOIN job ON job.id = job_task.job WHERE job_task.task = text_id AND "
+        "job.ended_ms IS NULL)"
         " ORDER BY ended_ms LIMIT ?3 OFFSET ?4",
         (before_ms, unfetched_ms, EXPIRED_MAX, skip, output_bytes_min),
     )
@@ -328,7 +356,8 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, ski
 def mark_fetched(connection: Connection, key: Key, now_ms: int) -> None:
     """Record when the requester had stored a result; later calls change nothing."""
     connection.execute(
-        "UPDATE task SET fetched_ms = ? WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND fetched_ms = 0",
+        "UPDATE task SET fetched_ms = ? WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND fetched_ms "
+        "= 0",
         (now_ms, key.side, key.requester, key.task, key.attempt),
     )
 
@@ -351,7 +380,8 @@ def put_early_cancel(connection: Connection, task: Task, *, before_ms: int, coun
         (WORKED, requester, _EARLY_CANCEL, before_ms),
     )
     row = connection.execute(
-        "SELECT count(*) FROM task WHERE side = ? AND requester = ? AND spec_digest = ?", (WORKED, requester, _EARLY_CANCEL)
+        "SELECT count(*) FROM task WHERE side = ? AND requester = ? AND spec_digest = ?",
+        (WORKED, requester, _EARLY_CANCEL),
     ).fetchone()
     assert row is not None
     if row[0] >= count_max:
@@ -465,7 +495,11 @@ class TaskStore:
             return self._database.read(read)
         except SqlError as error:
             path = self._database.path
-            raise Damaged(f"{path} is damaged: {error}", path=str(path), hint="stop the node, keep the file, and restore a backup of it") from error
+            raise Damaged(
+                f"{path} is damaged: {error}",
+                path=str(path),
+                hint="stop the node, keep the file, and restore a backup of it",
+            ) from error
 
     async def put_holds(self, new: Sequence[Hold], ends: Sequence[HoldEnd], now_ms: int, *, own: bool = False) -> None:
         """Write holds and ends of holds in one transaction; returns once they are on disk."""
@@ -512,7 +546,11 @@ class TaskStore:
     def find(self, text: str) -> list[Task]:
         """Read the tasks whose id starts with the given text; case and dashes are ignored."""
         prefix = text.lower().replace("-", "").replace(" ", "")
-        return self._database.read(lambda connection: find_tasks(connection, prefix)) if prefix and _BASE32.issuperset(prefix) else []
+        return (
+            self._database.read(lambda connection: find_tasks(connection, prefix))
+            if prefix and _BASE32.issuperset(prefix)
+            else []
+        )
 
     def recorded_folders(self, names: Sequence[str]) -> set[str]:
         """Return those names of directories that belong to a stored task."""
@@ -552,7 +590,9 @@ class TaskStore:
 
     def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0) -> list[Task]:
         """Read tasks that may be deleted; see :func:`expired_tasks`."""
-        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip, output_bytes_min))
+        return self._database.read(
+            lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip, output_bytes_min)
+        )
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""

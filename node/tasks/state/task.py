@@ -16,10 +16,11 @@ from mesh.base.codec import Range, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId, base32
-from node.messages.agents import AgentReport
-from node.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
-from node.messages.terminals import CommitId, Name, PathBytes, SessionId
-from node.tasks.policy.rules import NO_CAPS, TaskCaps
+from mesh.base.printable import truncate
+from node.base.config.policy_rules import NO_CAPS, TaskCaps
+from node.base.messages.agents import AgentReport
+from node.base.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
+from node.base.messages.terminals import CommitId, Name, PathBytes, SessionId
 from node.tasks.state.result import TaskResult, result_json
 
 REQUESTED = "requested"
@@ -101,7 +102,8 @@ class Task:
         agent_depth: Number of agents that started one another until the last one submitted this task; 0 if a user did.
         agent_caller: Requester: 16 bytes that identify the agent that submitted the task; else empty.
         answers: The latest answers to requests of the task, oldest first.
-        terminal: Set from the opening of a terminal until its removal. For that time the task is neither scheduled nor deleted.
+        terminal: Set from the opening of a terminal until its removal. For that time the task is neither scheduled nor
+            deleted.
     """
 
     key: Key
@@ -139,8 +141,14 @@ class Task:
 
     @property
     def is_echo(self) -> bool:
-        """True for the worker's record of a step or a cluster's task that this machine requested itself; users see the requester's."""
-        return (self.spec.step is not None or bool(self.spec.cluster)) and self.key.side == WORKED and self.key.requester == self.worker
+        """True for the worker's record of a step or a cluster's task that this machine requested itself; users see the
+        requester's.
+        """
+        return (
+            (self.spec.step is not None or bool(self.spec.cluster))
+            and self.key.side == WORKED
+            and self.key.requester == self.worker
+        )
 
     @property
     def text_id(self) -> str:
@@ -176,13 +184,12 @@ def with_end(
     """Return the task in a final state, with exit code, reason and detail."""
     over = with_state(task, state, now_ms)
     return dataclasses.replace(
-        over, exit_code=exit_code, reason=truncate(reason, REASON_BYTES_MAX), detail=truncate(detail, DETAIL_BYTES_MAX), ended_ms=now_ms
+        over,
+        exit_code=exit_code,
+        reason=truncate(reason, REASON_BYTES_MAX),
+        detail=truncate(detail, DETAIL_BYTES_MAX),
+        ended_ms=now_ms,
     )
-
-
-def truncate(text: str, bytes_max: int) -> str:
-    """Cut a text at a character boundary so that its UTF-8 encoding fits."""
-    return text.encode("utf-8", "replace")[:bytes_max].decode("utf-8", "ignore")
 
 
 def spec_digest(spec: TaskSpec) -> bytes:
@@ -264,14 +271,23 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "reason": task.reason or None,
         "detail": task.detail or None,
         "answers": [
-            {"id": base32(one.request), "asked": one.asked or None, "allowed": one.allowed, "on": one.machine or None, "text": one.text or None, "at": rfc3339(one.at_ms)}
+            {
+                "id": base32(one.request),
+                "asked": one.asked or None,
+                "allowed": one.allowed,
+                "on": one.machine or None,
+                "text": one.text or None,
+                "at": rfc3339(one.at_ms),
+            }
             for one in task.answers
         ],
         "transitions": [{"state": STATES[hop.state], "at": rfc3339(hop.at_ms)} for hop in task.hops],
         "project": task.spec.project or None,
         "timeout_s": task.spec.timeout_s,
         "env": list(task.spec.env),
-        "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs] if (auto_setup := task.spec.auto_setup) else None,
+        "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs]
+        if (auto_setup := task.spec.auto_setup)
+        else None,
         "cancel_requested": task.cancel_asked,
         "side": task.key.side,
         "requester": base32(task.key.requester),
@@ -288,14 +304,18 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
 
 
 def exit_code_of(task: Task) -> int:
-    """Return the exit code of the command line for a task that has ended: that of the command, or 125 for a fault of HiveMesh."""
+    """Return the exit code of the command line for a task that has ended: that of the command, or 125 for a fault of
+    HiveMesh.
+    """
     if task.exit_code is not None and task.state not in ("refused", "lost"):
         return task.exit_code or int(task.state == "failed")
     return EXIT_OF_RUN_FAULT
 
 
 def fault_of(task: Task) -> MeshError | None:
-    """Return the error for a task that a fault of HiveMesh ended; None if it ended by itself, by its time limit or by cancellation."""
+    """Return the error for a task that a fault of HiveMesh ended; None if it ended by itself, by its time limit or by
+    cancellation.
+    """
     if not task.final or exit_code_of(task) != EXIT_OF_RUN_FAULT or task.exit_code is not None:
         return None
     detail = task.detail or f"the task is {task.state}"

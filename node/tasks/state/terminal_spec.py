@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from mesh.base.errors import Usage
-from node.messages.tasks import KIND_TERMINAL, TaskSpec
-from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, SHELL, TerminalSpec
+from node.base.messages.tasks import KIND_TERMINAL, TaskSpec
+from node.base.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, SHELL, TerminalSpec
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 
 TERMINALS_MAX = 64
@@ -30,7 +30,14 @@ def check_name(name: str) -> None:
     Raises:
         Usage: It could not be shown, or not be typed as an ID.
     """
-    if not name or not name.isprintable() or name != name.strip() or name[0] == "-" or ":" in name or len(name.encode()) > NAME_BYTES_MAX:
+    if (
+        not name
+        or not name.isprintable()
+        or name != name.strip()
+        or name[0] == "-"
+        or ":" in name
+        or len(name.encode()) > NAME_BYTES_MAX
+    ):
         hint = f"use up to {NAME_BYTES_MAX} bytes of text without a colon, and begin with neither a dash nor a space"
         raise Usage(f"{name[:40]!r} cannot be the name of a terminal", hint=hint)
 
@@ -59,7 +66,9 @@ def check_terminal(spec: TerminalSpec) -> None:
 
 
 def is_valid_terminal(spec: TaskSpec) -> bool:
-    """Return whether a received specification is either no terminal, or a valid one whose approval request shows all that it does."""
+    """Return whether a received specification is either no terminal, or a valid one whose approval request shows all
+    that it does.
+    """
     terminal = spec.terminal
     if terminal is None:
         return spec.kind != KIND_TERMINAL
@@ -67,6 +76,10 @@ def is_valid_terminal(spec: TaskSpec) -> bool:
         check_terminal(terminal)
     except Usage:
         return False
-    if terminal.own_tree != (spec.tree is not None) or (terminal.own_tree and (terminal.path or terminal.worktree or terminal.resume)):
+    if terminal.own_tree != (spec.tree is not None) or (
+        terminal.own_tree and (terminal.path or terminal.worktree or terminal.resume)
+    ):
         return False
-    return spec.kind == KIND_TERMINAL and not (spec.env or spec.artifacts or spec.partition_s or (spec.setup and not spec.tree))
+    return spec.kind == KIND_TERMINAL and not (
+        spec.env or spec.artifacts or spec.partition_s or (spec.setup and not spec.tree)
+    )

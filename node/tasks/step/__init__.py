@@ -1,1 +1,1 @@
-"""Additions to a task that is a step of a job: files and letters, budgets, and the sandbox for reading."""
+"""Additions to a task that is a step of a job: input files and reports, budgets, and the sandbox for reading."""

@@ -1,7 +1,9 @@
-"""Sandbox of a planner or reviewer: the tree cannot be written, and of the system's programs only those that read exist.
+"""Sandbox of a planner or reviewer: the tree cannot be written, and of the system's programs only those that read
+exist.
 
-So nothing in the tree can be built or run, and write the agent's letter. The agent itself and the Python of its gate have to be
-there; they are not on PATH, and the gate denies them, as it denies a shell script of the tree (``node.gate.read_only``).
+So nothing in the tree can be built or run, and write the agent's report. The agent itself and the Python of its gate
+have to be there; they are not on PATH, and the gate denies them, as it denies a shell script of the tree
+(``node.hooks.gate.read_only``).
 """
 
 from __future__ import annotations
@@ -12,10 +14,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from node.gate.read_only import PROGRAMS
+from node.base.config.sandbox_paths import is_below
+from node.hooks.gate.read_only import PROGRAMS
 from node.tasks.agent.task_gate import PYTHON
 from node.tasks.launcher.bwrap import SandboxSpec
-from node.tasks.launcher.mounts import Bind, is_below, show
+from node.tasks.launcher.mounts import Bind, show
 
 PATH = "/reading"
 _FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")
@@ -36,11 +39,18 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
     Raises:
         OSError: The replacements cannot be written.
     """
-    hidden = {path: folder / "kept" / str(number) for number, path in enumerate(_FOLDERS) if os.path.isdir(path) and not os.path.islink(path)}
+    hidden = {
+        path: folder / "kept" / str(number)
+        for number, path in enumerate(_FOLDERS)
+        if os.path.isdir(path) and not os.path.islink(path)
+    }
     links = folder / "kept" / "path"
     for empty in (*hidden.values(), links):
         empty.mkdir()
-    needed = (os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path)) for path in (PYTHON, *agent, *_interpreter(agent[0])))
+    needed = (
+        os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
+        for path in (PYTHON, *agent, *_interpreter(agent[0]))
+    )
     shown = {path: os.path.realpath(path) for path in needed if os.path.dirname(path) in hidden}
     for name in dict.fromkeys((*PROGRAMS, *_HELPERS)):
         found = [path for place in hidden if (path := shutil.which(name, path=place))]
@@ -50,8 +60,16 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
     for path in shown:
         (hidden[os.path.dirname(path)] / os.path.basename(path)).touch()
     own = (replace(bind, writable=False) if bind.source == str(folder / "tree") else bind for bind in spec.binds)
-    programs = (*(Bind(str(empty), path) for path, empty in hidden.items()), *(Bind(real, path) for path, real in shown.items()))
-    around = [bind for path in readable if any(is_below(program, os.path.realpath(path)) for program in agent) for bind in show(os.path.normpath(path), home)]
+    programs = (
+        *(Bind(str(empty), path) for path, empty in hidden.items()),
+        *(Bind(real, path) for path, real in shown.items()),
+    )
+    around = [
+        bind
+        for path in readable
+        if any(is_below(program, os.path.realpath(path)) for program in agent)
+        for bind in show(os.path.normpath(path), home)
+    ]
     return replace(spec, binds=(*around, *own, *programs, Bind(str(links), PATH)), env={**spec.env, "PATH": PATH})
 
 

@@ -1,4 +1,6 @@
-"""Report of a step that has ended: an agent's letters, read without following links, and facts from its conversation or output."""
+"""Report of a step that has ended: the agent's report files, read without following links, and facts from its
+conversation or output.
+"""
 
 from __future__ import annotations
 
@@ -9,30 +11,33 @@ from dataclasses import replace
 import trio
 
 from mesh.base.codec import encode
-from node.agents.pricing import PRICES, ModelTotal, estimate_micro
-from node.messages.agents import COST_MICRO_MAX
-from node.messages.steps import CONTEXT_TOKENS_MAX, LETTER_BYTES_MAX, HomeFile, StepReport
+from mesh.base.printable import truncate
+from node.base.agents.pricing import PRICES, ModelTotal, estimate_micro
+from node.base.messages.agents import COST_MICRO_MAX
+from node.base.messages.steps import CONTEXT_TOKENS_MAX, LETTER_BYTES_MAX, HomeFile, StepReport
+from node.base.supervisor import contained
+from node.base.system.files import inner_place
+from node.base.system.open_at import open_file
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.workspace import Workspace
-from node.supervisor import contained
-from node.system.files import inner_place
-from node.system.open_at import open_file
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import Task, truncate
-from node.tasks.step import parcel
+from node.tasks.state.task import Task
+from node.tasks.step import step_files
 
 WINDOW_TOKENS = 200_000
 """Context of a model for which neither the agent nor the price list states one."""
 
 
 async def save_report(context: TaskContext, task: Task) -> None:
-    """Store the report of an agent whose processes have ended and whose home still exists; without room on the disk there is none."""
+    """Store the report of an agent whose processes have ended and whose home still exists; without room on the disk
+    there is none.
+    """
     if task.spec.agent is not None and task.spec.step is not None:
         with suppress(OSError):
             report = await trio.to_thread.run_sync(_build, context, task, task.spec.agent.agent, task.spec.step.letters)
-            await parcel.store(context, task, parcel.REPORT, encode(report))
+            await step_files.store(context, task, step_files.REPORT, encode(report))
 
 
 def _build(context: TaskContext, task: Task, agent: str, names: tuple[str, ...]) -> StepReport:
@@ -42,29 +47,41 @@ def _build(context: TaskContext, task: Task, agent: str, names: tuple[str, ...])
             outside = monitor.read_all().outside
         finally:
             monitor.close()
-        letters = tuple(filter(None, (read_letter(at, name) for name in names)))
-    return replace(_facts(context, task, agent), letters=letters, outside=truncate(outside, 300))
+        files = tuple(filter(None, (read_report_file(at, name) for name in names)))
+    return replace(_facts(context, task, agent), letters=files, outside=truncate(outside, 300))
 
 
-def read_letter(at: int, name: str) -> HomeFile | None:
-    """Read a letter from the home in a task's open directory; None if it is missing, a link or not a regular file."""
-    with suppress(OSError), inner_place(at, f"home/{name}".encode()) as (inside, last), os.fdopen(open_file(inside, os.fsdecode(last)), "rb") as file:
+def read_report_file(at: int, name: str) -> HomeFile | None:
+    """Read a report file from the home in a task's open directory; None unless it is a regular file, and no link."""
+    with (
+        suppress(OSError),
+        inner_place(at, f"home/{name}".encode()) as (inside, last),
+        os.fdopen(open_file(inside, os.fsdecode(last)), "rb") as file,
+    ):
         if os.fstat(file.fileno()).st_nlink == 1:
             return HomeFile(name, file.read(LETTER_BYTES_MAX + 1))
     return None
 
 
 def _facts(context: TaskContext, task: Task, agent: str) -> StepReport:
-    """Read model, context and cost from the kept conversation; replies from before the task are those of the task that it continues."""
+    """Read model, context and cost from the kept conversation; replies from before the task are those of the task that
+    it continues.
+    """
     copy = TranscriptFile(str(context.folder_of(task.key) / CONVERSATION_FILE), agent, "", False, 0, 0, 0, 0)
     with contained("reading a transcript"):
         if read := read_new(copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)):
             seen = read.position.state
             own = [one for one in read.usages if (read.times.get(one.message_id) or task.created_ms) >= task.created_ms]
-            totals = [ModelTotal(one.model, one.input, one.output, one.cache_read, one.write_5m, one.write_1h) for one in own]
-            cost = min(COST_MICRO_MAX, sum(estimate_micro(one, PRICES, high=True) for one in totals)) if totals else None
+            totals = [
+                ModelTotal(one.model, one.input, one.output, one.cache_read, one.write_5m, one.write_1h) for one in own
+            ]
+            cost = (
+                min(COST_MICRO_MAX, sum(estimate_micro(one, PRICES, high=True) for one in totals)) if totals else None
+            )
             window = seen.window_tokens or PRICES.window(seen.model) or WINDOW_TOKENS
             used_pct = None if seen.context_tokens is None else min(100, round(100 * seen.context_tokens / window))
             tokens = seen.context_tokens and min(seen.context_tokens, CONTEXT_TOKENS_MAX)
-            return StepReport(model=truncate(seen.model or "", 100), context_pct=used_pct, cost_micro=cost, context_tokens=tokens)
+            return StepReport(
+                model=truncate(seen.model or "", 100), context_pct=used_pct, cost_micro=cost, context_tokens=tokens
+            )
     return StepReport()

@@ -1,1 +1,3 @@
-"""Accepts offered tasks, queues and runs them, and sends the results back. Runs in the daemon of the machine that works."""
+"""Accepts offered tasks, queues and runs them, and sends the results back. Runs in the daemon of the machine that
+works.
+"""

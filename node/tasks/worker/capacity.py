@@ -2,36 +2,34 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
 
-from mesh.base.errors import MeshError, PeerFault
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
-from node.messages.agents import AgentSpec
-from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
-from node.system.load import available_bytes, idle_processors, processors
+from mesh.base.ports import Incoming, Member
+from mesh.base.printable import truncate
+from node.base.git.mirror import Mirror
+from node.base.messages.agents import AgentSpec
+from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.base.peers.serving import request_of
+from node.base.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of
-from node.tasks.git.mirror import Mirror
-from node.tasks.policy.decide import Allow, Deny, decide
-from node.tasks.state.channels import closing, serve_channels
+from node.tasks.policy import Allow, Deny, decide
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import WORKED, truncate
+from node.tasks.state.task import WORKED
 from node.tasks.step.approval import with_approval
 from node.tasks.worker.queue import busy_slots
 
-CHANNELS_MAX = 16
-"""Channels with capacity requests served at once, at most half of them for other users; the next one is closed as busy."""
 _GPUS = ("/dev/nvidiactl", "/dev/kfd")
-
-_log = logging.getLogger(__name__)
 
 
 def has_gpu(devices: Sequence[str] = _GPUS, machine: str = "") -> bool:
     """Check whether this machine has a GPU for computing: its driver's device, or any Mac with an Apple chip."""
-    return any(os.path.exists(device) for device in devices) or (machine or f"{sys.platform} {os.uname().machine}") == "darwin arm64"
+    return (
+        any(os.path.exists(device) for device in devices)
+        or (machine or f"{sys.platform} {os.uname().machine}") == "darwin arm64"
+    )
 
 
 class CapacityServer:
@@ -43,22 +41,12 @@ class CapacityServer:
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
-        self._incoming = context.channels.incoming(range(PURPOSE_CAPACITY, PURPOSE_CAPACITY + 1))
 
-    async def run(self) -> None:
-        """Answer requests until cancelled."""
-        await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def _serve(self, incoming: Incoming) -> None:
-        try:
-            async with closing(incoming.channel):
-                asked = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-                if not isinstance(asked, AskCapacity):
-                    raise PeerFault("the first message does not fit the channel's purpose")
-                capacity = self.own(self._context.directory.member(incoming.channel.peer), asked)
-                await incoming.channel.send(TASK_MESSAGES.encode(capacity))
-        except MeshError as fault:
-            _log.info("capacity request from another machine failed: %s", fault)
+    async def serve(self, incoming: Incoming) -> None:
+        """Answer one request."""
+        asked = request_of(incoming, TASK_MESSAGES, AskCapacity)
+        capacity = self.own(self._context.directory.member(incoming.channel.peer), asked)
+        await incoming.channel.send(TASK_MESSAGES.encode(capacity))
 
     def own(self, requester: Member | None, asked: AskCapacity) -> Capacity:
         """Return this machine's capacity, or the refusal if the requester may not run tasks here.
@@ -69,17 +57,40 @@ class CapacityServer:
         """
         context = self._context.in_cluster(asked.cluster)
         agent = AgentSpec(asked.agent, "-") if asked.agent else None
-        spec = TaskSpec(asked.kind, (), asked.project, asked.repository, None, asked.timeout_s, agent=agent, step=asked.step, cluster=asked.cluster)
+        spec = TaskSpec(
+            asked.kind,
+            (),
+            asked.project,
+            asked.repository,
+            None,
+            asked.timeout_s,
+            agent=agent,
+            step=asked.step,
+            cluster=asked.cluster,
+        )
         cluster = context.clusters.named.get(asked.cluster)
         if asked.cluster and cluster is None:
             return Capacity("deny", "it has no such cluster")
-        verdict = decide(context.settings, context.directory.me, requester, spec, sandbox=context.sandbox != "none", by_agent=asked.by_agent)
+        verdict = decide(
+            context.settings,
+            context.directory.me,
+            requester,
+            spec,
+            sandbox=context.sandbox != "none",
+            by_agent=asked.by_agent,
+        )
         if isinstance(verdict, Deny):
             return Capacity("deny", truncate(verdict.detail, 400))
         assert requester is not None, "only members are allowed"
         verdict = with_approval(context, requester.node, spec, verdict)
-        live, wait, free_bytes = context.store.live(WORKED), context.wait_of_planned(spec, requester.node), available_bytes()
-        has_mirror, has_setup = _caches(context.mirrors.named(requester.owner, asked.repository)) if asked.repository else (False, False)
+        live, wait, free_bytes = (
+            context.store.live(WORKED),
+            context.wait_of_planned(spec, requester.node),
+            available_bytes(),
+        )
+        has_mirror, has_setup = (
+            _caches(context.mirrors.named(requester.owner, asked.repository)) if asked.repository else (False, False)
+        )
         capacity = Capacity(
             "allow" if isinstance(verdict, Allow) else "ask",
             "",
@@ -95,7 +106,13 @@ class CapacityServer:
             return capacity
         if asked.step is not None:
             platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
-            capacity = replace(capacity, platform=platform, has_sandbox=context.sandbox != "none", brake=wait.reason if wait else "", network=context.settings.network)
+            capacity = replace(
+                capacity,
+                platform=platform,
+                has_sandbox=context.sandbox != "none",
+                brake=wait.reason if wait else "",
+                network=context.settings.network,
+            )
         if cluster is not None:
             return replace(capacity, gpu=any("gpu" in option for option in cluster.options), busy=0, waiting=0)
         return replace(
@@ -112,6 +129,8 @@ class CapacityServer:
 def _caches(mirror: Mirror) -> tuple[bool, bool]:
     """Return whether a repository has a tree in its mirror, and whether it has a setup cache."""
     try:
-        return not mirror.damaged and any(mirror.marks.iterdir()), any(mirror.folder.parent.glob(f"{mirror.folder.stem}-*.env/files"))
+        return not mirror.damaged and any(mirror.marks.iterdir()), any(
+            mirror.folder.parent.glob(f"{mirror.folder.stem}-*.env/files")
+        )
     except OSError:
         return False, False

@@ -1,24 +1,44 @@
-"""Applies a person's answer to a waiting request, and adds a policy line if the answer is to hold for similar requests."""
+"""Applies a person's answer to a task's approval request, with a policy line if it is to hold for similar tasks."""
 
 from __future__ import annotations
 
-from node.tasks.inbox.answer_rules import policy_line
-from node.tasks.inbox.inbox import Decision
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from node.tasks.state.approval_request import policy_line
 from node.tasks.state.context import TaskContext
-from node.tasks.state.events import PersonDecided
-from node.tasks.worker.queue import TaskQueue
+from node.tasks.state.events import PersonDecided, WorkerEvent
+from node.tasks.state.task import Key
+
+Advance = Callable[[Key, WorkerEvent], Awaitable[object]]
+"""Records an event of a task, and carries out the actions that follow."""
 
 
-async def carry_out(context: TaskContext, queue: TaskQueue, decision: Decision) -> str:
+@dataclass(frozen=True, slots=True)
+class TaskAnswer:
+    """A valid answer to the approval request of a task on this machine.
+
+    Attributes:
+        machine: Name of the machine on which the person answered.
+    """
+
+    key: Key
+    allowed: bool
+    always: bool
+    reason: str
+    machine: str
+
+
+async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) -> str:
     """Apply a person's answer.
 
-    An answer for the future too is first written as a line of this machine's policy, before the line that caused the question, so
-    that it changes nothing that another line decides.
+    An answer for the future too is first written as a line of this machine's policy, before the line that caused the
+    question, so that it changes nothing that another line decides.
 
     Args:
         context: Shared dependencies of the task code.
-        queue: Queue of this worker.
-        decision: Answer, as checked by the inbox.
+        advance: Advances the task.
+        answer: The checked answer.
 
     Returns:
         The policy line that was written, or an empty string.
@@ -26,18 +46,21 @@ async def carry_out(context: TaskContext, queue: TaskQueue, decision: Decision) 
     Raises:
         Usage, OurFault: The line could not be written; then the answer is not applied.
     """
-    if decision.question:
-        queue.answer(decision)
-        return ""
     line = ""
-    task = context.store.get(decision.key)
-    requester = context.directory.member(decision.key.requester)
-    if decision.always and task is not None and requester is not None:
+    task = context.store.get(answer.key)
+    requester = context.directory.member(answer.key.requester)
+    if answer.always and task is not None and requester is not None:
         policy = context.settings.policy
         place = next((place for place, line in enumerate(policy) if line.matches(requester, task.spec)), len(policy))
         if place == len(policy) or policy[place].decision == "ask":
             network = task.caps.network_of(context.settings.network)
-            line = policy_line(task, requester, decision.allowed, sandboxed=context.in_cluster(task.spec.cluster).sandbox_of(task.caps) != "none", network=network)
+            line = policy_line(
+                task,
+                requester,
+                answer.allowed,
+                sandboxed=context.in_cluster(task.spec.cluster).sandbox_of(task.caps) != "none",
+                network=network,
+            )
             context.add_line(line, place)
-    await queue.advance(decision.key, PersonDecided(decision.allowed, decision.reason, decision.machine))
+    await advance(answer.key, PersonDecided(answer.allowed, answer.reason, answer.machine))
     return line

@@ -1,22 +1,24 @@
 """Collects the result of a run: a shell script that runs after the command, in the same sandbox and without network.
 
-A command may have left anything in its work tree and repository: a filter, a hook, an fsmonitor, a nested repository, a ``.git``
-that points elsewhere. Any program that reads them may be made to run them. So the node never reads them: the script does, with the rights
-of the task, and the node treats its output as untrusted (THREATS, "a run's result").
+A command may have left anything in its work tree and repository: a filter, a hook, an fsmonitor, a nested repository, a
+``.git`` that points elsewhere. Any program that reads them may be made to run them. So the node never reads them: the
+script does, with the rights of the task, and the node treats its output as untrusted (THREATS, "a run's result").
 
 The script prints a header (see ``result``) and a thin pack:
 
-- The result commit always has the sent commit among its ancestors, so any machine that has the sent one can complete the pack.
+- The result commit always has the sent commit among its ancestors, so any machine that has the sent one can complete
+  the pack.
 - Commits made by the command stay unchanged. Uncommitted files that git does not ignore become one further commit.
-- Commits on other branches and in the stash become parents of a separate commit, because the repository is deleted afterwards.
+- Commits on other branches and in the stash become parents of a separate commit, because the repository is deleted
+  afterwards.
 - Files that git cannot convert or that are too large are left out, and named in the file LEFT_OUT.
 - Files requested with ``--artifact`` are sent as a second tree, byte for byte.
 """
 
 from __future__ import annotations
 
-from node.messages.tasks import TaskSpec
-from node.messages.transfer import RESULT_BYTES_MAX
+from node.base.messages.tasks import TaskSpec
+from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.tasks.state.result import COLLECTOR_EMAIL
 
 COLLECT_S_MAX = 300.0
@@ -35,7 +37,9 @@ AUTHOR = {
     "GIT_COMMITTER_EMAIL": COLLECTOR_EMAIL,
 }
 LEFT_OUT = "LEFT_OUT"
-"""File in the task's repository that names, one a line, the files that are too large or unreadable for the result, and repositories inside the tree."""
+"""File in the task's repository that names, one a line, the files that are too large or unreadable for the result, and
+repositories inside the tree.
+"""
 LEFT_OUT_BYTES_MAX = 4_096
 """Size of that file; further names are cut off."""
 _BLOCK_BYTES = 512
@@ -192,7 +196,7 @@ printf 'hivemesh-result 1\n'
 [ -z "$artifacts" ] || printf 'artifacts %s\n' "$artifacts"
 printf "$left\n"
 [ -z "$tip$strays$artifacts" ] || cat "$scratch/pack"
-"""
+"""  # noqa: E501
 
 
 def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...]:
@@ -207,5 +211,16 @@ def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...
         The arguments, to be run in ``tree`` with :data:`AUTHOR` in the environment.
     """
     blocks = RESULT_BYTES_MAX // _BLOCK_BYTES
-    words = ["sh", "-c", SCRIPT, "sh", f"{folder}/repo", f"{folder}/tree", spec.tree or "", start, str(blocks), *spec.artifacts]
+    words = [
+        "sh",
+        "-c",
+        SCRIPT,
+        "sh",
+        f"{folder}/repo",
+        f"{folder}/tree",
+        spec.tree or "",
+        start,
+        str(blocks),
+        *spec.artifacts,
+    ]
     return tuple(word.encode("utf-8", "surrogateescape") for word in words)

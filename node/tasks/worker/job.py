@@ -11,24 +11,19 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup
-from node.system.files import inner_place, opened_folder
+from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
+from node.base.config.run_settings import RunSettings
+from node.base.config.sandbox_paths import is_below
+from node.base.config.task_environment import task_environment
+from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup
+from node.base.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
-from node.tasks.launcher.bwrap import (
-    NETWORK_ON,
-    SandboxSpec,
-    build_launch,
-    read_binds,
-    task_binds,
-)
-from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.launcher.bwrap import NETWORK_ON, SandboxSpec, build_launch, read_binds, task_binds
+from node.tasks.launcher.mounts import Bind
 from node.tasks.launcher.temporary import temporary_folder
-from node.tasks.policy.environment import task_environment
-from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
@@ -50,10 +45,18 @@ from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_comma
 Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
 """Returns a task's command, as :func:`prepare_agent` does."""
 _READER_ENV = {"GIT_CONFIG_PARAMETERS": "'safe.bareRepository=explicit' 'core.fsmonitor='"}
-"""Variables of an agent that only reads: a result can make a folder look like a repository, whose settings name programs."""
+"""Variables of an agent that only reads: a result can make a folder look like a repository, whose settings name
+programs.
+"""
 
 
-def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None, lessons: str = "", prepare: Prepare = prepare_agent) -> JobSpec:
+def build_job_spec(
+    context: TaskContext,
+    task: Task,
+    setup: SetupState | None = None,
+    lessons: str = "",
+    prepare: Prepare = prepare_agent,
+) -> JobSpec:
     """Build everything that a task's executor needs.
 
     Args:
@@ -72,7 +75,9 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     folder, settings = context.folder_of(task.key), context.settings
     cwd = start_folder(folder / "tree", task.spec.folder)
     temporary = str(folder / "tmp") if task.spec.cluster else temporary_folder(folder)
-    env = task_environment(context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user)
+    env = task_environment(
+        context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user
+    )
     memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     project = load_environment(folder)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
@@ -82,20 +87,43 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     tooled = _with_tools(context, task, project, env, home)
     agent_setup = prepare(context, task, tooled, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
-    own = {**tooled, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env, **(_READER_ENV if _only_reads(task) else {})}
+    own = {
+        **tooled,
+        **{name: os.fsdecode(value) for name, value in variables.items()},
+        **agent_setup.env,
+        **(_READER_ENV if _only_reads(task) else {}),
+    }
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
-    binds, network = (*task_binds(str(folder)), *project.binds, *agent_setup.binds), task.caps.network_of(settings.network)
+    binds, network = (
+        (*task_binds(str(folder)), *project.binds, *agent_setup.binds),
+        task.caps.network_of(settings.network),
+    )
     if agent_setup.credentials and network != NETWORK_ON:
-        message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
+        message = (
+            "another user's agent can use this machine's login only through the sandbox's proxy; "
+            "set network=on in the policy line that allows the task"
+        )
         raise Refused(message, reason="network")
-    sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(_egress(context, task, project), credentials=agent_setup.credentials))
+    sandbox_spec = SandboxSpec(
+        binds,
+        own,
+        str(cwd),
+        network,
+        dataclasses.replace(_egress(context, task, project), credentials=agent_setup.credentials),
+    )
     if context.has_mounts or has_setup(task.spec) or task.spec.terminal is not None:
         sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
     if _only_reads(task) and context.sandbox != "none":
         from node.tasks.step.read_only import restrict
 
-        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], shown_paths(context), context.shell.home)
+        sandbox_spec = restrict(
+            sandbox_spec,
+            folder,
+            [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")],
+            shown_paths(context),
+            context.shell.home,
+        )
     sandbox = build_sandbox_launch(context, task, sandbox_spec, first)
     own = {**own, "PATH": ":".join((*first, own["PATH"]))} if sandbox is None else dict(sandbox.env)
     # Agents and terminals start login shells, whose /etc/profile may reset or reorder PATH.
@@ -126,11 +154,19 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     )
 
 
-def _with_tools(context: TaskContext, task: Task, project: ProjectEnvironment, env: Mapping[str, str], home: str) -> dict[str, str]:
+def _with_tools(
+    context: TaskContext, task: Task, project: ProjectEnvironment, env: Mapping[str, str], home: str
+) -> dict[str, str]:
     """Add the variables of a task's project, and for the owner those of the version managers that the task can see."""
-    managers = manager_variables(context.environment, context.settings.keep) if context.is_mine(task.key.requester) else {}
+    managers = (
+        manager_variables(context.environment, context.settings.keep) if context.is_mine(task.key.requester) else {}
+    )
     if context.sandbox != "none":
-        managers = {name: path for name, path in managers.items() if any(is_below(path, shown) for shown in shown_paths(context))}
+        managers = {
+            name: path
+            for name, path in managers.items()
+            if any(is_below(path, shown) for shown in shown_paths(context))
+        }
     return project.variables({**env, **managers}, home)
 
 
@@ -138,7 +174,9 @@ def _egress(context: TaskContext, task: Task, project: ProjectEnvironment) -> Eg
     """Return the exceptions of a task's proxy: those of the settings, and this machine's package mirrors."""
     settings, places = context.settings, (host.rpartition(":") for host in project.hosts)
     forwarded = {int(port) for host, _, port in places if host in ("localhost", "127.0.0.1") and not task.spec.cluster}
-    return EgressRoute((*settings.network_allow, *project.hosts), settings.closed_ports, forwarded=tuple(forwarded - {EGRESS_PORT}))
+    return EgressRoute(
+        (*settings.network_allow, *project.hosts), settings.closed_ports, forwarded=tuple(forwarded - {EGRESS_PORT})
+    )
 
 
 def _only_reads(task: Task) -> bool:
@@ -146,18 +184,30 @@ def _only_reads(task: Task) -> bool:
 
 
 def known_term(term: str) -> str:
-    """Return the type of the requester's terminal if this machine has its description, and else one that every machine has."""
-    places = (f"{top}/terminfo/{first}/{term}" for top in ("/usr/share", "/lib") for first in (term[:1], term[:1].encode().hex()))
+    """Return the type of the requester's terminal if this machine has its description, and else one that every machine
+    has.
+    """
+    places = (
+        f"{top}/terminfo/{first}/{term}"
+        for top in ("/usr/share", "/lib")
+        for first in (term[:1], term[:1].encode().hex())
+    )
     return term if re.fullmatch(r"\w[\w.+-]*", term) and any(map(os.path.isfile, places)) else "xterm-256color"
 
 
 def _own_variables(context: TaskContext, task: Task) -> dict[str, bytes]:
-    """Return the node's own values of ``tasks.check_env`` for a check of its owner's job. A check has no result, and its output is masked, so they stay here."""
+    """Return the node's own values of ``tasks.check_env`` for a check of its owner's job. A check has no result, and
+    its output is masked, so they stay here.
+    """
     step, requester = task.spec.step, context.directory.member(task.key.requester)
     is_check = step is not None and step.drops_changes and not step.is_unproved and task.spec.kind == KIND_RUN
     if not is_check or requester is None or not requester.mine:
         return {}
-    return {name: os.fsencode(context.environment[name]) for name in context.settings.check_env if name in context.environment}
+    return {
+        name: os.fsencode(context.environment[name])
+        for name in context.settings.check_env
+        if name in context.environment
+    }
 
 
 def take_sent_variables(context: TaskContext, task: Task) -> Mapping[str, bytes]:
@@ -198,7 +248,8 @@ def _stable_tree(task: Task) -> str:
 
 
 def _with_stable_paths(task: Task, folder: Path, sandbox_spec: SandboxSpec, home: str = "home") -> SandboxSpec:
-    """Show the tree and home at fixed paths too: cached files of a setup script and an agent's conversation contain absolute paths that later tasks use.
+    """Show the tree and home at fixed paths too: cached files of a setup script and an agent's conversation contain
+    absolute paths that later tasks use.
 
     Args:
         task: The task.
@@ -209,15 +260,21 @@ def _with_stable_paths(task: Task, folder: Path, sandbox_spec: SandboxSpec, home
     if not has_setup(task.spec) and task.spec.agent is None and task.spec.terminal is None:
         return sandbox_spec
     tree, place = str(folder / "tree"), _stable_tree(task)
-    binds = (*sandbox_spec.binds, Bind(tree, place, writable=True), Bind(str(folder / home), INSIDE_HOME, writable=True))
+    binds = (
+        *sandbox_spec.binds,
+        Bind(tree, place, writable=True),
+        Bind(str(folder / home), INSIDE_HOME, writable=True),
+    )
     cwd = place + sandbox_spec.cwd.removeprefix(tree)
     return dataclasses.replace(sandbox_spec, binds=binds, cwd=cwd, env={**sandbox_spec.env, "HOME": INSIDE_HOME})
 
 
 def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterator[Bind]:
-    """Mount an agent task's home for its setup script: only the cached folders of it, since it also holds the agent's login, rules and questions.
+    """Mount an agent task's home for its setup script: only the cached folders of it, since it also holds the agent's
+    login, rules and questions.
 
-    The script gets its own copy of the repository. Agents run git unasked, and git runs programs that a repository's settings and hooks name.
+    The script gets its own copy of the repository. Agents run git unasked, and git runs programs that a repository's
+    settings and hooks name.
     """
     if not (agent := agent_of(task.spec)):
         return
@@ -225,7 +282,11 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
     yield Bind(f"{folder}/double", f"{folder}/repo", writable=True)
     for tree in (f"{folder}/tree", _stable_tree(task)):
         yield Bind(f"{folder}/tree/.git", f"{tree}/.git")
-    names = [name[2:] for name in keep if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[agent].folder, GATE, QUESTIONS)]
+    names = [
+        name[2:]
+        for name in keep
+        if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[agent].folder, GATE, QUESTIONS)
+    ]
     with opened_folder(folder / "home") as at:
         for name in names:
             with inner_place(at, f"{name}/any".encode(), make=True):
@@ -233,7 +294,8 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
 
 
 def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: Mapping[str, str]) -> JobStep:
-    """Build the step that runs a tree's setup script or installs, in the same sandbox and with the same network as the command.
+    """Build the step that runs a tree's setup script or installs, in the same sandbox and with the same network as the
+    command.
 
     Raises:
         Refused: The task must run in a sandbox and this machine has none.
@@ -241,13 +303,28 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
     folder, settings = context.folder_of(task.key), context.settings
     kept, project = str(folder / "kept"), load_environment(folder)
     home, *others = ("guest",) if agent_of(task.spec) else ("home", "repo")
-    own = (*task_binds(str(folder), names=("tree", "tmp", home, *others)), *_agent_setup_binds(folder, task, project.keep), Bind(kept, writable=True))
+    own = (
+        *task_binds(str(folder), names=("tree", "tmp", home, *others)),
+        *_agent_setup_binds(folder, task, project.keep),
+        Bind(kept, writable=True),
+    )
     env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else env["HOME"])
     for name, text in project.files.items():
         add_to_home_file(folder / (home if context.has_mounts else "home"), name, text, if_absent=True)
-    sandbox_spec = SandboxSpec((*own, *project.binds), env, str(folder / "tree"), task.caps.network_of(settings.network), _egress(context, task, project))
+    sandbox_spec = SandboxSpec(
+        (*own, *project.binds),
+        env,
+        str(folder / "tree"),
+        task.caps.network_of(settings.network),
+        _egress(context, task, project),
+    )
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
-    words = setup_command(project.keep, kept if setup.entry and not setup.ready else "", settings.disk_bytes_max // 4, setup.again or project.installs)
+    words = setup_command(
+        project.keep,
+        kept if setup.entry and not setup.ready else "",
+        settings.disk_bytes_max // 4,
+        setup.again or project.installs,
+    )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 
 
@@ -257,7 +334,8 @@ def kernel_limits(settings: RunSettings, memory_bytes_max: int, threads: int) ->
     Args:
         settings: Settings of delegated runs.
         memory_bytes_max: Memory limit of the task.
-        threads: Threads on this machine now. The kernel's limit counts all threads of a user, so they are added to the task's own.
+        threads: Threads on this machine now. The kernel's limit counts all threads of a user, so they are added to the
+            task's own.
 
     Returns:
         Limits by the kernel's names.
@@ -272,7 +350,9 @@ def kernel_limits(settings: RunSettings, memory_bytes_max: int, threads: int) ->
     }
 
 
-def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: SandboxSpec, first: Iterable[str] = ()) -> SandboxLaunch | None:
+def build_sandbox_launch(
+    context: TaskContext, task: Task, sandbox_spec: SandboxSpec, first: Iterable[str] = ()
+) -> SandboxLaunch | None:
     """Build the sandbox for a command of a task.
 
     Args:
@@ -301,7 +381,12 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
 
         build, packages = seatbelt.build_launch, seatbelt.PACKAGES
     if _only_reads(task):
-        return build(found, dataclasses.replace(sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)))
+        return build(
+            found,
+            dataclasses.replace(
+                sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
+            ),
+        )
     # A task's repository reads earlier objects from the mirror.
     binds = (*shown_binds(context), *read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
     path = ":".join((*first, visible_path(context, sandbox_spec.env["PATH"], binds, packages)))
@@ -309,7 +394,9 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
 
 
 def start_folder(tree: Path, folder: bytes) -> Path:
-    """Return the folder in which a command starts: the requester's folder within the tree, or the tree's top if a link or file is in the way."""
+    """Return the folder in which a command starts: the requester's folder within the tree, or the tree's top if a link
+    or file is in the way.
+    """
     here = tree
     for part in filter(None, folder.split(b"/")):
         here /= os.fsdecode(part)

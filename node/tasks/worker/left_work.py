@@ -1,4 +1,6 @@
-"""Finds work in a task's directory that may exist nowhere else: a tree, or a result that nobody has taken. The directory is untrusted."""
+"""Finds work in a task's directory that may exist nowhere else: a tree, or a result that nobody has taken. The
+directory is untrusted.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from node.system.open_at import open_file, open_folder, open_inner, read_file
+from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 
 FETCHED = "fetched"
@@ -52,13 +54,20 @@ def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
 
 
 def bundle_start(refs: Mapping[str, str]) -> bytes:
-    """Return the header that makes a pack a git bundle with some commits by the names of their refs (gitformat-bundle)."""
-    version = "# v3 git bundle\n@object-format=sha256\n" if any(len(commit) == 64 for commit in refs.values()) else "# v2 git bundle\n"
+    """Return the header that makes a pack a git bundle with some commits by the names of their refs
+    (gitformat-bundle).
+    """
+    version = (
+        "# v3 git bundle\n@object-format=sha256\n"
+        if any(len(commit) == 64 for commit in refs.values())
+        else "# v2 git bundle\n"
+    )
     return os.fsencode(version + "".join(f"{commit} {name}\n" for name, commit in refs.items()) + "\n")
 
 
 def bundle_result(folder: Path, inode: int = 0) -> None:
-    """Turn an untaken result into BUNDLE, which git reads without a task's record in any repository that has the sent tree.
+    """Turn an untaken result into BUNDLE, which git reads without a task's record in any repository that has the sent
+    tree.
 
     Raises:
         OSError: The disk failed; the result stays.
@@ -69,18 +78,29 @@ def bundle_result(folder: Path, inode: int = 0) -> None:
     with _opened(folder, inode) as at:
         with suppress(FileNotFoundError):
             os.unlink(BUNDLE, dir_fd=at)
-        with open(open_file(at, "result"), "rb") as result, open(open_file(at, BUNDLE, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as bundle:
+        with (
+            open(open_file(at, "result"), "rb") as result,
+            open(open_file(at, BUNDLE, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as bundle,
+        ):
             bundle.write(bundle_start(refs))
             result.seek(head.size)
             shutil.copyfileobj(result, bundle)
 
 
 def parts_with_work(folder: Path) -> list[str]:
-    """List the parts of a task's directory that hold its work, after :func:`bundle_result`; ``sent`` is the base of a bundle."""
-    names = [*("tree", "repo") * has_files(folder, "tree"), *(BUNDLE, "sent") * os.path.lexists(folder / BUNDLE), "artifacts"]
+    """List the parts of a task's directory that hold its work, after :func:`bundle_result`; ``sent`` is the base of a
+    bundle.
+    """
+    names = [
+        *("tree", "repo") * has_files(folder, "tree"),
+        *(BUNDLE, "sent") * os.path.lexists(folder / BUNDLE),
+        "artifacts",
+    ]
     return [name for name in names if os.path.lexists(folder / name)]
 
 
 def has_work(folder: Path, inode: int = 0) -> bool:
-    """Return whether a task's directory has a tree or an untaken result. That of a task which never started has neither."""
+    """Return whether a task's directory has a tree or an untaken result. That of a task which never started has
+    neither.
+    """
     return has_files(folder, "tree", inode) or untaken_result(folder, inode) is not None

@@ -14,7 +14,8 @@ from node.tasks.worker.queue import TaskQueue
 
 
 async def end_expelled(context: TaskContext, queue: TaskQueue) -> None:
-    """Cancel the tasks and open requests of expelled machines, at the start and whenever membership changes, until cancelled.
+    """Cancel the tasks and open requests of expelled machines, at the start and whenever membership changes, until
+    cancelled.
 
     Args:
         context: Shared dependencies of the task code.
@@ -23,7 +24,9 @@ async def end_expelled(context: TaskContext, queue: TaskQueue) -> None:
     changes = context.records.changes(MEMBERSHIP_KINDS)
     async with trio.open_nursery() as nursery:
         while True:
-            terminals = [task for task in context.store.terminals(WORKED) if not task.final and task.key.requester != task.worker]
+            terminals = [
+                task for task in context.store.terminals(WORKED) if not task.final and task.key.requester != task.worker
+            ]
             for task in (*context.store.live(WORKED), *terminals):
                 if not task.cancel_asked and context.is_expelled(task.key.requester):
                     nursery.start_soon(queue.advance, task.key, CancelAsked())

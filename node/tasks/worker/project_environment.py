@@ -1,6 +1,8 @@
-"""The environment of a task's project: toolchains, package settings and installs, and what its user must be told about them.
+"""The environment of a task's project: toolchains, package settings and installs, and what its user must be told about
+them.
 
-It is worked out once before the task starts, and stored in the task's folder, since a terminal may be started again much later.
+It is worked out once before the task starts, and stored in the task's folder, since a terminal may be started again
+much later.
 """
 
 from __future__ import annotations
@@ -21,11 +23,13 @@ import trio
 
 from mesh.base.errors import Usage
 from mesh.base.names import project_name
-from node.gate.read_only import PROGRAMS as READING_PROGRAMS
-from node.messages.auto_setup import Install
-from node.messages.tasks import SETUP_PATH, has_setup
-from node.system.files import inner_place, opened_folder, read_inner, read_plain
-from node.system.open_at import open_file
+from node.base.config.sandbox_paths import refused_path
+from node.base.config.task_environment import PATH_FALLBACK
+from node.base.messages.auto_setup import Install
+from node.base.messages.tasks import SETUP_PATH, has_setup
+from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
+from node.base.system.open_at import open_file
+from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON
 from node.tasks.environment.pins import PIN_FILES, find_pin_untrusted
@@ -33,25 +37,46 @@ from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
 from node.tasks.environment.user_shell import PROGRAMS
 from node.tasks.executor.job import EGRESS_PORT
-from node.tasks.launcher.bwrap import NETWORK_ON, inside_path, refused_path, roots_of
+from node.tasks.launcher.bwrap import NETWORK_ON, inside_path, roots_of
 from node.tasks.launcher.mounts import Bind, links_to, show
-from node.tasks.policy.environment import PATH_FALLBACK
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.setup_script import INSIDE_HOME, SETUP_BYTES_MAX, programs_in
 
 STORED, WRAPPERS, GUARDED = "environment", "tools", "tools/guarded"
-"""In a task's folder: the stored environment, scripts that start the chosen Python and Node, and links to the programs that agents start unasked."""
+"""In a task's folder: the stored environment, scripts that start the chosen Python and Node, and links to the programs
+that agents start unasked.
+"""
 READ_BYTES_MAX = 1 << 20
 """Bytes read of a file that pins a version, of the start of `uv.lock`, and of a stored environment."""
-_AGENTS_START = (*READING_PROGRAMS, "sh", "bash", "zsh", "env", "mkdir", "mv", "rm", "sleep", "date", "uname", "xargs", "timeout", "node", "ps", "which")
+_AGENTS_START = (
+    *READING_PROGRAMS,
+    "sh",
+    "bash",
+    "zsh",
+    "env",
+    "mkdir",
+    "mv",
+    "rm",
+    "sleep",
+    "date",
+    "uname",
+    "xargs",
+    "timeout",
+    "node",
+    "ps",
+    "which",
+)
 _USED_IN_COMMAND = {
     PYTHON: re.compile(rb"(?<![\w/.-])(python3?|pip3?|pytest|tox|nox)(?![\w/.-])|\.py\b"),
     NODE: re.compile(rb"(?<![\w/.-])(node|npm|npx|pnpm|yarn)(?![\w/.-])|\.[cm]?js\b"),
 }
 _JAVA_BUILD = re.compile(rb"(?<![\w.-])(mvnw?|gradlew?)(?![\w/.-])")
-_UV_BY_MIRROR = 'uv export --quiet --frozen{} >"$TMPDIR/uv.txt" && uv venv --quiet --allow-existing && uv pip sync --allow-empty-requirements "$TMPDIR/uv.txt"'
+_UV_BY_MIRROR = (
+    'uv export --quiet --frozen{} >"$TMPDIR/uv.txt" && uv venv --quiet --allow-existing && uv pip sync '
+    '--allow-empty-requirements "$TMPDIR/uv.txt"'
+)
 """In place of ``uv sync``, which takes the addresses in ``uv.lock`` whatever the mirror is."""
 
 Read = Callable[[str], bytes]
@@ -101,12 +126,16 @@ def project_folder(task: Task) -> str:
 
 def hidden_folders(context: TaskContext) -> tuple[str, ...]:
     """List the folders that no task may see."""
-    return (*context.settings.kept, os.path.realpath(context.folder.parent))
+    return (*context.settings.hidden_folders(), os.path.realpath(context.folder.parent))
 
 
 def shown_paths(context: TaskContext) -> list[str]:
     """List the paths of ``tasks.sandbox_read`` that a task may see."""
-    return [path for path in context.settings.sandbox_read if not refused_path(os.path.realpath(path), hidden_folders(context))]
+    return [
+        path
+        for path in context.settings.sandbox_read
+        if not refused_path(os.path.realpath(path), hidden_folders(context))
+    ]
 
 
 def shown_binds(context: TaskContext) -> list[Bind]:
@@ -114,12 +143,29 @@ def shown_binds(context: TaskContext) -> list[Bind]:
     return [bind for path in shown_paths(context) for bind in show(os.path.normpath(path), context.shell.home)]
 
 
-def visible_path(context: TaskContext, path: str, binds: Iterable[Bind], more_roots: Iterable[str] = (), *, with_single_files: bool = True) -> str:
+def visible_path(
+    context: TaskContext,
+    path: str,
+    binds: Iterable[Bind],
+    more_roots: Iterable[str] = (),
+    *,
+    with_single_files: bool = True,
+) -> str:
     """Return the PATH of a sandbox: the folders of a PATH that it shows, then those of ``tasks.sandbox_read``."""
     shown, listed = shown_paths(context), list(binds)
     # A folder of which single programs are shown exists inside with just these.
-    parents = (os.path.dirname(bind.source) for bind in listed if bind.target == bind.source and not os.path.isdir(bind.source))
-    inside = inside_path(path, (*roots_of(listed), *shown, *more_roots), os.path.isdir, frozenset(parents if with_single_files else ())) or PATH_FALLBACK
+    parents = (
+        os.path.dirname(bind.source) for bind in listed if bind.target == bind.source and not os.path.isdir(bind.source)
+    )
+    inside = (
+        inside_path(
+            path,
+            (*roots_of(listed), *shown, *more_roots),
+            os.path.isdir,
+            frozenset(parents if with_single_files else ()),
+        )
+        or PATH_FALLBACK
+    )
     # A node that a service starts may lack the folders that a shell's startup files add to PATH.
     tools = inside_path(":".join(f"{folder}:{folder}/bin" for folder in shown), shown, os.path.isdir)
     return ":".join(dict.fromkeys(filter(None, f"{inside}:{tools}".split(":"))))
@@ -148,7 +194,11 @@ def load_environment(folder: Path) -> ProjectEnvironment:
     try:
         stored = json.loads(read_plain(folder / STORED, READ_BYTES_MAX) or b"{}")
         found = ProjectEnvironment(**stored)
-        return replace(found, binds=[Bind(**one) for one in stored.get("binds", ())], installs=[Install(**one) for one in stored.get("installs", ())])
+        return replace(
+            found,
+            binds=[Bind(**one) for one in stored.get("binds", ())],
+            installs=[Install(**one) for one in stored.get("installs", ())],
+        )
     except (ValueError, TypeError):
         return ProjectEnvironment()
 
@@ -164,9 +214,15 @@ async def prepare_environment(context: TaskContext, task: Task) -> ProjectEnviro
     if task.spec.step is not None and task.spec.step.read_only:
         return ProjectEnvironment()
     exists = partial(_read_tree, folder, bytes_max=1)
-    if not (has_setup(task.spec) or _builds_java(context, task, exists) or any(_uses(language, task, exists) for language in TITLES)):
+    if not (
+        has_setup(task.spec)
+        or _builds_java(context, task, exists)
+        or any(_uses(language, task, exists) for language in TITLES)
+    ):
         return ProjectEnvironment()
-    return await trio.to_thread.run_sync(_prepare, context, task, read, context.is_mine(task.key.requester), abandon_on_cancel=True)
+    return await trio.to_thread.run_sync(
+        _prepare, context, task, read, context.is_mine(task.key.requester), abandon_on_cancel=True
+    )
 
 
 def _read_tree(folder: Path, path: str, bytes_max: int = READ_BYTES_MAX) -> bytes:
@@ -176,17 +232,23 @@ def _read_tree(folder: Path, path: str, bytes_max: int = READ_BYTES_MAX) -> byte
 
 
 def _has_file(task: Task, read: Read, names: Sequence[str]) -> bool:
-    return task.spec.tree is not None and any(read(posixpath.join(folder, name)) for folder in upwards(os.fsdecode(task.spec.folder)) for name in names)
+    return task.spec.tree is not None and any(
+        read(posixpath.join(folder, name)) for folder in upwards(os.fsdecode(task.spec.folder)) for name in names
+    )
 
 
 def has_manifest(context: TaskContext, task: Task) -> bool:
-    """Check whether a task starts in a project of Python or Node, whose tools do not fetch dependencies by themselves."""
+    """Check whether a task starts in a project of Python or Node, whose tools do not fetch dependencies by
+    themselves.
+    """
     exists = partial(_read_tree, context.folder_of(task.key), bytes_max=1)
     return _has_file(task, exists, (*INSTALLERS["pip"].manifests, *INSTALLERS["npm"].manifests))
 
 
 def _uses(language: str, task: Task, read: Read) -> bool:
-    """Check whether a task probably starts Python or Node: its command names one, or it works in such a project with a program that may."""
+    """Check whether a task probably starts Python or Node: its command names one, or it works in such a project with a
+    program that may.
+    """
     if _USED_IN_COMMAND[language].search(b" ".join(task.spec.argv)):
         return True
     if task.spec.tree is None or os.fsdecode(b"".join(task.spec.argv[:1])) in (*READING_PROGRAMS, "sleep", "uname"):
@@ -195,16 +257,23 @@ def _uses(language: str, task: Task, read: Read) -> bool:
 
 
 def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
-    """Check whether a task needs settings for Maven or Gradle; without a sandbox and automatic setup they use the user's own."""
+    """Check whether a task needs settings for Maven or Gradle; without a sandbox and automatic setup they use the
+    user's own.
+    """
     if context.sandbox == "none" and task.spec.auto_setup is None:
         return False
     tools = [install.tool for install in task.spec.auto_setup.installs] if task.spec.auto_setup else []
-    return bool({"maven", "gradle"} & set(tools) or _JAVA_BUILD.search(b" ".join(task.spec.argv))) or _has_file(task, read, (*INSTALLERS["maven"].manifests, *INSTALLERS["gradle"].manifests))
+    return bool({"maven", "gradle"} & set(tools) or _JAVA_BUILD.search(b" ".join(task.spec.argv))) or _has_file(
+        task, read, (*INSTALLERS["maven"].manifests, *INSTALLERS["gradle"].manifests)
+    )
 
 
 def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> ProjectEnvironment:
     folder, spec, settings = context.folder_of(task.key), task.spec, context.settings
-    project, mirrors = ProjectEnvironment(keep=[name for name in settings.keep if spec.setup or name.startswith("~/")]), ""
+    project, mirrors = (
+        ProjectEnvironment(keep=[name for name in settings.keep if spec.setup or name.startswith("~/")]),
+        "",
+    )
     if spec.auto_setup is not None and is_mine:
         mirrors = _add_own_tools(project, context, task, read)
     else:
@@ -232,24 +301,52 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
     installs = spec.auto_setup.installs if spec.auto_setup else ()
     first = {INSTALLERS[one.tool].language: one for one in reversed(installs) if one.tool in INSTALLERS}
     start = os.fsdecode(spec.folder)
-    pins = {name: find_pin_untrusted(name, start if name not in first or first[name].folder in upwards(start) else first[name].folder, read) for name in TITLES}
-    wanted = os.fsdecode(spec.argv[0]) if spec.agent is None and spec.terminal is None and b"/" not in spec.argv[0] else ""
+    pins = {
+        name: find_pin_untrusted(
+            name, start if name not in first or first[name].folder in upwards(start) else first[name].folder, read
+        )
+        for name in TITLES
+    }
+    wanted = (
+        os.fsdecode(spec.argv[0]) if spec.agent is None and spec.terminal is None and b"/" not in spec.argv[0] else ""
+    )
     uses_uv = any(one.tool == "uv" for one in installs) or "uv" in programs_in(read(SETUP_PATH)[:SETUP_BYTES_MAX])
-    tools, registries = find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name), read_registries(shell.variables())
-    certificates = [bind for path in registries.certificates for bind in (*links_to(path), Bind(os.path.realpath(path), optional=True))]
+    tools, registries = (
+        find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name),
+        read_registries(shell.variables()),
+    )
+    certificates = [
+        bind
+        for path in registries.certificates
+        for bind in (*links_to(path), Bind(os.path.realpath(path), optional=True))
+    ]
     hidden = hidden_folders(context)
-    project.binds = [bind for bind in (*tools.binds, *certificates) if bind.link or not refused_path(os.path.realpath(bind.source), hidden)]
+    project.binds = [
+        bind
+        for bind in (*tools.binds, *certificates)
+        if bind.link or not refused_path(os.path.realpath(bind.source), hidden)
+    ]
     project.binds.append(Bind(str(folder / WRAPPERS)))
     (folder / WRAPPERS).mkdir(exist_ok=True)
-    # Scripts and not links: a Python that is started through a link looks for its library beside the link when it makes a venv.
+    # Scripts and not links: a Python that is started through a link looks for its library beside the link when it makes
+    # a venv.
     for name in (name for names in PROGRAMS_OF.values() for name in names if name in tools.programs):
-        (folder / WRAPPERS / name).write_bytes(os.fsencode(f'#!/bin/sh\nexec {shlex.quote(tools.programs[name])} "$@"\n'))
+        (folder / WRAPPERS / name).write_bytes(
+            os.fsencode(f'#!/bin/sh\nexec {shlex.quote(tools.programs[name])} "$@"\n')
+        )
         (folder / WRAPPERS / name).chmod(0o755)
     project.path = ":".join((str(folder / WRAPPERS), *tools.path))
     project.env, project.files, project.versions = {**tools.env, **registries.env}, registries.files, tools.notes
     if not shell.answers():
-        project.versions.append(f"the login shell on {context.directory.me.name} did not answer, so the task has only the tools on the node's PATH. ")
-    project.hosts = [host for host in dict.fromkeys(registries.hosts) if int(host.rpartition(":")[2]) not in context.settings.closed_ports]
+        project.versions.append(
+            f"the login shell on {context.directory.me.name} did not answer, so the task has only the tools on the "
+            "node's PATH. "
+        )
+    project.hosts = [
+        host
+        for host in dict.fromkeys(registries.hosts)
+        if int(host.rpartition(":")[2]) not in context.settings.closed_ports
+    ]
     project.key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
     index = registries.python_index.rstrip("/").encode()
     if index and any(one.tool == "uv" and index not in read(posixpath.join(one.folder, "uv.lock")) for one in installs):
@@ -258,15 +355,23 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
 
 
 def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path: str, machine: str) -> None:
-    """Add the installs whose tools are on a PATH. A missing tool stops nothing, since the command may not need that language."""
+    """Add the installs whose tools are on a PATH. A missing tool stops nothing, since the command may not need that
+    language.
+    """
     for install in installs:
         installer, word = INSTALLERS.get(install.tool), install.command.partition(" ")[0]
         needed = [installer.program, *[word] * (word in ("mvn", "gradle"))] if installer else []
         if missing := next((name for name in needed if not shutil.which(name, path=path)), ""):
             advice = f"; there: {installer.get}" if installer and installer.get else ""
-            project.skipped.append(f"the {install.tool} dependencies{install.folder and f' of {install.folder}'} were not installed: the task has no {missing} on {machine}{advice}. ")
+            project.skipped.append(
+                f"the {install.tool} dependencies{install.folder and f' of {install.folder}'} were not installed: "
+                f"the task has no {missing} on {machine}{advice}. "
+            )
             continue
-        if "UV_NO_SYNC" in project.env and (options := install.command.removeprefix(INSTALLERS["uv"].command)) != install.command:
+        if (
+            "UV_NO_SYNC" in project.env
+            and (options := install.command.removeprefix(INSTALLERS["uv"].command)) != install.command
+        ):
             install = replace(install, command=_UV_BY_MIRROR.format(options))
         project.installs.append(install)
         project.keep += [name for name in (installer.kept if installer else ()) if name not in project.keep]
@@ -274,12 +379,18 @@ def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path
 
 
 def _version_notes(context: TaskContext, task: Task, read: Read, *, is_mine: bool) -> Iterator[str]:
-    """Tell where a task without this machine's toolchains gets another Python or Node than its tree pins or the user's shell has."""
+    """Tell where a task without this machine's toolchains gets another Python or Node than its tree pins or the user's
+    shell has.
+    """
     shell, path = context.shell, context.environment.get("PATH", "")
     if context.sandbox != "none":
         path = visible_path(context, path, shown_binds(context))
     script = programs_in(read(SETUP_PATH)[:SETUP_BYTES_MAX]) if task.spec.setup else []
-    advice = "; --auto-setup uses that machine's own toolchains" if is_mine and task.spec.tree and task.spec.step is None else ""
+    advice = (
+        "; --auto-setup uses that machine's own toolchains"
+        if is_mine and task.spec.tree and task.spec.step is None
+        else ""
+    )
     for language, title in TITLES.items():
         if not _uses(language, task, read) or (language == PYTHON and "uv" in script):  # uv follows the pin by itself.
             continue
@@ -289,11 +400,16 @@ def _version_notes(context: TaskContext, task: Task, read: Read, *, is_mine: boo
         if pin := find_pin_untrusted(language, os.fsdecode(task.spec.folder), read):
             yield from [f"{pin_note(language, pin, got)}{advice}. "] * (pin.fit(got.version, got.lts) < 2)
         elif is_mine and (usual := shell.runtime(language)) is not None and usual.version != got.version:
-            yield f"the task has {title} {got.version}, while the shell on {context.directory.me.name} has {usual.version}{advice}. "
+            yield (
+                f"the task has {title} {got.version}, while the shell on {context.directory.me.name} has "
+                f"{usual.version}{advice}. "
+            )
 
 
 def _link_guarded(folder: Path, path: str) -> None:
-    """Link the programs that an agent starts without a question into a folder that precedes the project's, so that no package can replace them."""
+    """Link the programs that an agent starts without a question into a folder that precedes the project's, so that no
+    package can replace them.
+    """
     (folder / GUARDED).mkdir(parents=True, exist_ok=True)
     for name in _AGENTS_START:
         if found := shutil.which(name, path=path):
@@ -302,7 +418,8 @@ def _link_guarded(folder: Path, path: str) -> None:
 
 
 def add_to_home_file(home: Path, path: str, text: str, *, if_absent: bool = False) -> None:
-    """Append a text to a file in a task's home unless it is there already. What the task has put in the way stays, and links are not followed.
+    """Append a text to a file in a task's home unless it is there already. What the task has put in the way stays, and
+    links are not followed.
 
     Args:
         home: The task's home.

@@ -1,4 +1,6 @@
-"""Queue of a worker: decides which accepted task gets the next free slot, so that no requester can keep the others waiting."""
+"""Queue of a worker: decides which accepted task gets the next free slot, so that no requester can keep the others
+waiting.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +14,17 @@ import trio
 from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
-from node.messages.tasks import TaskReport
-from node.system.open_at import inode_of
-from node.tasks.inbox.inbox import Decision, Inbox
-from node.tasks.state.brakes import UNREADABLE, Wait, unreadable
+from node.base.messages.tasks import TaskReport
+from node.base.system.open_at import inode_of
+from node.base.wakeup import Wakeup
+from node.inbox.inbox import Inbox
+from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.state.context import FULL_DISK_PAUSE_S, TaskContext
 from node.tasks.state.events import Action, AskExpired, CancelAsked, PolicyDecided, SlotFree, WorkerEvent
+from node.tasks.state.start_conditions import UNREADABLE, Wait, unreadable
 from node.tasks.state.state_machine import Transition, apply_worker_event
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of
+from node.tasks.worker.approvals import Approvals
 from node.tasks.worker.runner import TaskRunner
 
 POSITIONS_SENT_MAX = 8
@@ -36,22 +41,25 @@ class TaskQueue:
     Args:
         context: Shared dependencies of the task code.
         inbox: Asks people for approval.
+        prompts: Open prompts of the agents that run here.
 
     Attributes:
-        check_terminal: Returns reason and text of the refusal for a terminal that cannot open here, else None; set by their host.
-        terminal_accepted: Set when a terminal was accepted. It takes no slot; their host starts it and replaces the event.
+        check_terminal: Returns reason and text of the refusal for a terminal that cannot open here, else None; set by
+            their host.
+        terminal_accepted: Set when a terminal was accepted. It takes no slot; their host starts it.
     """
 
-    def __init__(self, context: TaskContext, inbox: Inbox) -> None:
+    def __init__(self, context: TaskContext, inbox: Inbox, prompts: AgentPrompts) -> None:
         self._context = context
         self._inbox = inbox
-        self.runner = TaskRunner(context, inbox, self.advance)
+        self.approvals = Approvals(context, inbox, self.advance)
+        self.runner = TaskRunner(context, prompts, self.advance)
         self.check_terminal: Callable[[Task], Awaitable[tuple[str, str] | None]] = _no_terminals
-        self.terminal_accepted = trio.Event()
+        self.terminal_accepted = Wakeup()
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
         self._waits: dict[Key, Wait] = {}
-        self._unreadable = trio.Event()
+        self._unreadable = Wakeup()
         self._turns: dict[NodeId, int] = {}
         self._launch_send, self._launches = trio.open_memory_channel[Key](64)
 
@@ -85,7 +93,7 @@ class TaskQueue:
         while True:
             await self._unreadable.wait()
             await trio.sleep(UNREADABLE_PAUSE_S)
-            self._unreadable = trio.Event()
+            self._unreadable.clear()
             self._context.brakes.look_again()
 
     async def _keep_asking(self) -> None:
@@ -96,7 +104,7 @@ class TaskQueue:
                 if task.state == "asking" and self._context.now_ms() >= task.until_ms:
                     await self.advance(task.key, AskExpired())
                 elif task.state == "asking":
-                    await self._inbox.ask(task)
+                    await self.approvals.ask(task)
             await trio.sleep(self._context.times.refresh_s)
 
     async def admit(self, task: Task, judged: PolicyDecided) -> Task:
@@ -116,7 +124,9 @@ class TaskQueue:
             step = apply_worker_event(task, judged, self._context.now_ms())
             live = self._context.store.live(WORKED)
             accepted = Action.QUEUE in step.actions
-            at_once = accepted and not task.spec.terminal and self._has_slot(task, live) and not has_older(task.key, live)
+            at_once = (
+                accepted and not task.spec.terminal and self._has_slot(task, live) and not has_older(task.key, live)
+            )
             with trio.CancelScope(shield=True):
                 start = apply_worker_event(step.task, SlotFree(), self._context.now_ms())
                 if at_once and await self._context.put_starting(start.task) is None:
@@ -133,7 +143,9 @@ class TaskQueue:
         return step.task
 
     async def _end_older(self) -> None:
-        """Cancel attempts that were replaced by a newer attempt at the same task; the newer one waits until they have ended."""
+        """Cancel attempts that were replaced by a newer attempt at the same task; the newer one waits until they have
+        ended.
+        """
         live = self._context.store.live(WORKED)
         for older in live:
             if not older.cancel_asked and any(has_older(task.key, [older]) for task in live):
@@ -157,7 +169,9 @@ class TaskQueue:
         return list(self._waits.values())
 
     def with_wait(self, task: Task) -> Task:
-        """Return a task with the reason and detail of the brake or cluster that keeps it waiting; they are not stored."""
+        """Return a task with the reason and detail of the brake or cluster that keeps it waiting; they are
+        not stored.
+        """
         if task.state in ("starting", "running") and (why := self.runner.in_clusters.get(task.key)):
             return dataclasses.replace(task, reason="cluster", detail=why)
         wait = self._waits.get(task.key) if task.state == "accepted" else None
@@ -176,13 +190,17 @@ class TaskQueue:
             self._waits[key] = wait
 
     def _record_turn(self, task: Task, live: Sequence[Task]) -> None:
-        """Record that a requester had a turn, and forget requesters without tasks here; a restart of the node clears the record."""
+        """Record that a requester had a turn, and forget requesters without tasks here; a restart of the node clears
+        the record.
+        """
         here = {one.key.requester for one in live}
         self._turns = {requester: turn for requester, turn in self._turns.items() if requester in here}
         self._turns[task.key.requester] = max(self._turns.values(), default=0) + 1
 
     def _number_queue(self, live: Sequence[Task]) -> None:
-        """Number the queue again, and notify followers of tasks near its front; followers of later tasks see the change in their next report."""
+        """Number the queue again, and notify followers of tasks near its front; followers of later tasks see the change
+        in their next report.
+        """
         order = self._unbraked_order(live)
         before, self._ahead = self._ahead, {task.key: place for place, task in enumerate(order, busy_slots(live))}
         for task in order[:POSITIONS_SENT_MAX]:
@@ -200,10 +218,6 @@ class TaskQueue:
             await self._fill_slots()
         return step
 
-    def answer(self, decision: Decision) -> None:
-        """Pass a person's answer to the running agent that asked."""
-        self._inbox.prompts.answer(decision.question, decision.allowed, decision.reason, machine=decision.machine, always=decision.always)
-
     async def _perform(self, step: Transition) -> None:
         for action in step.actions:
             await self._do(action, step.task)
@@ -214,9 +228,9 @@ class TaskQueue:
         elif action is Action.QUEUE and task.spec.terminal is not None:
             self.terminal_accepted.set()
         elif action is Action.ASK_PERSON:
-            await self._inbox.ask(task)
+            await self.approvals.ask(task)
         elif action is Action.WITHDRAW_REQUEST:
-            await self._inbox.withdraw(task.request)
+            await self.approvals.withdraw(task)
         elif action is Action.END_PROCESSES:
             self.runner.end_processes(task.key)
         elif action is Action.SETTLE:
@@ -257,7 +271,9 @@ class TaskQueue:
         return None
 
     def _has_slot(self, task: Task, live: Sequence[Task]) -> bool:
-        return bool(task.spec.cluster) or has_slot(task.key.requester, live, self._context.settings.slots, self._context.is_mine)
+        return bool(task.spec.cluster) or has_slot(
+            task.key.requester, live, self._context.settings.slots, self._context.is_mine
+        )
 
     async def discard(self, key: Key, *, is_final: bool = True) -> None:
         """Delete the whole folder of a task that is not recorded, and unless it is to be made again, the link to it."""
@@ -274,8 +290,9 @@ async def _no_terminals(task: Task) -> tuple[str, str]:
 def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Task]:
     """Sort the tasks that wait for a slot into the order in which they get one.
 
-    The requester with the fewest running tasks goes first; among equals, the one whose last turn is longest ago. Tasks of one requester
-    go oldest first. An attempt waits until all older attempts at the same task have ended here, so that no two run at once.
+    The requester with the fewest running tasks goes first; among equals, the one whose last turn is longest ago. Tasks
+    of one requester go oldest first. An attempt waits until all older attempts at the same task have ended here, so
+    that no two run at once.
 
     Args:
         live: Unfinished tasks of this worker, oldest first.
@@ -293,7 +310,15 @@ def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Ta
     turns = dict(served)
     turn = max(turns.values(), default=0)
     while lines:
-        first = min(lines, key=lambda requester: (taken[requester], turns.get(requester, -1), lines[requester][0].created_ms, requester))
+        first = min(
+            lines,
+            key=lambda requester: (
+                taken[requester],
+                turns.get(requester, -1),
+                lines[requester][0].created_ms,
+                requester,
+            ),
+        )
         order.append(lines[first].pop(0))
         taken[first] += 1
         turn += 1
@@ -306,12 +331,14 @@ def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Ta
 def has_older(key: Key, live: Sequence[Task]) -> bool:
     """Check whether an older attempt at the same task is unfinished."""
     return any(
-        task.key.attempt < key.attempt and (task.key.requester, task.key.task) == (key.requester, key.task) for task in live
+        task.key.attempt < key.attempt and (task.key.requester, task.key.task) == (key.requester, key.task)
+        for task in live
     )
 
 
 def has_slot(requester: NodeId, live: Sequence[Task], slots: int, mine: Callable[[NodeId], bool]) -> bool:
-    """Check whether a task may start now. The last of several slots is reserved for the owner of this machine, so that other users cannot fill it.
+    """Check whether a task may start now. The last of several slots is reserved for the owner of this machine, so that
+    other users cannot fill it.
 
     Args:
         requester: The machine that sent the task.

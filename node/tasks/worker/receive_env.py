@@ -1,37 +1,34 @@
 """Receives the values of a task's environment variables, over a separate channel before the offer.
 
-The requester first sends the names, and the values only if this machine accepts them. That channel stays open while the offer is
-made: values are forgotten if the channel ends before their task arrived.
+The requester first sends the names, and the values only if this machine accepts them. That channel stays open while the
+offer is made: values are forgotten if the channel ends before their task arrived.
 """
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
 
 import trio
 
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import TaskId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.tasks import PURPOSE_LEND, TASK_MESSAGES, VALUES_BYTES_MAX, Lend, Lent, Values
-from node.tasks.policy.decide import check_requester
-from node.tasks.policy.environment import denied_variable
-from node.tasks.state.channels import closing, receive_message, serve_channels
+from mesh.base.ports import Channel, Incoming
+from mesh.base.printable import truncate
+from node.base.config.task_environment import denied_variable
+from node.base.messages.tasks import TASK_MESSAGES, VALUES_BYTES_MAX, Lend, Lent, Values
+from node.base.peers.channels import receive_message
+from node.base.peers.serving import request_of
+from node.tasks.policy import check_requester
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.events import CannotStart
-from node.tasks.state.task import WORKED, Key, truncate
+from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.queue import TaskQueue
 
-CHANNELS_MAX = 64
-"""Channels with variables served at once, at most half of them for other users; the next one is closed as busy."""
 HELD_MAX = 100
 """Tasks of one requester whose variables can wait here; variables for further tasks are refused."""
 HELD_BYTES_MAX = 64 << 20
 """Total size of waiting values from all requesters; further values are refused."""
-
-_log = logging.getLogger(__name__)
 
 
 class EnvReceiver:
@@ -43,25 +40,10 @@ class EnvReceiver:
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
-        self._incoming = context.channels.incoming(range(PURPOSE_LEND, PURPOSE_LEND + 1))
 
-    async def run(self) -> None:
-        """Serve channels until cancelled; waiting values are forgotten then, as at every stop of the node."""
-        await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def _serve(self, incoming: Incoming) -> None:
-        try:
-            async with closing(incoming.channel):
-                message = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-                if not isinstance(message, Lend):
-                    raise PeerFault("the first message does not fit the channel's purpose")
-                await self._take(incoming.channel, message)
-        except MeshError as fault:
-            _log.info("receiving variables from another machine failed: %s", fault)
-
-    async def _take(self, channel: Channel, wanted: Lend) -> None:
+    async def serve(self, incoming: Incoming) -> None:
         """Receive the values and keep them as long as their task may still arrive."""
-        context = self._context
+        context, channel, wanted = self._context, incoming.channel, request_of(incoming, TASK_MESSAGES, Lend)
         key = Key(WORKED, channel.peer, TaskId(wanted.task), wanted.attempt)
         refused = self._refused(key, wanted)
         await channel.send(TASK_MESSAGES.encode(refused or Lent()))
@@ -95,7 +77,11 @@ class EnvReceiver:
         if context.env_values.size_bytes >= HELD_BYTES_MAX:
             return Lent("limit", "too many variables are waiting on that machine; try again later")
         if context.env_values.count(key) >= HELD_MAX:
-            return Lent("limit", f"variables of {HELD_MAX} of your tasks are already waiting on that machine; try again when one of them has started")
+            return Lent(
+                "limit",
+                f"variables of {HELD_MAX} of your tasks are already waiting on that machine; "
+                "try again when one of them has started",
+            )
         return None
 
     async def _wait_for_task(self, channel: Channel, key: Key) -> None:
@@ -116,7 +102,9 @@ class EnvReceiver:
 
 
 async def end_without_variables(context: TaskContext, queue: TaskQueue) -> None:
-    """End tasks that were waiting for an answer or a slot when the node stopped: their variables were kept in memory only and are lost."""
+    """End tasks that were waiting for an answer or a slot when the node stopped: their variables were kept in memory
+    only and are lost.
+    """
     for task in context.store.live(WORKED):
         if task.state in ("asking", "accepted") and task.spec.env:
             await queue.advance(task.key, CannotStart(ENV_LOST, ENV_LOST_THERE))

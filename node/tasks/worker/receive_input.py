@@ -1,46 +1,34 @@
-"""Receives the standard input of running commands (``run -i``), or their keys (``run -t``), and passes it on to their executors.
+"""Receives the standard input of running commands (``run -i``), or their keys (``run -t``), and passes it on to their
+executors.
 
-Input is only ever in memory here, except for a cluster (``node.tasks.cluster.spool``). A command that reads slowly holds up the channel, and through it the requester.
+Input is only ever in memory here, except for a cluster (``node.tasks.cluster.spool``). A command that reads slowly
+holds up the channel, and through it the requester.
 """
 
 from __future__ import annotations
 
-import logging
 import os
-from collections.abc import AsyncIterable
 
 import trio
 
-from mesh.base.errors import MeshError, PeerFault
+from mesh.base.errors import PeerFault
 from mesh.base.names import TaskId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.tasks import (
-    INPUT_KINDS,
-    KIND_TTY,
-    PURPOSE_INPUT,
-    TASK_MESSAGES,
-    Input,
-    InputChunk,
-    InputTaken,
-    TtyState,
-)
-from node.system.key_frames import BEAT_S, steady_ms
-from node.system.open_at import open_fifo
-from node.system.tty_frames import split_frames_untrusted
+from mesh.base.ports import Channel, Incoming
+from node.base.messages.tasks import INPUT_KINDS, KIND_TTY, TASK_MESSAGES, Input, InputChunk, InputTaken, TtyState
+from node.base.peers.channels import receive_message
+from node.base.peers.serving import request_of
+from node.base.system.late_keys import BEAT_S, steady_ms
+from node.base.system.open_at import open_fifo
+from node.base.system.tty_frames import split_frames_untrusted
 from node.tasks.executor.command_input import input_frames, read_taken
 from node.tasks.executor.pseudo_terminal import read_losses
-from node.tasks.state.channels import closing, receive_message, serve_channels
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key
 
-CHANNELS_MAX = 128
-"""Commands that receive input at once, at most half of them for other users; the channel of a further one is closed as busy and tried again."""
 LOSSES_S = 0.2
 """Interval at which an executor's count of dropped keys is read."""
 SPOOL_S = 0.1
 """Interval at which a cluster's folder is checked for room for more input."""
-
-_log = logging.getLogger(__name__)
 
 
 class InputReceiver:
@@ -48,34 +36,24 @@ class InputReceiver:
 
     Args:
         context: Shared dependencies of the task code.
-        own: The channels that this machine opens to itself.
     """
 
-    def __init__(self, context: TaskContext, own: AsyncIterable[Incoming]) -> None:
-        self._context, self._own = context, own
+    def __init__(self, context: TaskContext) -> None:
+        self._context = context
         self._spooling = trio.Lock()
-        self._incoming = context.channels.incoming(range(PURPOSE_INPUT, PURPOSE_INPUT + 1))
 
-    async def run(self) -> None:
-        """Serve channels until cancelled; the commands keep waiting for the rest of their input then."""
-        async with trio.open_nursery() as nursery:
-            for channels in (self._incoming, self._own):
-                nursery.start_soon(serve_channels, channels, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def _serve(self, incoming: Incoming) -> None:
-        try:
-            async with closing(incoming.channel):
-                message = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-                if not isinstance(message, Input):
-                    raise PeerFault("the first message does not fit the channel's purpose")
-                await self._receive_until_end(incoming.channel, Key(WORKED, incoming.channel.peer, TaskId(message.task), message.attempt))
-        except* (MeshError, OSError) as group:
-            _log.info("receiving input from another machine ended: %s", "; ".join(map(str, group.exceptions)))
-
-    async def _receive_until_end(self, channel: Channel, key: Key) -> None:
-        """Receive input until the command or its input has ended."""
+    async def serve(self, incoming: Incoming) -> None:
+        """Receive input until the command or its input has ended; if cancelled, the command waits for the rest."""
+        channel, request = incoming.channel, request_of(incoming, TASK_MESSAGES, Input)
+        key = Key(WORKED, channel.peer, TaskId(request.task), request.attempt)
         task = self._context.store.get(key)
-        receive = self._receive_keys if task is not None and task.spec.kind == KIND_TTY else self._receive_for_cluster if task is not None and task.spec.cluster else self._receive
+        receive = (
+            self._receive_keys
+            if task is not None and task.spec.kind == KIND_TTY
+            else self._receive_for_cluster
+            if task is not None and task.spec.cluster
+            else self._receive
+        )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(receive, channel, key, nursery.cancel_scope)
             while True:

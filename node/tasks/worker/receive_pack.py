@@ -1,4 +1,6 @@
-"""Receives a task's tree as a git pack: this machine lists the commits that it has, and the requester sends the rest."""
+"""Receives a task's tree as a git pack: this machine lists the commits that it has, and the requester sends
+the rest.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +12,13 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.ports import Channel
-from node.messages.auto_setup import AUTO_SETUP
-from node.messages.tasks import TASK_MESSAGES
-from node.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.remove import remove_parts
-from node.tasks.git.unpack import take_tree_untrusted
-from node.tasks.state.channels import receive_message
+from node.base.git.unpack import take_tree_untrusted
+from node.base.messages.auto_setup import AUTO_SETUP
+from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
+from node.base.peers.channels import receive_message
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.tree_refs import create_tree_refs
@@ -36,7 +38,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
         task: A task with a tree and a prepared folder.
 
     Raises:
-        Refused, BadTree: See :func:`node.tasks.git.unpack.take_tree_untrusted`.
+        Refused, BadTree: See :func:`node.base.git.unpack.take_tree_untrusted`.
         Unreachable: The transfer stopped.
 
     If cancelled: the task's folder holds a part; the mirror for later tasks is complete.
@@ -46,7 +48,11 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
     git, place = context.isolated_git, context.mirror_of(task)
     if place is None and not task.spec.cluster:
         raise Refused("the requesting machine is no longer a member of this mesh", reason="not_a_member")
-    async with nullcontext() if place is None else context.mirrors.holding(place, context.trees_in_use, sha256=len(commit) == 64) as mirror:
+    async with (
+        nullcontext()
+        if place is None
+        else context.mirrors.holding(place, context.trees_in_use, sha256=len(commit) == 64) as mirror
+    ):
         known = await mirror.commits(git, commit) if mirror else ()
         chunks = await _ask(context, channel, task, known)
         try:
@@ -55,7 +61,11 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
             if not known or mirror is None or refused.reason != "bad_tree":
                 raise
             # The mirror itself may be damaged, so receive everything again without using it.
-            _log.warning("a tree could not be completed from the mirror %s, so all of it is received again: %s", mirror.folder, refused.message)
+            _log.warning(
+                "a tree could not be completed from the mirror %s, so all of it is received again: %s",
+                mirror.folder,
+                refused.message,
+            )
             mirror.mark_damaged()
             async for _ in chunks:
                 continue
@@ -96,10 +106,14 @@ class _PackStream:
             if isinstance(message, PackChunk):
                 self._came_bytes += len(message.data)
                 if self._came_bytes > PACK_BYTES_MAX:
-                    raise Refused(f"the tree exceeds the limit of {PACK_BYTES_MAX >> 20} MiB for one transfer", reason="limit")
+                    raise Refused(
+                        f"the tree exceeds the limit of {PACK_BYTES_MAX >> 20} MiB for one transfer", reason="limit"
+                    )
                 # Several transfers may run at once, and each found enough space when it began.
                 if self._context.free_bytes(self._context.folder) < DISK_FREE_BYTES_MIN:
-                    raise Refused("the disk of the machine that runs the task is full; free some space there", reason="disk_full")
+                    raise Refused(
+                        "the disk of the machine that runs the task is full; free some space there", reason="disk_full"
+                    )
                 return message.data
             self._over = True
             if isinstance(message, PackEnd):
@@ -107,4 +121,3 @@ class _PackStream:
                 raise StopAsyncIteration
             raise Unreachable("the requesting machine stopped sending the tree before its end")
         raise Unreachable(f"no part of the tree arrived for {CHUNK_WAIT_S:.0f} s")
-

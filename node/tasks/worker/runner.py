@@ -1,10 +1,9 @@
 """Runs one task: checks out its tree, starts its executor and cleans up after its end.
 
-A task is recorded as ``starting`` before its executor exists, and only the change to that state launches it, so it never starts twice.
-After a restart of the node, every unfinished task is found again by its executor's lock, settled by its exit file, or recorded as
-lost; no task stays "running" without a process.
+A task is recorded as ``starting`` before its executor exists, and only the change to that state launches it, so it
+never starts twice. After a restart of the node, every unfinished task is found again by its executor's lock, settled by
+its exit file, or recorded as lost; no task stays "running" without a process.
 """
-
 
 from __future__ import annotations
 
@@ -19,16 +18,17 @@ import trio
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
-from node.control.protocol import NOTE
-from node.messages.tasks import has_result
-from node.supervisor import contained, run_supervised
-from node.system.processes import stat_fields
-from node.system.remove import remove_folder, remove_parts
+from mesh.base.printable import truncate
+from node.base.git.unpack import check_out
+from node.base.messages.tasks import has_result
+from node.base.operations.protocol import NOTE
+from node.base.supervisor import contained, run_supervised
+from node.base.system.processes import stat_fields
+from node.base.system.remove import remove_folder, remove_parts
 from node.tasks.agent.monitor import enforce_budget, with_agent_report
+from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.agent.setup import renew_login
 from node.tasks.executor.job import JobSpec
-from node.tasks.git.unpack import check_out
-from node.tasks.inbox.inbox import Inbox
 from node.tasks.launcher.executor_handle import (
     OWN_FOLDERS,
     ExecutorHandle,
@@ -46,15 +46,15 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
-from node.tasks.state.task import Key, Task, truncate
-from node.tasks.step.parcel import unpack
+from node.tasks.state.task import Key, Task
 from node.tasks.step.report import save_report
-from node.tasks.step.watch import watch_step
+from node.tasks.step.step_files import unpack
+from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
-from node.tasks.worker.hints import failure_hint, isolation_note
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
+from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
 from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
@@ -65,7 +65,9 @@ if TYPE_CHECKING:
 
 WORK_FOLDERS = ("repo", WRAPPERS, *OWN_FOLDERS)
 CLEANUP_WAIT_S = 120.0
-"""Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular clean-up deletes them."""
+"""Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular
+clean-up deletes them.
+"""
 LOCK_POLL_S = 0.01
 QUICK_END_S = 0.05
 """A command that ends within this time is never recorded as running, which saves a write."""
@@ -77,7 +79,7 @@ NOT_RUN = ("unstarted", "unprepared")
 
 LessonSource = Callable[[Task, Path], Awaitable[str]]
 """Returns the text that goes below the prompt of a task, whose tree is checked out at the path."""
-Door = Callable[[Task], Awaitable[None]]
+TaskSocket = Callable[[Task], Awaitable[None]]
 """Serves the tools of a running agent until cancelled."""
 
 _log = logging.getLogger(__name__)
@@ -98,23 +100,25 @@ class TaskRunner:
 
     Args:
         context: Shared dependencies of the task code.
-        inbox: Asks people.
+        prompts: Brings the prompts of agents to the inbox.
         advance: Records an event of a task, and carries out the actions that follow.
 
     Attributes:
         in_clusters: The tasks that are followed in a cluster, each with the reason for which it waits there.
     """
 
-    def __init__(self, context: TaskContext, inbox: Inbox, advance: Callable[[Key, WorkerEvent], Awaitable[object]]) -> None:
+    def __init__(
+        self, context: TaskContext, prompts: AgentPrompts, advance: Callable[[Key, WorkerEvent], Awaitable[object]]
+    ) -> None:
         self._context = context
-        self._inbox = inbox
+        self._prompts = prompts
         self._advance = advance
         self.fork_server = ForkServer()
         self.lessons: LessonSource | None = None
         self.meter: Meter | None = None
-        self._door: Door | None = None
-        self._has_door = trio.Event()
-        self._open_doors: dict[trio.CancelScope, trio.Event] = {}
+        self._task_socket: TaskSocket | None = None
+        self._has_task_socket = trio.Event()
+        self._open_task_sockets: dict[trio.CancelScope, trio.Event] = {}
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
@@ -149,11 +153,21 @@ class TaskRunner:
                 await self._advance(key, ExecutorLost(0))
             elif task is not None and not task.final:
                 if not task.spec.cluster:
-                    await trio.to_thread.run_sync(kill_processes, self._context.folder_of(key), task.text_id, task.inode)
-                await self._advance(key, CannotStart(OurFault.kind, f"{failure.error.message}, which ended the task; on its machine, {failure.error.hint}"))
+                    await trio.to_thread.run_sync(
+                        kill_processes, self._context.folder_of(key), task.text_id, task.inode
+                    )
+                await self._advance(
+                    key,
+                    CannotStart(
+                        OurFault.kind,
+                        f"{failure.error.message}, which ended the task; on its machine, {failure.error.hint}",
+                    ),
+                )
 
     def end_processes(self, key: Key) -> None:
-        """Tell a task's executor to end all processes; an executor that is still starting gets the order once it runs."""
+        """Tell a task's executor to end all processes; an executor that is still starting gets the order
+        once it runs.
+        """
         executor = self._executors.get(key)
         if executor is not None:
             self._cancels[key].set()
@@ -223,7 +237,9 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 self._watch(task, nursery)
                 if task.spec.agent is not None:
-                    nursery.start_soon(run_supervised, f"serving the tools of task {task.text_id}", self._serve_door, task)
+                    nursery.start_soon(
+                        run_supervised, f"serving the tools of task {task.text_id}", self._serve_task_socket, task
+                    )
                 overdue = await self._wait_until_overdue(key, executor)
                 nursery.cancel_scope.cancel()
         finally:
@@ -239,7 +255,7 @@ class TaskRunner:
 
     def _watch(self, task: Task, nursery: trio.Nursery) -> None:
         """Start all that watches a running task: its prompts, its budgets and its use."""
-        nursery.start_soon(self._inbox.listen, task)
+        nursery.start_soon(self._prompts.listen, task)
         nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, task.key, Overspent()))
         if task.spec.step is not None:
             nursery.start_soon(run_supervised, f"watching task {task.text_id}", self._watch_step, task)
@@ -253,7 +269,9 @@ class TaskRunner:
 
         context, key, cluster = self._context, task.key, self._context.clusters.named.get(task.spec.cluster)
         if cluster is None:
-            await self._advance(key, ExecutorLost(0, "its gateway no longer knows that cluster; the job may still run there"))
+            await self._advance(
+                key, ExecutorLost(0, "its gateway no longer knows that cluster; the job may still run there")
+            )
             return
         if cluster.name not in self._gateways or self._gateways[cluster.name].cluster != cluster:
             self._gateways[cluster.name] = Gateway(context, cluster)
@@ -273,7 +291,12 @@ class TaskRunner:
             await wait_for_folder(context, task, cluster, tell)
             with context.opened(task) as at:
                 if at < 0:
-                    await self._advance(key, ExecutorLost(0, f"its folder in {cluster.folder} is gone or cannot be reached; the job may still run"))
+                    await self._advance(
+                        key,
+                        ExecutorLost(
+                            0, f"its folder in {cluster.folder} is gone or cannot be reached; the job may still run"
+                        ),
+                    )
                     return
                 follower = Follower(context, self._gateways[cluster.name], task, at, tell)
                 async with trio.open_nursery() as nursery:
@@ -286,37 +309,58 @@ class TaskRunner:
         if ending.kind in ("exited", "interrupted"):
             await self._settle_by_exit(task, remark=ending.detail, is_interrupted=ending.kind == "interrupted")
         elif ending.kind == "cancelled":
-            await self._settle(key, Exited("unstarted", CANCELLED_CODE, now_ms, now_ms, 0, "", final_state=("cancelled", "cancelled", "cancelled before it was started")))
+            await self._settle(
+                key,
+                Exited(
+                    "unstarted",
+                    CANCELLED_CODE,
+                    now_ms,
+                    now_ms,
+                    0,
+                    "",
+                    final_state=("cancelled", "cancelled", "cancelled before it was started"),
+                ),
+            )
         else:
             detail = truncate(ending.detail, 400)
-            await self._settle(key, ExecutorLost(self._log_end(task), detail) if ending.kind == "lost" else CannotStart("cluster", detail))
+            await self._settle(
+                key,
+                ExecutorLost(self._log_end(task), detail) if ending.kind == "lost" else CannotStart("cluster", detail),
+            )
 
-    async def run_doors(self, door: Door) -> None:
-        """Serve the tools of agents, also of those that ran before the node's start, until cancelled; then no call of theirs is left."""
-        self._door = door
-        self._has_door.set()
+    async def run_task_sockets(self, task_socket: TaskSocket) -> None:
+        """Serve the tools of agents, also of those that ran before the node's start, until cancelled; then no call of
+        theirs is left.
+        """
+        self._task_socket = task_socket
+        self._has_task_socket.set()
         try:
             await trio.sleep_forever()
         finally:
-            self._door = None
-            for scope in self._open_doors:
+            self._task_socket = None
+            for scope in self._open_task_sockets:
                 scope.cancel()
             with trio.CancelScope(shield=True):
-                for closed in list(self._open_doors.values()):
+                for closed in list(self._open_task_sockets.values()):
                     await closed.wait()
 
-    async def _serve_door(self, task: Task) -> None:
-        await self._has_door.wait()
-        if self._door is not None:
+    async def _serve_task_socket(self, task: Task) -> None:
+        await self._has_task_socket.wait()
+        if self._task_socket is not None:
             with trio.CancelScope() as scope:
-                self._open_doors[scope] = trio.Event()
+                self._open_task_sockets[scope] = trio.Event()
                 try:
-                    await self._door(task)
+                    await self._task_socket(task)
                 finally:
-                    self._open_doors.pop(scope).set()
+                    self._open_task_sockets.pop(scope).set()
 
     async def _watch_step(self, task: Task) -> None:
-        await watch_step(self._context, task, partial(self._inbox.prompts.is_waiting, task.key), lambda why: self._advance(task.key, Overspent(why)))
+        await watch_step(
+            self._context,
+            task,
+            partial(self._prompts.is_waiting, task.key),
+            lambda why: self._advance(task.key, Overspent(why)),
+        )
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
         """Forward notifications from an executor, and end the nursery when the executor has ended."""
@@ -330,12 +374,13 @@ class TaskRunner:
                 self._context.signals.wake_output(key)
             # A task can write into this pipe too, so limit how often it is read.
             await trio.sleep(NOTIFICATION_PAUSE_S)
-        if self._inbox.prompts.is_waiting(key):
+        if self._prompts.is_waiting(key):
             self._asking.add(key)
         nursery.cancel_scope.cancel()
 
     async def _wait_until_overdue(self, key: Key, executor: ExecutorHandle) -> str:
-        """Wait until an executor should long have ended its task. Before returning, continue it if it was stopped, and repeat a cancel.
+        """Wait until an executor should long have ended its task. Before returning, continue it if it was stopped, and
+        repeat a cancel.
 
         The executor keeps the time limit itself. But a task can stop it with a signal, like any process of this user.
 
@@ -350,7 +395,9 @@ class TaskRunner:
         if task.cancel_asked:
             self._cancels[key].set()
         gathering_s = COLLECT_S_MAX if has_result(task.spec) else 0
-        with trio.move_on_after(task.caps.limit_s(task.spec.timeout_s, self._context.settings.timeout_s) + ending_s + gathering_s):
+        with trio.move_on_after(
+            task.caps.limit_s(task.spec.timeout_s, self._context.settings.timeout_s) + ending_s + gathering_s
+        ):
             await self._cancels[key].wait()
             outcome = "cancelled"
         if outcome == "cancelled":
@@ -375,7 +422,9 @@ class TaskRunner:
         now_ms = context.now_ms()
         code = TIMED_OUT_CODE if outcome == "timed_out" else CANCELLED_CODE
         note = "the process that ran it did not respond and was killed. "
-        await self._settle(task.key, Exited(outcome, code, task.started_ms or now_ms, now_ms, self._log_end(task), note))
+        await self._settle(
+            task.key, Exited(outcome, code, task.started_ms or now_ms, now_ms, self._log_end(task), note)
+        )
 
     def _log_end(self, task: Task) -> int:
         with self._context.opened(task) as at:
@@ -389,7 +438,9 @@ class TaskRunner:
             return True
         return False
 
-    async def _settle_by_exit(self, task: Task, pid: int = 0, *, remark: str = "", is_interrupted: bool = False) -> None:
+    async def _settle_by_exit(
+        self, task: Task, pid: int = 0, *, remark: str = "", is_interrupted: bool = False
+    ) -> None:
         folder = self._context.folder_of(task.key)
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
@@ -400,7 +451,9 @@ class TaskRunner:
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
-            exited = dataclasses.replace(exited_event(exit_, note if is_interrupted else remark + note), result_bytes=collected_bytes)
+            exited = dataclasses.replace(
+                exited_event(exit_, note if is_interrupted else remark + note), result_bytes=collected_bytes
+            )
             exited = await with_agent_report(self._context, task, exited)
             if is_interrupted:
                 exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", remark))
@@ -412,12 +465,18 @@ class TaskRunner:
             killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
             _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
         lost = ExecutorLost(self._log_end(task))
-        if task.spec.tree is not None and has_started(folder, task.inode) and (note := keep_uncollected(self._context, task, collected=False)):
+        if (
+            task.spec.tree is not None
+            and has_started(folder, task.inode)
+            and (note := keep_uncollected(self._context, task, collected=False))
+        ):
             lost = dataclasses.replace(lost, detail=f"{lost.detail}; {note.rstrip('. ')}")
         await self._settle(task.key, lost)
 
     async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
-        """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is blocked."""
+        """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is
+        blocked.
+        """
         context = self._context.in_cluster(task.spec.cluster)
         project = load_environment(context.folder_of(task.key))
         notes = "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ())))
@@ -427,7 +486,9 @@ class TaskRunner:
         return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:
-        """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait for that space."""
+        """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait
+        for that space.
+        """
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clean_up, key)
             await self._advance(key, event)
@@ -440,9 +501,16 @@ class TaskRunner:
             await self._follow_in_cluster(task)
             return
         folder = self._context.folder_of(task.key)
-        if task.spec.setup and self._context.sandbox != "none" and await trio.to_thread.run_sync(lacks_modules, folder, task.text_id, task.inode):
+        if (
+            task.spec.setup
+            and self._context.sandbox != "none"
+            and await trio.to_thread.run_sync(lacks_modules, folder, task.text_id, task.inode)
+        ):
             await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode)
-            detail = f"HiveMesh was updated on that machine while the setup script ran, and the task's command did not start; run it again: hivemesh retry {task.text_id}"
+            detail = (
+                "HiveMesh was updated on that machine while the setup script ran, and the task's command did not "
+                f"start; run it again: hivemesh retry {task.text_id}"
+            )
             await self._settle(key, ExecutorLost(self._log_end(task), detail))
             return
         executor = reattach(folder, task.inode)
@@ -456,7 +524,9 @@ class TaskRunner:
         await self._follow_executor(task.key, executor)
 
     async def clean_up(self, key: Key) -> None:
-        """Delete the folders that a task worked in; its log and exit status stay, and so does a folder that replaced the task's own."""
+        """Delete the folders that a task worked in; its log and exit status stay, and so does a folder that replaced
+        the task's own.
+        """
         task = self._context.store.get(key)
         folder, inode = self._context.folder_of(key), task.inode if task else 0
         with trio.move_on_after(CLEANUP_WAIT_S):
@@ -465,11 +535,15 @@ class TaskRunner:
                 await trio.sleep(LOCK_POLL_S)
             if (setup := self._setups.pop(key, None)) is not None:
                 save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
-            await remove_parts(folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode)
+            await remove_parts(
+                folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode
+            )
             drop_unused_links()
 
     async def discard(self, key: Key) -> None:
-        """Delete the whole folder of a task that is not recorded, after setting aside the work of an earlier run whose record was lost."""
+        """Delete the whole folder of a task that is not recorded, after setting aside the work of an earlier run whose
+        record was lost.
+        """
         folder = self._context.folder_of(key)
         if not has_executor(folder) and (not has_work(folder) or await clear_work(self._context, folder)):
             await remove_folder(folder)
@@ -484,4 +558,6 @@ def exited_event(exit_: ExitStatus, note: str = "") -> Exited:
         notes.append(f"{exit_.unkillable} processes could not be ended. ")
     if exit_.lost_bytes:
         notes.append(f"{exit_.lost_bytes} bytes of output were lost: the disk was full. ")
-    return Exited(exit_.outcome, exit_.code, exit_.started_ms, exit_.ended_ms, exit_.output_bytes, "".join(notes), exit_.signalled)
+    return Exited(
+        exit_.outcome, exit_.code, exit_.started_ms, exit_.ended_ms, exit_.output_bytes, "".join(notes), exit_.signalled
+    )

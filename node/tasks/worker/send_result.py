@@ -10,10 +10,10 @@ import trio
 
 from mesh.base.names import TaskId
 from mesh.base.ports import Channel
-from node.messages.tasks import TASK_MESSAGES, TaskReport
-from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
-from node.system.open_at import open_file
-from node.tasks.state.channels import receive_message
+from node.base.messages.tasks import TASK_MESSAGES, TaskReport
+from node.base.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
+from node.base.peers.channels import receive_message
+from node.base.system.open_at import open_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.left_work import FETCHED
@@ -48,10 +48,16 @@ async def send_result(context: TaskContext, channel: Channel, at: int, offset: i
         await channel.send(TASK_MESSAGES.encode(report))
         return
     if not await _send_file(channel, at, offset, report.result_bytes):
-        report = dataclasses.replace(report, result_bytes=0, detail=report.detail or "the result of this task is no longer on the machine that ran it")
+        report = dataclasses.replace(
+            report,
+            result_bytes=0,
+            detail=report.detail or "the result of this task is no longer on the machine that ran it",
+        )
     await channel.send(TASK_MESSAGES.encode(report))
     if isinstance(await receive_message(channel), ResultTaken):
-        await context.store.mark_fetched(Key(WORKED, channel.peer, TaskId(report.task), report.attempt), context.now_ms())
+        await context.store.mark_fetched(
+            Key(WORKED, channel.peer, TaskId(report.task), report.attempt), context.now_ms()
+        )
         with suppress(OSError):
             os.close(open_file(at, FETCHED, os.O_WRONLY | os.O_CREAT))
 

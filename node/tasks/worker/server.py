@@ -1,34 +1,30 @@
-"""Server for other machines that run tasks here: receives offers, reports states, streams output, and handles cancels and answers.
+"""Server for other machines that run tasks here: receives offers, reports states, streams output, and handles cancels.
 
-All input is untrusted. An offer's signature, requester and limits are checked before anything is stored, and the tree before it is
-checked out. The policy in this machine's own settings decides which tasks may run.
+All input is untrusted. An offer's signature, requester and limits are checked before anything is stored, and the tree
+before it is checked out. The policy in this machine's own settings decides which tasks may run.
 """
 
 from __future__ import annotations
 
-import logging
-from collections.abc import AsyncIterable
 from contextlib import nullcontext
-from functools import partial
 
 import trio
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.crypto import Context, verify
 from mesh.base.db import StorageFull
-from mesh.base.errors import Damaged, MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import Damaged, OurFault, PeerFault, Refused
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.steps import WantParcel
-from node.messages.tasks import (
+from mesh.base.printable import truncate
+from node.base.git.tree_check import is_commit_id
+from node.base.messages.steps import WantStepFiles
+from node.base.messages.tasks import (
     ARGV_BYTES_MAX,
     OFFER_LIFE_MS_MAX,
     STATES,
     TASK_MESSAGES,
-    TASK_PURPOSES,
     TASK_TAGS,
-    Answer,
-    Answered,
     Cancel,
     Follow,
     Hop,
@@ -40,53 +36,53 @@ from node.messages.tasks import (
     TaskSpec,
     TaskUnknown,
 )
-from node.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.agent.setup import check_agent
-from node.tasks.git.tree_check import is_commit_id
-from node.tasks.inbox.answer_rules import OPEN_ASKS_MAX, AnswerRejected
-from node.tasks.inbox.inbox import Inbox
 from node.tasks.launcher.executor_handle import prepare_folder
-from node.tasks.policy.decide import Ask, Deny, Verdict, check_requester, decide
+from node.tasks.policy import Ask, Deny, Verdict, check_requester, decide
 from node.tasks.state.agent_spec import is_valid_spec
-from node.tasks.state.brakes import unreadable
-from node.tasks.state.channels import closing, serve_channels
+from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.events import CancelAsked, PolicyDecided
 from node.tasks.state.output_reader import Frame, Gap, LogReader, Piece
+from node.tasks.state.start_conditions import unreadable
 from node.tasks.state.state_machine import apply_worker_event
 from node.tasks.state.store import EARLY_CANCEL_SPEC
-from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spec_digest, truncate, with_end
+from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spec_digest, with_end
 from node.tasks.state.terminal_spec import is_valid_terminal
-from node.tasks.step import parcel
+from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
-from node.tasks.worker.carry_out_answer import carry_out
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
 from node.tasks.worker.send_result import send_result
 
-CHANNELS_MAX = 128
-"""Channels of other machines served at once, at most half of them for other users; the next one is closed as busy."""
 TREES_OF_OTHERS_MAX = 4
 """Trees of other users that are received at once; further ones wait, since each may take some GiB of memory."""
 WAITING_MAX = 100
 """Unfinished tasks of one requester on this machine; a further offer is refused."""
 KEPT_MAX = 10_000
-"""Tasks of one requester on record here, finished ones included; a further offer is refused until old records are deleted."""
+"""Tasks of one requester on record here, finished ones included; a further offer is refused until old records are
+deleted.
+"""
 LEFT_BYTES_MAX = 10 << 30
 """Output and results stored here for one machine of another user; above this size its next offer is refused."""
 NEVER_MAX = 100
-"""Tasks of one requester that were cancelled before their offer arrived; a further cancel of this kind is refused until old ones are deleted."""
+"""Tasks of one requester that were cancelled before their offer arrived; a further cancel of this kind is refused until
+old ones are deleted.
+"""
 CLOCK_SLACK_MS = 60_000
 """Difference between the clocks of two machines that is tolerated when an offer's expiry is checked."""
 NEVER_MS = 2 * (OFFER_LIFE_MS_MAX + CLOCK_SLACK_MS)
-"""Shortest time for which a cancel that came before its offer is remembered; an offer older than that is refused as expired."""
+"""Shortest time for which a cancel that came before its offer is remembered; an offer older than that is refused as
+expired.
+"""
 GAP_PAUSE_S = 1.0
-"""Pause after output that was cut before it could be sent: a task that writes faster than the connection gets a few long gaps, not many short ones."""
+"""Pause after output that was cut before it could be sent: a task that writes faster than the connection gets a few
+long gaps, not many short ones.
+"""
 OFFER_BYTES_MAX = 56 * 1024
 """Largest body of an offer; a longer one is malformed."""
-
-_log = logging.getLogger(__name__)
 
 
 def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: bytes, me: NodeId) -> OfferBody:
@@ -112,7 +108,12 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise PeerFault("the offer names a requester other than its sender")
     if body.worker != me:
         raise PeerFault("the offer is for another machine")
-    if not is_valid_spec(body.spec) or not is_valid_terminal(body.spec) or not parcel.is_valid_step(body.spec) or (body.spec.terminal and body.attempt > 1):
+    if (
+        not is_valid_spec(body.spec)
+        or not is_valid_terminal(body.spec)
+        or not step_files.is_valid_step(body.spec)
+        or (body.spec.terminal and body.attempt > 1)
+    ):
         raise Malformed("the offer contains no valid command")
     if sum(map(len, body.spec.argv)) > ARGV_BYTES_MAX:
         raise Malformed("the offer's command is too long")
@@ -123,17 +124,26 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
     if not is_valid_auto_setup(body.spec):
         raise Malformed("the offer's installs do not fit its tree")
     folder = body.spec.folder
-    if folder and (not (body.spec.tree or body.spec.terminal) or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
+    if folder and (
+        not (body.spec.tree or body.spec.terminal)
+        or b"\0" in folder
+        or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))
+    ):
         raise Malformed("the offer's folder is not a path within its tree")
     return body
 
 
 def is_valid_auto_setup(spec: TaskSpec) -> bool:
-    """Check that automatic setup has a tree, is no part of a job, and names only plain commands and folders in the tree."""
+    """Check that automatic setup has a tree, is no part of a job, and names only plain commands and folders in the
+    tree.
+    """
     if spec.auto_setup is None:
         return True
     installs = spec.auto_setup.installs
-    is_plain = all(f"{one.tool}{one}".isprintable() and (not one.folder or {"", ".", ".."}.isdisjoint(one.folder.split("/"))) for one in installs)
+    is_plain = all(
+        f"{one.tool}{one}".isprintable() and (not one.folder or {"", ".", ".."}.isdisjoint(one.folder.split("/")))
+        for one in installs
+    )
     return is_plain and spec.tree is not None and spec.step is None and not (spec.setup and installs)
 
 
@@ -143,40 +153,17 @@ class TaskServer:
     Args:
         context: Shared dependencies of the task code.
         queue: Queue of this worker.
-        inbox: Checks answers to approval requests.
     """
 
-    def __init__(self, context: TaskContext, queue: TaskQueue, inbox: Inbox) -> None:
+    def __init__(self, context: TaskContext, queue: TaskQueue) -> None:
         self._context = context
         self._queue = queue
-        self._inbox = inbox
-        self._incoming = context.channels.incoming(TASK_PURPOSES)
         self._receiving: set[str] = set()
         self._recording = trio.Lock()
         self._trees_of_others = trio.CapacityLimiter(TREES_OF_OTHERS_MAX)
 
-    async def run(self) -> None:
-        """Serve channels until cancelled.
-
-        If cancelled: open channels are closed; tasks keep running.
-        """
-        await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def run_own(self, channels: AsyncIterable[Incoming]) -> None:
-        """Serve the channels that this machine opens to itself, until cancelled."""
-        await serve_channels(channels, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def _serve(self, incoming: Incoming) -> None:
-        """Serve one channel; an error of the peer ends only that channel."""
-        try:
-            async with closing(incoming.channel):
-                await self._answer(incoming)
-        except Unreachable:
-            return
-        except (MeshError, OSError) as fault:
-            _log.warning("task request from another machine failed: %s", fault)
-
-    async def _answer(self, incoming: Incoming) -> None:
+    async def serve(self, incoming: Incoming) -> None:
+        """Serve one channel; if cancelled, its task keeps running."""
         message = TASK_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if type(message) is not TASK_TAGS[incoming.purpose]:
             raise Malformed("the first message does not fit the channel's purpose")
@@ -187,8 +174,6 @@ class TaskServer:
             await self._send_output(channel, message)
         elif isinstance(message, Cancel):
             await self._handle_cancel(channel, message)
-        elif isinstance(message, Answer):
-            await self._handle_answer(channel, message)
 
     async def _handle_offer(self, channel: Channel, offer: Offer) -> None:
         context = self._context
@@ -222,7 +207,9 @@ class TaskServer:
         if known is not None:
             return _report_again(known, fresh)
         if any(attempt.key.attempt > key.attempt for attempt in context.store.attempts(key)):
-            return _refusal(fresh, context.now_ms(), "refused", "superseded", "a newer attempt at this task arrived first")
+            return _refusal(
+                fresh, context.now_ms(), "refused", "superseded", "a newer attempt at this task arrived first"
+            )
         stale = _why_stale(body, context.now_ms(), context.started_ms)
         if stale is not None:
             return _refusal(fresh, context.now_ms(), *stale)
@@ -247,17 +234,32 @@ class TaskServer:
             return await self._record(fresh)
 
     def _apply_policy(self, fresh: Task) -> tuple[Verdict, tuple[str, str] | None]:
-        """Check a task against the current settings and limits; return the policy's verdict, and the reason and text of a refusal or None."""
+        """Check a task against the current settings and limits; return the policy's verdict, and the reason and text of
+        a refusal or None.
+        """
         context = self._context.in_cluster(fresh.spec.cluster)
         requester, sandboxed = context.directory.member(fresh.key.requester), context.sandbox != "none"
-        verdict = decide(context.settings, context.directory.me, requester, fresh.spec, sandbox=sandboxed, by_agent=fresh.agent_depth > 0)
+        verdict = decide(
+            context.settings,
+            context.directory.me,
+            requester,
+            fresh.spec,
+            sandbox=sandboxed,
+            by_agent=fresh.agent_depth > 0,
+        )
         verdict = with_approval(context, fresh.key.requester, fresh.spec, verdict)
         if fresh.spec.cluster and fresh.spec.cluster not in context.clusters.named and not isinstance(verdict, Deny):
-            verdict = Deny("cluster", f"{context.directory.me.name} is no longer the gateway of that cluster; see hivemesh cluster list")
-        return verdict, (verdict.reason, verdict.detail) if isinstance(verdict, Deny) else self._reached_limit(fresh, verdict)
+            verdict = Deny(
+                "cluster",
+                f"{context.directory.me.name} is no longer the gateway of that cluster; see hivemesh cluster list",
+            )
+        return verdict, (verdict.reason, verdict.detail) if isinstance(verdict, Deny) else self._reached_limit(
+            fresh, verdict
+        )
 
     async def _record(self, fresh: Task) -> TaskReport:
-        """Record a task whose tree has arrived. Only one is recorded at a time, and the policy is applied again because the transfer may have taken long.
+        """Record a task whose tree has arrived. Only one is recorded at a time, and the policy is applied again because
+        the transfer may have taken long.
 
         A cancel that arrived meanwhile holds.
         """
@@ -286,17 +288,37 @@ class TaskServer:
         here = context.directory.me.name
         waiting, asking = context.store.count_unfinished(key.requester)
         if waiting >= WAITING_MAX:
-            return "queue_full", f"{WAITING_MAX} of your tasks already wait or run on {here}; try again when one has ended"
+            return (
+                "queue_full",
+                f"{WAITING_MAX} of your tasks already wait or run on {here}; try again when one has ended",
+            )
         if isinstance(verdict, Ask) and asking >= OPEN_ASKS_MAX:
-            return "asks_full", f"{OPEN_ASKS_MAX} of your tasks already wait for approval on {here}; try again when one was answered"
+            return (
+                "asks_full",
+                f"{OPEN_ASKS_MAX} of your tasks already wait for approval on {here}; try again when one was answered",
+            )
         if context.store.count(WORKED, key.requester) >= KEPT_MAX:
-            return "ledger_full", f"{KEPT_MAX} of your tasks are already on record on {here}; the oldest are deleted after some days"
+            return (
+                "ledger_full",
+                f"{KEPT_MAX} of your tasks are already on record on {here}; the oldest are deleted after some days",
+            )
         if not context.is_mine(key.requester) and context.store.stored_bytes(key.requester) >= LEFT_BYTES_MAX:
-            return "ledger_full", f"{here} already stores over {LEFT_BYTES_MAX >> 30} GiB from your tasks; the oldest are deleted after some days"
+            return (
+                "ledger_full",
+                f"{here} already stores over {LEFT_BYTES_MAX >> 30} GiB from your tasks; "
+                "the oldest are deleted after some days",
+            )
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
-            return "disk_full", f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; free some space there"
+            return (
+                "disk_full",
+                f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; free some space there",
+            )
         # A gateway's own task has two folders of one name, in the home and in the cluster's folder.
-        others = [task for task in context.store.find(folder_name(key)[:16]) if task.key.side == WORKED or not fresh.spec.cluster]
+        others = [
+            task
+            for task in context.store.find(folder_name(key)[:16])
+            if task.key.side == WORKED or not fresh.spec.cluster
+        ]
         if any(folder_name(task.key) == folder_name(key) for task in others):
             return "id_taken", f"another task on {here} has the same id; try again"
         return None
@@ -311,13 +333,17 @@ class TaskServer:
         folder = self._context.folder_of(task.key)
         self._context.orphans.discard(folder.name)
         await self._queue.discard(task.key, is_final=False)
-        async with nullcontext() if task.spec.tree is None or self._context.is_mine(task.key.requester) else self._trees_of_others:
+        async with (
+            nullcontext()
+            if task.spec.tree is None or self._context.is_mine(task.key.requester)
+            else self._trees_of_others
+        ):
             prepare_folder(folder)
             if task.spec.step is not None:
-                await channel.send(TASK_MESSAGES.encode(WantParcel()))
-                data = await parcel.receive(channel, parcel.PARCEL)
-                parcel.read_parcel_untrusted(data)
-                await parcel.store(self._context, task, parcel.PARCEL, data)
+                await channel.send(TASK_MESSAGES.encode(WantStepFiles()))
+                data = await step_files.receive(channel, step_files.FILES)
+                step_files.read_files_untrusted(data)
+                await step_files.store(self._context, task, step_files.FILES, data)
             if task.spec.tree is not None:
                 await receive_tree(self._context, channel, task)
 
@@ -327,7 +353,13 @@ class TaskServer:
         key = Key(WORKED, channel.peer, TaskId(cancel.task), cancel.attempt)
         known = context.store.get(key)
         if known is not None and known.terminal is not None and context.settings.terminals == "off":
-            closed = _refusal(_cancelled_early(key, context.me, 0), context.now_ms(), "refused", "policy", "terminals.allow is off there")
+            closed = _refusal(
+                _cancelled_early(key, context.me, 0),
+                context.now_ms(),
+                "refused",
+                "policy",
+                "terminals.allow is off there",
+            )
             await channel.send(TASK_MESSAGES.encode(closed))
             return
         if known is None:
@@ -335,29 +367,23 @@ class TaskServer:
             denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
             if denied is not None:
                 # No task of that machine could start here, so the cancel need not be remembered.
-                await channel.send(TASK_MESSAGES.encode(_refusal(never, context.now_ms(), "refused", denied.reason, denied.detail)))
+                await channel.send(
+                    TASK_MESSAGES.encode(_refusal(never, context.now_ms(), "refused", denied.reason, denied.detail))
+                )
                 return
             before_ms = context.now_ms() - NEVER_MS
             cancelled = apply_worker_event(never, CancelAsked(), context.now_ms()).task
-            # The offer may be recorded at this moment; then the task is cancelled like any other, and its record is not overwritten.
+            # The offer may be recorded at this moment; then the task is cancelled like any other, and its record is not
+            # overwritten.
             async with self._recording:
-                if context.store.get(key) is None and not await context.store.put_early_cancel(cancelled, before_ms=before_ms, count_max=NEVER_MAX):
-                    raise PeerFault("too many tasks of this requester were cancelled before their offer arrived; try again later")
+                if context.store.get(key) is None and not await context.store.put_early_cancel(
+                    cancelled, before_ms=before_ms, count_max=NEVER_MAX
+                ):
+                    raise PeerFault(
+                        "too many tasks of this requester were cancelled before their offer arrived; try again later"
+                    )
         step = await self._queue.advance(key, CancelAsked())
         await channel.send(TASK_MESSAGES.encode(report_of(step.task)))
-
-    async def _handle_answer(self, channel: Channel, answer: Answer) -> None:
-        """Apply a person's answer, if that machine is allowed to answer."""
-        judged = self._inbox.check_answer_untrusted(answer, channel.peer)
-        if isinstance(judged, AnswerRejected):
-            reply = Answered(False, judged.reason, judged.detail)
-        else:
-            try:
-                reply = await self._inbox.take(*judged, partial(carry_out, self._context, self._queue))
-            except (Refused, Usage, Damaged, OurFault) as fault:
-                reply = Answered(False, fault.reason if isinstance(fault, Refused) else fault.kind, fault.message)
-        reply = Answered(reply.taken, reply.reason, truncate(reply.detail, 400), truncate(reply.note, 400))
-        await channel.send(TASK_MESSAGES.encode(reply))
 
     async def _send_output(self, channel: Channel, follow: Follow) -> None:
         """Stream a task's output from an offset on, and its state whenever it changes, until the task has ended."""
@@ -388,7 +414,7 @@ class TaskServer:
                 report = self._queue.report(task)
                 if task.final and not pieces:
                     if task.spec.step is not None:
-                        await parcel.send(channel, parcel.load(context, task, parcel.REPORT))
+                        await step_files.send(channel, step_files.load(context, task, step_files.REPORT))
                     await send_result(context, channel, at, follow.result_offset, report)
                     return
                 if report != last_report and not task.final:
@@ -433,18 +459,27 @@ def _report_again(known: Task, offered: Task) -> TaskReport:
     """Answer a repeated offer with the task's present state; the same id with another command is refused."""
     if known.spec != EARLY_CANCEL_SPEC and spec_digest(known.spec) != spec_digest(offered.spec):
         now_ms = offered.created_ms
-        return _refusal(offered, now_ms, "refused", "other_spec", "this attempt was offered before with another command")
+        return _refusal(
+            offered, now_ms, "refused", "other_spec", "this attempt was offered before with another command"
+        )
     return report_of(known)
 
 
 def _why_stale(body: OfferBody, now_ms: int, started_ms: int) -> tuple[str, str, str] | None:
-    """Return state, reason and text for an offer that is too old or may have been accepted before; None for a fresh one."""
+    """Return state, reason and text for an offer that is too old or may have been accepted before; None for a fresh
+    one.
+    """
     if body.accept_until_ms - body.issued_ms > OFFER_LIFE_MS_MAX or body.issued_ms > now_ms + OFFER_LIFE_MS_MAX:
         return "refused", "clock", "the offer's times are not valid; compare the clocks of the two machines"
     if body.accept_until_ms < now_ms - CLOCK_SLACK_MS:
         return "refused", "expired", "the offer is too old, or the clocks of the two machines differ"
     if body.issued_ms < started_ms:
-        return "lost", "restarted", "the node there was restarted after the offer was made, so it is unknown whether the task ran; it was not run again"
+        return (
+            "lost",
+            "restarted",
+            "the node there was restarted after the offer was made, so it is unknown whether the task ran; "
+            "it was not run again",
+        )
     return None
 
 

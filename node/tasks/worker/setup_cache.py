@@ -1,8 +1,10 @@
-"""Cache for files that a setup script installs, such as dependencies: saved after the first run and restored into later tasks.
+"""Cache for files that a setup script installs, such as dependencies: saved after the first run and restored into later
+tasks.
 
-An entry lies in ``repos``, separate for each owner. Its name is a hash of everything that decides the content: the commands, the tree's lock files
-and manifests, the toolchains, the settings and the system. Each task gets a copy that it may change. The next copy is made in advance and only
-moved into place, so a large cache delays a task no longer than a small one (decisions/0032).
+An entry lies in ``repos``, separate for each owner. Its name is a hash of everything that decides the content: the
+commands, the tree's lock files and manifests, the toolchains, the settings and the system. Each task gets a copy that
+it may change. The next copy is made in advance and only moved into place, so a large cache delays a task no longer than
+a small one (decisions/0032).
 
 The files were written by tasks and are untrusted: no path is followed through a link, and nothing in them is run.
 """
@@ -25,17 +27,17 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.names import base32
-from node.gate.projects.names import names_of
-from node.messages.auto_setup import Install
-from node.messages.tasks import SETUP_PATH, has_setup
-from node.system.files import inner_place, read_inner
-from node.system.open_at import open_file, open_folder, open_inner
-from node.system.processes import LINUX
-from node.system.remove import remove_parts
+from node.base.config.project_names import names_of
+from node.base.config.run_settings import RunSettings
+from node.base.config.sandbox_paths import is_below
+from node.base.git.tree_check import is_git_name
+from node.base.messages.auto_setup import Install
+from node.base.messages.tasks import SETUP_PATH, has_setup
+from node.base.system.files import inner_place, read_inner
+from node.base.system.open_at import open_file, open_folder, open_inner
+from node.base.system.processes import LINUX
+from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS, is_input
-from node.tasks.git.tree_check import is_git_name
-from node.tasks.launcher.mounts import is_below
-from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.project_environment import ProjectEnvironment, prepare_environment, project_folder
@@ -54,7 +56,9 @@ UNLOCKED_MS = 7 * 86_400_000
 HALF = "half-"
 """Prefix of a copy that is not complete yet."""
 ROOT, NAMED = "root", "named"
-"""Notes beside an entry that was made without a sandbox: the folder it was made in, and the files that contain that path. No setup script can write there."""
+"""Notes beside an entry that was made without a sandbox: the folder it was made in, and the files that contain that
+path. No setup script can write there.
+"""
 SYSTEM_FILE = "/etc/os-release"
 INPUT_DEPTH_MAX = 32
 """Levels of folders in which lock files and manifests count for the cache."""
@@ -85,7 +89,8 @@ class SetupState:
 
 
 async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
-    """Copy this machine's ``tasks.carry`` files into a task's tree, work out its environment, and restore the setup cache if there is an entry for it.
+    """Copy this machine's ``tasks.carry`` files into a task's tree, work out its environment, and restore the setup
+    cache if there is an entry for it.
 
     Args:
         context: Shared dependencies of the task code.
@@ -107,7 +112,13 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         carried = _copy_carried_files(context, task, tree)
         project = await prepare_environment(context, task)
         made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
-        _exclude(folder, [*(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")), *(f"/{name}" for name in carried)])
+        _exclude(
+            folder,
+            [
+                *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
+                *(f"/{name}" for name in carried),
+            ],
+        )
         if not (task.spec.setup or project.installs):
             return None
         key = await trio.to_thread.run_sync(_cache_key, context, task, tree, project)
@@ -135,7 +146,9 @@ def _again(installs: Iterable[Install]) -> tuple[Install, ...]:
 
 
 def _cache_key(context: TaskContext, task: Task, tree: int, project: ProjectEnvironment) -> str:
-    content = read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if task.spec.setup else repr(project.installs).encode()
+    content = (
+        read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if task.spec.setup else repr(project.installs).encode()
+    )
     if content is None or (task.spec.setup and blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup):
         raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
     week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
@@ -153,7 +166,9 @@ def setup_key(tree: int, content: bytes, project: bytes, keep: Iterable[str], *,
 
 
 def _inputs(tree: int, named: list[bytes]) -> Iterator[bytes]:
-    """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may exceed this machine's memory."""
+    """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may
+    exceed this machine's memory.
+    """
     waiting, seen = [*sorted(_find_inputs(tree, "")), *map(os.fsdecode, reversed(named))], set()
     while waiting:
         if (path := waiting.pop()) in seen:
@@ -162,7 +177,13 @@ def _inputs(tree: int, named: list[bytes]) -> Iterator[bytes]:
         content = read_inner(tree, os.fsencode(path), LOCK_BYTES_MAX) or b""
         yield from (os.fsencode(path), content)
         # A link's target and the files that a list of requirements includes may have any name.
-        others = [*(found[1] for found in islice(_INCLUDED.finditer(content if path.endswith((".txt", ".in")) else b""), LOCKS_MAX)), *_link_in(tree, path)]
+        others = [
+            *(
+                found[1]
+                for found in islice(_INCLUDED.finditer(content if path.endswith((".txt", ".in")) else b""), LOCKS_MAX)
+            ),
+            *_link_in(tree, path),
+        ]
         waiting += [os.path.normpath(os.path.join(os.path.dirname(path), os.fsdecode(other))) for other in others]
 
 
@@ -192,9 +213,15 @@ def _system() -> bytes:
 
 
 def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> list[str]:
-    """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already has, and return their names."""
+    """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already
+    has, and return their names.
+    """
     step = task.spec.step
-    if not context.settings.carry or not context.is_mine(task.key.requester) or (step and (step.is_unproved or step.read_only)):
+    if (
+        not context.settings.carry
+        or not context.is_mine(task.key.requester)
+        or (step and (step.is_unproved or step.read_only))
+    ):
         return []
     return carry_files(context.settings, project_folder(task), tree)
 
@@ -237,18 +264,28 @@ async def _copy_from_cache(context: TaskContext, entry: Path, kept: Path) -> boo
 async def copy_folder(source: Path, target: Path, *, patiently: bool = False) -> bool:
     """Copy a folder unchanged, as copy-on-write where the file system can, and return True if all of it was copied."""
     words = ["cp", *(["-a", "--reflink=auto"] if LINUX else ["-ac"]), str(source), str(target)]
-    done = await trio.run_process(["nice", *words] if patiently else words, check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    done = await trio.run_process(
+        ["nice", *words] if patiently else words, check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    )
     return done.returncode == 0
 
 
 def restore_copy(entry: Path, kept: int, folder: Path, tree: int, home: int, keep: Collection[str]) -> bool:
-    """Adapt the copy of a cache entry in ``kept`` to its new folder and move it into a tree and a home; returns True on success."""
+    """Adapt the copy of a cache entry in ``kept`` to its new folder and move it into a tree and a home; returns True on
+    success.
+    """
     is_bare = (entry / ROOT).exists()
-    return _relocate(entry, kept, os.fsencode(folder)) and _has_pythons(kept, str(folder / "home") if is_bare else INSIDE_HOME, is_bare=is_bare) and _move_into_place(kept, tree, home, keep)
+    return (
+        _relocate(entry, kept, os.fsencode(folder))
+        and _has_pythons(kept, str(folder / "home") if is_bare else INSIDE_HOME, is_bare=is_bare)
+        and _move_into_place(kept, tree, home, keep)
+    )
 
 
 def _has_pythons(kept: int, home: str, *, is_bare: bool) -> bool:
-    """Check that the Python of each cached venv still exists: one that the setup downloaded lay in its home, and may not be cached."""
+    """Check that the Python of each cached venv still exists: one that the setup downloaded lay in its home, and may
+    not be cached.
+    """
     paths = (read_inner(kept, b"files/paths", LIST_BYTES_MAX) or b"").splitlines()[:KEPT_MAX]
     cached = [home + os.fsdecode(path[1:]) for path in paths if path.startswith(b"~/")]
     for number in range(len(paths)):
@@ -256,7 +293,11 @@ def _has_pythons(kept: int, home: str, *, is_bare: bool) -> bool:
             continue
         python = os.fsdecode(found[1])
         # A sandboxed task must not learn which paths exist outside, so only others have theirs checked.
-        if not (any(is_below(python, one) for one in cached) if is_below(python, home) else not is_bare or os.path.isdir(python)):
+        if not (
+            any(is_below(python, one) for one in cached)
+            if is_below(python, home)
+            else not is_bare or os.path.isdir(python)
+        ):
             return False
     return True
 
@@ -302,7 +343,8 @@ def _list_mentions(entry: Path) -> None:
 def _move_into_place(kept: int, tree: int, home: int, keep: Collection[str]) -> bool:
     """Move the folders of a cached copy into the tree and the home, and return True if all of them are there.
 
-    In the home, only folders named in ``tasks.keep`` are restored: everything else there is written by this node for the agent.
+    In the home, only folders named in ``tasks.keep`` are restored: everything else there is written by this node for
+    the agent.
     """
     try:
         files = open_inner(kept, "files")
@@ -388,7 +430,9 @@ def find_mentions(at: int, wanted: bytes, path: bytes = b"") -> Iterable[bytes]:
         OSError: A folder cannot be read.
     """
     with os.scandir(at) as entries:
-        names = sorted((os.fsencode(entry.name), entry.is_dir(follow_symlinks=False), entry.is_symlink()) for entry in entries)
+        names = sorted(
+            (os.fsencode(entry.name), entry.is_dir(follow_symlinks=False), entry.is_symlink()) for entry in entries
+        )
     for name, is_folder, is_link in names:
         here = os.path.join(path, name)
         if is_folder and path.count(b"/") >= DEPTH_MAX:

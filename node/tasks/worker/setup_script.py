@@ -1,7 +1,8 @@
-"""The setup script ``.hivemesh/setup`` of a repository: its identity, the lock files it names, and the command that runs it or the installs in its place.
+"""The setup script ``.hivemesh/setup`` of a repository: its identity, the lock files it names, and the command that
+runs it or the installs in its place.
 
-It runs before the task's command, in the same place and sandbox. If it succeeds, the folders named by ``tasks.keep`` are copied to a
-cache, and later tasks with the same setup script get them in their tree (decisions/0032).
+It runs before the task's command, in the same place and sandbox. If it succeeds, the folders named by ``tasks.keep``
+are copied to a cache, and later tasks with the same setup script get them in their tree (decisions/0032).
 """
 
 from __future__ import annotations
@@ -11,20 +12,27 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 
-from node.messages.auto_setup import Install
+from node.base.messages.auto_setup import Install
 
 SETUP_BYTES_MAX = 64 << 10
 """Largest setup script; a task with a longer one is refused (`setup`)."""
 LOCKS_MAX = 16
 """Lock files that a setup script can name; further ones do not influence the cache."""
 INSIDE_TREE, INSIDE_HOME = "/tree", "/home/task"
-"""Fixed paths of the tree and home in the sandbox of an agent or a task with a setup script. Caches and conversations contain absolute paths, which later tasks use."""
+"""Fixed paths of the tree and home in the sandbox of an agent or a task with a setup script. Caches and conversations
+contain absolute paths, which later tasks use.
+"""
 _LOCK_LINE = re.compile(rb"^# hivemesh: lock[ \t](.*)", re.MULTILINE)
-_FIRST_WORD = re.compile(rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=[^\s;&|(]*)[ \t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)")
+_FIRST_WORD = re.compile(
+    rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=[^\s;&|(]*)[ "
+    rb"\t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)"
+)
 _PROGRAMS_MAX = 50
 
 AGAIN = "again"
-"""File in a cache entry that lacks something: an install failed, or left files in the tree, such as a compiled extension."""
+"""File in a cache entry that lacks something: an install failed, or left files in the tree, such as a compiled
+extension.
+"""
 _START = r"""
 out=$1 blocks=$2 homes=$3 left=
 shift 3
@@ -42,7 +50,7 @@ if [ "$code" -ne 0 ]; then
     echo "hivemesh: .hivemesh/setup ended with $code" >&2
     exit "$code"
 fi
-"""
+"""  # noqa: E501
 _RUN_INSTALLS = r"""
 install() {
     printf 'hivemesh: %%s\n' "$3" >&2
@@ -57,7 +65,7 @@ install() {
 %s
 [ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
-"""
+"""  # noqa: E501
 _SAVE = r"""
 [ -n "$out" ] || exit 0
 
@@ -86,11 +94,15 @@ rm -f "$TMPDIR/there" "$TMPDIR/made"
 
 def blob_id(content: bytes, *, sha256: bool) -> bytes:
     """Return git's blob id of a file's content."""
-    return hashlib.new("sha256" if sha256 else "sha1", b"blob %d\0" % len(content) + content, usedforsecurity=False).digest()
+    return hashlib.new(
+        "sha256" if sha256 else "sha1", b"blob %d\0" % len(content) + content, usedforsecurity=False
+    ).digest()
 
 
 def lock_files(content: bytes) -> list[bytes]:
-    """List the files that a setup script declares as dependencies with lines such as ``# hivemesh: lock uv.lock package-lock.json``; at most LOCKS_MAX."""
+    """List the files that a setup script declares as dependencies with lines such as
+    ``# hivemesh: lock uv.lock package-lock.json``; at most LOCKS_MAX.
+    """
     return [name for line in _LOCK_LINE.findall(content) for name in line.split()][:LOCKS_MAX]
 
 
@@ -103,14 +115,19 @@ def setup_command(keep: Iterable[str], out: str, bytes_max: int, installs: Seque
     """Return the command that runs a setup; it must start at the top of the tree.
 
     Args:
-        keep: Setting ``tasks.keep``: names of folders anywhere in the tree, paths from its top, or ``~/`` and a path in the home.
+        keep: Setting ``tasks.keep``: names of folders anywhere in the tree, paths from its top, or ``~/`` and a path in
+            the home.
         out: Folder that gets the folders to cache, as ``files``; empty caches nothing.
         bytes_max: Largest total size that is cached.
         installs: Commands in place of the setup script; their output goes to stderr.
     """
-    calls = "\n".join(shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs)
+    calls = "\n".join(
+        shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs
+    )
     script = _START + (_RUN_INSTALLS % calls if installs else _RUN_SCRIPT) + _SAVE
     here = [name for name in keep if not name.startswith("~/")]
-    tests = [word for name in here for word in ("-o", *(("-path", f"./{name}") if "/" in name else ("-name", name)))][1:]
+    tests = [word for name in here for word in ("-o", *(("-path", f"./{name}") if "/" in name else ("-name", name)))][
+        1:
+    ]
     homes = " ".join(name[2:] for name in keep if name.startswith("~/"))
     return tuple(word.encode() for word in ("sh", "-c", script, "sh", out, str(bytes_max // 1024), homes, *tests))

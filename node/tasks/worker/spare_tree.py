@@ -1,7 +1,8 @@
 """Spare work tree: a checkout made in advance, after a task, for the next task of the same repository.
 
-For that task git only writes the files that differ. The spare lies in the repository's mirror, where no task can write, and each one is used
-by a single task. Tasks with a setup script do not use it: build tools compare the times of cached files with those of the tree.
+For that task git only writes the files that differ. The spare lies in the repository's mirror, where no task can write,
+and each one is used by a single task. Tasks with a setup script do not use it: build tools compare the times of cached
+files with those of the tree.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.messages.tasks import has_setup
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.remove import remove_parts
-from node.tasks.git.command import GitFailed
-from node.tasks.git.unpack import TAKE_CONFIG
+from node.base.git.command import GitFailed
+from node.base.git.unpack import TAKE_CONFIG
+from node.base.messages.tasks import has_setup
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.setup_cache import HALF
@@ -33,7 +34,7 @@ _log = logging.getLogger(__name__)
 
 
 async def take_spare_tree(context: TaskContext, task: Task) -> None:
-    """Move the spare into a task's folder, where :func:`node.tasks.git.unpack.check_out` updates it.
+    """Move the spare into a task's folder, where :func:`node.base.git.unpack.check_out` updates it.
 
     Args:
         context: Shared dependencies of the task code.
@@ -55,10 +56,16 @@ async def take_spare_tree(context: TaskContext, task: Task) -> None:
 
 
 async def _same_attributes(context: TaskContext, folder: Path, commit: str) -> bool:
-    """Check that a commit converts files as the spare did; git does not write unchanged files again after a change of their attributes."""
+    """Check that a commit converts files as the spare did; git does not write unchanged files again after a change of
+    their attributes.
+    """
     env = {"GIT_DIR": str(folder / "repo"), "GIT_INDEX_FILE": str(folder / SPARE / "index")}
     try:
-        await context.isolated_git.run(["diff-index", "--cached", "--quiet", commit, "--", ":(glob)**/.gitattributes"], cwd=folder / "repo", env=env)
+        await context.isolated_git.run(
+            ["diff-index", "--cached", "--quiet", commit, "--", ":(glob)**/.gitattributes"],
+            cwd=folder / "repo",
+            env=env,
+        )
     except (GitFailed, Refused):
         return False
     return True
@@ -67,7 +74,10 @@ async def _same_attributes(context: TaskContext, folder: Path, commit: str) -> b
 def deserves_spare_tree(context: TaskContext, task: Task) -> bool:
     """Check whether a task's tree, which is checked out, is large enough for a spare."""
     with suppress(OSError):
-        return not has_setup(task.spec) and (context.folder_of(task.key) / "repo" / "index").stat().st_size >= INDEX_BYTES_MIN
+        return (
+            not has_setup(task.spec)
+            and (context.folder_of(task.key) / "repo" / "index").stat().st_size >= INDEX_BYTES_MIN
+        )
     return False
 
 
@@ -93,9 +103,12 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
             if await _tree_bytes(context, mirror.folder, commit) > bytes_max:
                 return
             (fresh / "tree").mkdir(mode=0o700)
-            async with context.isolated_git.open(["read-tree", "-u", "--reset", commit], cwd=fresh / "tree", env=env, config=TAKE_CONFIG, wrap=("nice",)):
+            async with context.isolated_git.open(
+                ["read-tree", "-u", "--reset", commit], cwd=fresh / "tree", env=env, config=TAKE_CONFIG, wrap=("nice",)
+            ):
                 pass
-            # Git reads all files again that are as new as the index, in case they changed in the same second. Nothing changes a spare.
+            # Git reads all files again that are as new as the index, in case they changed in the same second. Nothing
+            # changes a spare.
             later_s = (fresh / "index").stat().st_mtime + 2
             os.utime(fresh / "index", (later_s, later_s))
             fresh.rename(mirror.folder / SPARE)
@@ -108,6 +121,8 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
 
 async def _tree_bytes(context: TaskContext, repository: Path, commit: str) -> int:
     """Return the total size of a commit's files."""
-    listed = await context.isolated_git.run(["ls-tree", "-r", "-l", "-z", commit], cwd=repository, env={"GIT_DIR": str(repository)})
+    listed = await context.isolated_git.run(
+        ["ls-tree", "-r", "-l", "-z", commit], cwd=repository, env={"GIT_DIR": str(repository)}
+    )
     sizes = (entry.partition(b"\t")[0].split()[-1] for entry in listed.split(b"\0") if entry)
     return sum(int(size) for size in sizes if size.isdigit())

@@ -7,8 +7,8 @@ import re
 import zlib
 from pathlib import Path
 
-from node.messages.transfer import PackEnd, TreeRef
-from node.tasks.git.bare import IDENTITY, quoted
+from node.base.git.bare import IDENTITY, quoted
+from node.base.messages.transfer import PackEnd, TreeRef
 
 _PART = r"/[A-Za-z0-9_+@=,%-]+(\.[A-Za-z0-9_+@=,%-]+)*(?<!\.lock)"
 _NAME = re.compile(rf"refs/(tags|remotes)({_PART})+")
@@ -26,7 +26,11 @@ def create_tree_refs(repository: Path, end: PackEnd, commit: str) -> None:
     Raises:
         OSError: The disk failed, or one ref's name is a directory of another one.
     """
-    user = [b"\t%s = %s\n" % (key, quoted(value)) for key, value in ((b"name", end.user_name), (b"email", end.user_email)) if value]
+    user = [
+        b"\t%s = %s\n" % (key, quoted(value))
+        for key, value in ((b"name", end.user_name), (b"email", end.user_email))
+        if value
+    ]
     (repository / IDENTITY).write_bytes(b"[user]\n" + b"".join(user))
     for ref in end.refs:
         if _NAME.fullmatch(ref.name) and 2 * len(ref.commit) == len(commit):
@@ -37,9 +41,14 @@ def create_tree_refs(repository: Path, end: PackEnd, commit: str) -> None:
 
 
 def _create_tag(repository: Path, ref: TreeRef) -> str:
-    """Create an annotated tag, since ``git describe`` ignores others, and return its id. The original's message is not sent."""
+    """Create an annotated tag, since ``git describe`` ignores others, and return its id. The original's message is not
+    sent.
+    """
     name = ref.name.removeprefix("refs/tags/")
-    text = f"object {ref.commit.hex()}\ntype commit\ntag {name}\ntagger HiveMesh <snapshot@hivemesh.invalid> {ref.tagged_s} +0000\n\n{name}\n"
+    text = (
+        f"object {ref.commit.hex()}\ntype commit\ntag {name}\n"
+        f"tagger HiveMesh <snapshot@hivemesh.invalid> {ref.tagged_s} +0000\n\n{name}\n"
+    )
     data = b"tag %d\0%s" % (len(text), text.encode())
     made = (hashlib.sha256 if len(ref.commit) == 32 else hashlib.sha1)(data, usedforsecurity=False).hexdigest()
     file = repository / "objects" / made[:2] / made[2:]

@@ -1,7 +1,8 @@
-"""Work of a task that could not be collected completely: its tree and repository stay on the worker as long as a result that nobody fetches.
+"""Work of a task that could not be collected completely: its tree and repository stay on the worker as long as a result
+that nobody fetches.
 
-A file named MARK in the task's directory records it, so that no clean-up deletes them. Whatever deletes a task's work in the end sets it
-aside first, together with MARK, which so protects it again when it is brought back.
+A file named MARK in the task's directory records it, so that no clean-up deletes them. Whatever deletes a task's work
+in the end sets it aside first, together with MARK, which so protects it again when it is brought back.
 """
 
 from __future__ import annotations
@@ -16,11 +17,13 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import escaped_exactly
-from node.system.cache import kept_at, superfluous
-from node.system.open_at import open_file, open_folder, open_inner, read_file
-from node.system.process_table import process_table
-from node.system.remove import remove_parts
-from node.tasks.git.bare import make_bare
+from node.base.git.bare import make_bare
+from node.base.system.cache import kept_at, superfluous
+from node.base.system.open_at import open_file, open_folder, open_inner, read_file
+from node.base.system.process_table import process_table
+from node.base.system.remove import remove_parts
+from node.hooks.undo.loss import DELETED, IGNORED, Loss
+from node.hooks.undo.store import Copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.state.result import HEAD_BYTES_MAX, NAMED_LEFT_OUT, BadResult, read_result_head_untrusted
@@ -28,8 +31,6 @@ from node.tasks.state.set_aside import has_only_copies, keep_only_copies
 from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
 from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
-from node.undo.loss import DELETED, IGNORED, Loss
-from node.undo.store import Copy
 
 MARK = "uncollected"
 WORK = ("repo", "tree")
@@ -55,14 +56,23 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> st
         if at < 0:
             return ""
         names = _left_out(at)
-        if collected and not names and _is_complete(read_file(at, "result", HEAD_BYTES_MAX), len(task.spec.tree or 40 * "0")):
+        if (
+            collected
+            and not names
+            and _is_complete(read_file(at, "result", HEAD_BYTES_MAX), len(task.spec.tree or 40 * "0"))
+        ):
             return ""
         try:
             os.close(open_file(at, MARK, os.O_WRONLY | os.O_CREAT))
         except OSError:
             return "its changes could not be collected on the machine that ran it. "
     more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    lost = f"{NAMED_LEFT_OUT}, because too large, unreadable or a repository of its own: {', '.join(map(escaped_exactly, names[:NAMED_MAX]))}{more}" if names else "its changes could not be collected"
+    lost = (
+        f"{NAMED_LEFT_OUT}, because too large, unreadable or a repository of its own: "
+        f"{', '.join(map(escaped_exactly, names[:NAMED_MAX]))}{more}"
+        if names
+        else "its changes could not be collected"
+    )
     place = f" in {context.folder_of(task.key)}" if context.is_mine(task.key.requester) else ""
     return f"{lost}; its files and commits stay on the machine that ran it{place} for {UNFETCHED_D_MAX} days. "
 
@@ -91,40 +101,60 @@ def is_kept(folder: Path) -> bool:
 
 
 async def sweep_uncollected(context: TaskContext) -> None:
-    """Set uncollected work aside after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds ``tasks.kept_bytes_max``.
+    """Set uncollected work aside after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds
+    ``tasks.kept_bytes_max``.
 
-    The user was told where it is and may be working there, so it stays while it is the working directory of a process. That of
-    another person's task is deleted, so that it cannot fill the store.
+    The user was told where it is and may be working there, so it stays while it is the working directory of a process.
+    That of another person's task is deleted, so that it cannot fill the store.
     """
     placed = list(context.clusters.placed.values())
-    sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, (*_kept_in(context.folder), *filter(is_kept, placed)))), abandon_on_cancel=True)
+    sizes = await trio.to_thread.run_sync(
+        lambda: list(map(kept_at, (*_kept_in(context.folder), *filter(is_kept, placed)))), abandon_on_cancel=True
+    )
     before_s = (context.now_ms() - UNFETCHED_D_MAX * DAY_MS) / 1000
     for one in superfluous(sizes, bytes_max=context.settings.kept_bytes_max, before_s=before_s):
         if pids := await trio.to_thread.run_sync(_working_in, one.folder):
-            _log.warning("%s is not deleted while processes work in it: pid %s", one.folder, ", ".join(map(str, pids[:NAMED_MAX])))
+            _log.warning(
+                "%s is not deleted while processes work in it: pid %s",
+                one.folder,
+                ", ".join(map(str, pids[:NAMED_MAX])),
+            )
         elif _is_foreign(context, one.folder.name) or await clear_work(context, one.folder):
             await remove_parts(one.folder, (*WORK, MARK))
 
 
 def _is_foreign(context: TaskContext, name: str) -> bool:
     known = (task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name)
-    return any(context.directory.member(task.key.requester) is not None and not context.is_mine(task.key.requester) for task in known)
+    return any(
+        context.directory.member(task.key.requester) is not None and not context.is_mine(task.key.requester)
+        for task in known
+    )
 
 
 async def clear_work(context: TaskContext, folder: Path, inode: int = 0) -> bool:
-    """Set aside the work in a directory that a clean-up is about to delete, and say so; False if the directory must stay."""
+    """Set aside the work in a directory that a clean-up is about to delete, and say so; False if the directory must
+    stay.
+    """
     try:
         copy = await set_work_aside(context, folder, "the clean-up of tasks", inode=inode)
     except Refused as refused:
-        context.tell_set_aside(f"{folder} is not cleaned up: {refused.message}; save what you need from it, then delete it")
+        context.tell_set_aside(
+            f"{folder} is not cleaned up: {refused.message}; save what you need from it, then delete it"
+        )
         return False
     if copy is not None:
-        context.tell_set_aside(f"the work of task or terminal {folder.name[:12]} may exist nowhere else, and was set aside; to bring it back: hivemesh undo {copy.id}")
+        context.tell_set_aside(
+            f"the work of task or terminal {folder.name[:12]} may exist nowhere else, and was set aside; "
+            f"to bring it back: hivemesh undo {copy.id}"
+        )
     return True
 
 
-async def set_work_aside(context: TaskContext, folder: Path, what: str, *, inode: int = 0, only_ignored: bool = False) -> Copy | None:
-    """Move the work in a task's directory to the store; with ``only_ignored``, because all else was fetched, the files that git ignores.
+async def set_work_aside(
+    context: TaskContext, folder: Path, what: str, *, inode: int = 0, only_ignored: bool = False
+) -> Copy | None:
+    """Move the work in a task's directory to the store; with ``only_ignored``, because all else was fetched, the files
+    that git ignores.
 
     Returns:
         The copy; None if there was nothing to keep, and then nothing is deleted.
@@ -139,12 +169,18 @@ async def set_work_aside(context: TaskContext, folder: Path, what: str, *, inode
     try:
         await trio.to_thread.run_sync(bundle_result, folder, inode)
         parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
-        loss = Loss([str(real / name) for name in parts], {IGNORED} if only_ignored else DELETED, ignored=await _list_ignored(context, real))
+        loss = Loss(
+            [str(real / name) for name in parts],
+            {IGNORED} if only_ignored else DELETED,
+            ignored=await _list_ignored(context, real),
+        )
         if not await has_only_copies(loss):
             return None
         _mark(folder, inode)
     except OSError as error:
-        raise Refused(f"its work cannot be set aside: {error.strerror}", reason="not_saved", hint="free some disk space") from None
+        raise Refused(
+            f"its work cannot be set aside: {error.strerror}", reason="not_saved", hint="free some disk space"
+        ) from None
     copy = await keep_only_copies(context.undo_dir, [loss, Loss([str(real / MARK)], ignored=())], what, link=True)
     await remove_parts(folder, (*parts, "result", MARK), inode)
     return copy
@@ -159,12 +195,23 @@ def _mark(folder: Path, inode: int) -> None:
 
 
 async def _list_ignored(context: TaskContext, folder: Path) -> list[str]:
-    """List what the ``.gitignore`` files of a task's tree match. Git gets an empty repository, since the task's own may name programs."""
+    """List what the ``.gitignore`` files of a task's tree match. Git gets an empty repository, since the task's own may
+    name programs.
+    """
     if not has_files(folder, "tree"):
         return []
     with tempfile.TemporaryDirectory(prefix="ignored-", dir=context.folder) as scratch, suppress(MeshError):
         make_bare(empty := Path(scratch, "empty"), sha256=False)
-        args = [f"--git-dir={empty}", f"--work-tree={folder / 'tree'}", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory"]
+        args = [
+            f"--git-dir={empty}",
+            f"--work-tree={folder / 'tree'}",
+            "ls-files",
+            "-z",
+            "--others",
+            "--ignored",
+            "--exclude-standard",
+            "--directory",
+        ]
         listed = await context.isolated_git.run(args, cwd=empty)
         return [f"{folder}/tree/{os.fsdecode(name).rstrip('/')}" for name in listed.split(b"\0") if name]
     return []
@@ -172,7 +219,11 @@ async def _list_ignored(context: TaskContext, folder: Path) -> list[str]:
 
 def _kept_in(tasks_dir: Path) -> list[Path]:
     with os.scandir(tasks_dir) as entries:
-        return [Path(entry.path) for entry in entries if entry.is_dir(follow_symlinks=False) and os.path.lexists(f"{entry.path}/{MARK}")]
+        return [
+            Path(entry.path)
+            for entry in entries
+            if entry.is_dir(follow_symlinks=False) and os.path.lexists(f"{entry.path}/{MARK}")
+        ]
 
 
 def _working_in(folder: Path) -> list[int]:

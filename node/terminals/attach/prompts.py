@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from node.agents.calls import tool_call
+from node.base.agents.calls import tool_call
+from node.base.system.late_keys import steady_ms
 from node.hooks.event import HookEvent
 from node.hooks.protocol import CODEX, PERMISSION_REQUEST, PRE_TOOL_USE
-from node.system.key_frames import steady_ms
-from node.terminals.key_guard import HOLD_MS, KeyGuard
+from node.terminals.keystroke_guard import HOLD_MS, KeyGuard
 
 CALLS_MAX = 256
 """Tool calls that are remembered while they hold keys back; the oldest is forgotten, and its hold runs out."""
@@ -19,7 +19,8 @@ class PromptWatch:
     """Passes hook events to the guard.
 
     Args:
-        find_tty: Returns the terminal device of an event's agent, and True if it is one of this node's; None without one.
+        find_tty: Returns the terminal device of an event's agent, and True if it is one of this node's; None without
+            one.
     """
 
     def __init__(self, guard: KeyGuard, find_tty: Callable[[HookEvent], tuple[str, bool] | None]) -> None:
@@ -28,11 +29,21 @@ class PromptWatch:
 
     def observe(self, event: HookEvent) -> None:
         """Take an event when it arrives."""
-        asks = event.name == PERMISSION_REQUEST or (event.name == "Notification" and event.reason == "elicitation_dialog")
-        if not (asks or event.name in (PRE_TOOL_USE, *_ENDS)) or event.interactive is False or (found := self._find_tty(event)) is None:
+        asks = event.name == PERMISSION_REQUEST or (
+            event.name == "Notification" and event.reason == "elicitation_dialog"
+        )
+        if (
+            not (asks or event.name in (PRE_TOOL_USE, *_ENDS))
+            or event.interactive is False
+            or (found := self._find_tty(event)) is None
+        ):
             return
         (tty, own), now_ms = found, steady_ms()
-        self._calls = {call: at_ms for call, at_ms in list(self._calls.items())[-CALLS_MAX:] if now_ms - at_ms < HOLD_MS and call != (tty, event.call_id)}
+        self._calls = {
+            call: at_ms
+            for call, at_ms in list(self._calls.items())[-CALLS_MAX:]
+            if now_ms - at_ms < HOLD_MS and call != (tty, event.call_id)
+        }
         if event.name in _ENDS:
             if all(other != tty for other, _ in self._calls):
                 self._guard.no_prompt(tty)

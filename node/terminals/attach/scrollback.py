@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from node.messages.attach import SCROLLBACK_BYTES_MAX
+from node.base.messages.attach import SCROLLBACK_BYTES_MAX
 from node.terminals.tmux import Pane, TmuxFailed
 
 NEAR_ROWS = 200
@@ -24,7 +24,9 @@ _FORMAT = "#{history_size} #{pane_width} #{pane_height} #{alternate_on}"
 
 
 class Capture(NamedTuple):
-    """The newest rows of a pane's history, each with its line end unless it continues in the next; ``total`` counts all."""
+    """The newest rows of a pane's history, each with its line end unless it continues in the next; ``total`` counts
+    all.
+    """
 
     total: int
     size: tuple[int, int]
@@ -54,7 +56,21 @@ def parse_capture_untrusted(output: bytes, count: int) -> Capture:
 async def capture(pane: Pane, count: int) -> Capture:
     """Read the last rows of a pane's history; raises TmuxFailed."""
     rows = ("-p", "-e", "-t", pane.id, "-S", f"-{count}", "-E", "-1")
-    output = await pane.tmux.run("display-message", "-p", "-t", pane.id, _FORMAT, ";", "capture-pane", "-N", *rows, ";", "capture-pane", "-J", *rows)
+    output = await pane.tmux.run(
+        "display-message",
+        "-p",
+        "-t",
+        pane.id,
+        _FORMAT,
+        ";",
+        "capture-pane",
+        "-N",
+        *rows,
+        ";",
+        "capture-pane",
+        "-J",
+        *rows,
+    )
     return parse_capture_untrusted(output, count)
 
 
@@ -98,5 +114,6 @@ class Scrollback:
         text = b"".join(rows[start:])
         if len(text) > SCROLLBACK_BYTES_MAX - 1024:
             return text[-SCROLLBACK_BYTES_MAX:].partition(b"\n")[2]
-        styles = b"".join(_STYLE.findall(b"".join(rows[: start or 0]))[-16:])  # A row names only what differs from the one before.
+        # A row names only what differs from the one before.
+        styles = b"".join(_STYLE.findall(b"".join(rows[: start or 0]))[-16:])
         return text and styles[-1024:] + text

@@ -1,43 +1,40 @@
-"""Serves the requests of ``attach`` and ``type`` for this machine's terminals, and checks their rights while they last."""
+"""Serves the requests of ``attach`` and ``type`` for this machine's terminals, and checks their rights
+while they last.
+"""
 
 from __future__ import annotations
 
-import logging
-from collections.abc import AsyncIterable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, PeerFault, Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
-from node.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Closed, Enter, Entered
-from node.supervisor import explain
-from node.tasks.state.channels import serve_channel
+from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Closed, Enter, Entered
+from node.base.peers.serving import request_of
+from node.base.supervisor import explain
 from node.terminals.attach.text import serve_text
 from node.terminals.attach.tmux_client import open_tmux_client
 from node.terminals.attach.viewer import Viewer
 from node.terminals.attach.wire import Wire, closed_by, words
-from node.terminals.key_guard import KeyGuard
+from node.terminals.keystroke_guard import KeyGuard
 from node.terminals.panes import Panes
 from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import NoSuchTerminal, Terminal
 from node.terminals.tmux import TmuxFailed
 
-SERVED_MAX = 128
-"""Requests of other machines that are served at one time; a further one is refused."""
 CHECK_S = 1.0
-"""Longest time between two checks of a viewer's rights; a change of the settings or of a terminal causes one at once."""
+"""Longest time between two checks of a viewer's rights; a change of the settings or of a terminal causes one at once.
+"""
 LAST_WORDS_S = 0.2
 """Time that a viewer stays after the program has ended, so that it gets the last output."""
 START_S = 20.0
 """Longest wait for a terminal that is starting."""
 CLOSE_S = 10.0
 """Longest wait to send the last message."""
-
-_log = logging.getLogger(__name__)
 
 
 class _Rights:
@@ -56,7 +53,15 @@ class _Rights:
         mode = self._request.mode
         terminal = self._panes.check(TYPE if mode == "type" else SEE, self._request.terminal, self._peer)
         refused = self._panes.terminals.refusal(TYPE, terminal, self._peer)
-        self.read_only = "" if mode == "type" else "you are watching" if mode != "attach" else words(refused.message) if refused else ""
+        self.read_only = (
+            ""
+            if mode == "type"
+            else "you are watching"
+            if mode != "attach"
+            else words(refused.message)
+            if refused
+            else ""
+        )
         return terminal
 
     def entered(self) -> Entered:
@@ -89,26 +94,10 @@ class AttachServer:
     guard: KeyGuard
     terminfo_dir: Path
 
-    async def run(self, incoming: AsyncIterable[Incoming]) -> None:
-        """Serve other machines until cancelled."""
-        async with trio.open_nursery() as nursery:
-            async for one in incoming:
-                if len(nursery.child_tasks) < SERVED_MAX:
-                    nursery.start_soon(serve_channel, self._serve_channel, one)
-                else:
-                    one.channel.close_nowait("too many viewers")
-
-    async def _serve_channel(self, one: Incoming) -> None:
-        try:
-            with suppress(MeshError):
-                request = ATTACH_MESSAGES.decode_untrusted(one.request, bytes_max=MESSAGE_BYTES_MAX)
-                if not isinstance(request, Enter):
-                    raise PeerFault("this is no request for a terminal")
-                await self.serve(Wire(one.channel), request, one.channel.peer)
-                with trio.move_on_after(CLOSE_S):
-                    await one.channel.aclose()
-        finally:
-            one.channel.close_nowait("refused")
+    async def serve_channel(self, incoming: Incoming) -> None:
+        """Serve a viewer on another machine."""
+        request = request_of(incoming, ATTACH_MESSAGES, Enter, bytes_max=MESSAGE_BYTES_MAX)
+        await self.serve(Wire(incoming.channel), request, incoming.channel.peer)
 
     async def serve(self, wire: Wire, request: Enter, peer: NodeId) -> None:
         """Serve one request, and end it with ``Closed``; only a cancellation is passed on."""

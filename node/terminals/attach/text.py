@@ -1,4 +1,6 @@
-"""Types a text into a pane, for ``type`` and for pastes: in pieces that the program keeps up with, each through the guard."""
+"""Types a text into a pane, for ``type`` and for pastes: in pieces that the program keeps up with, each through the
+guard.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +11,8 @@ from functools import partial
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
-from node.messages.attach import PIECE_BYTES_MAX, Closed, Output, Submit, Text
-from node.system.key_frames import (
+from node.base.messages.attach import PIECE_BYTES_MAX, Closed, Output, Submit, Text
+from node.base.system.late_keys import (
     DRAW_MS,
     DROPS,
     KEYS_BYTES_MAX,
@@ -21,7 +23,7 @@ from node.system.key_frames import (
     without_paste_markers,
 )
 from node.terminals.attach.wire import ANSWER_S, Wire, error_of
-from node.terminals.key_guard import LINE_BYTES_MAX, LOOK_S, UNREAD_BYTES_MAX, Keyboard
+from node.terminals.keystroke_guard import LINE_BYTES_MAX, LOOK_S, UNREAD_BYTES_MAX, Keyboard
 from node.terminals.tmux import Pane
 
 PASTE_PIECE_BYTES = UNREAD_BYTES_MAX * 2 // 3
@@ -40,12 +42,16 @@ def pieces(text: bytes, bytes_max: int) -> Iterator[bytes]:
     start = 0
     while start < len(text):
         end = min(start + bytes_max, len(text))
-        end = next((at for at in range(end, max(start, end - 4), -1) if at == len(text) or text[at] & 0xC0 != 0x80), end)
+        end = next(
+            (at for at in range(end, max(start, end - 4), -1) if at == len(text) or text[at] & 0xC0 != 0x80), end
+        )
         yield text[start:end]
         start = end
 
 
-async def feed(keyboard: Keyboard, stamp: Stamp, text: bytes, write: Callable[[bytes], Awaitable[None]], piece_bytes: int) -> tuple[int, str]:
+async def feed(
+    keyboard: Keyboard, stamp: Stamp, text: bytes, write: Callable[[bytes], Awaitable[None]], piece_bytes: int
+) -> tuple[int, str]:
     """Write a text. Its start must be in time; the rest follows for as long as the program reads and shows no prompt.
 
     Returns:
@@ -110,16 +116,25 @@ async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit) -> 
     as_paste = not _CONTROL.search(text) and (b"\r" in text or len(text) > KEYS_BYTES_MAX)
     if keyboard.prompt_ms is not None and keyboard.prompt_ms <= submit.seen_ms:
         await trio.sleep(max(0, keyboard.prompt_ms + DRAW_MS + 1 - steady_ms()) / 1000)
-    stamp = Stamp(submit.typed_ms, submit.seen_ms + DRAW_MS, 0)  # The command may be the answer to a prompt that is older than it.
+    # The command may be the answer to a prompt that is older than it.
+    stamp = Stamp(submit.typed_ms, submit.seen_ms + DRAW_MS, 0)
     press = partial(_press, pane)
-    written, reason = await feed(keyboard, stamp, text, *((partial(_paste, pane), PASTE_PIECE_BYTES) if as_paste else (press, KEYS_BYTES_MAX)))
+    written, reason = await feed(
+        keyboard, stamp, text, *((partial(_paste, pane), PASTE_PIECE_BYTES) if as_paste else (press, KEYS_BYTES_MAX))
+    )
     if enter and not reason:
         if text:
             await _wait_read(keyboard)
             stamp = stamp._replace(typed_ms=steady_ms())
         reason = (await feed(keyboard, stamp, b"\r", press, 1))[1]
     if reason:
-        what = "nothing was typed" if not written else "Enter was not typed" if written == len(text) else f"typing stopped after {written} of {len(text)} bytes"
+        what = (
+            "nothing was typed"
+            if not written
+            else "Enter was not typed"
+            if written == len(text)
+            else f"typing stopped after {written} of {len(text)} bytes"
+        )
         reason = "prompt" if reason == "behind" and (keyboard.prompt_ms or 0) > submit.seen_ms else reason
         raise Refused(f"{what}: {DROPS[reason].replace('they took', 'the keys took')}", reason=reason, hint=_LOOK)
 
@@ -136,7 +151,11 @@ async def _paste(pane: Pane, text: bytes) -> None:
 
 async def _run_in_time(pane: Pane, commands: str) -> None:
     if reason := await pane.write(commands):
-        raise Refused(f"typing stopped: {'tmux took more than 2 s' if reason == 'late' else DROPS[reason]}", reason=reason, hint=_LOOK)
+        raise Refused(
+            f"typing stopped: {'tmux took more than 2 s' if reason == 'late' else DROPS[reason]}",
+            reason=reason,
+            hint=_LOOK,
+        )
 
 
 async def _wait_read(keyboard: Keyboard) -> None:
@@ -150,7 +169,8 @@ async def _wait_read(keyboard: Keyboard) -> None:
 
 
 async def send_text(wire: Wire, text: bytes, started_ms: int, *, enter: bool) -> None:
-    """Have the terminal's machine type a text; ``started_ms`` is when the command started, by this machine's steady clock.
+    """Have the terminal's machine type a text; ``started_ms`` is when the command started, by this machine's steady
+    clock.
 
     Raises:
         MeshError: It was not typed, or only in part.

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import trio
 
-from node.messages.attach import PIECE_BYTES_MAX, Enter
+from node.base.messages.attach import PIECE_BYTES_MAX, Enter
 from node.terminals.attach import terminfo
 from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, Pane, TmuxFailed
 
@@ -27,17 +27,48 @@ FALLBACK_TERM = "xterm-256color"
 def attach_words(pane: Pane, *, types: bool) -> list[str]:
     """Return the commands that show a pane.
 
-    A window of the user's tmux is linked into a session that ends with the client. So the viewer gets neither the user's
-    key bindings nor other windows, and no option of the server or of the user's session changes.
+    A window of the user's tmux is linked into a session that ends with the client. So the viewer gets neither the
+    user's key bindings nor other windows, and no option of the server or of the user's session changes.
     """
     if pane.own:
         return ["resize-window", "-t", pane.id, ";", "attach-session", "-E", "-t", pane.session]
     name = f"hivemesh-{os.urandom(4).hex()}"
-    options = {"destroy-unattached": "on", "detach-on-destroy": "on", "status": "off", "mouse": "off", "prefix": "None", "prefix2": "None", "key-table": name}
-    words = ["new-session", "-E", "-s", name, "-f", "active-pane" if types else "active-pane,ignore-size", "sleep", "60"]
+    options = {
+        "destroy-unattached": "on",
+        "detach-on-destroy": "on",
+        "status": "off",
+        "mouse": "off",
+        "prefix": "None",
+        "prefix2": "None",
+        "key-table": name,
+    }
+    words = [
+        "new-session",
+        "-E",
+        "-s",
+        name,
+        "-f",
+        "active-pane" if types else "active-pane,ignore-size",
+        "sleep",
+        "60",
+    ]
     for option, value in options.items():
         words += [";", "set-option", "-t", f"={name}:", option, value]
-    return [*words, ";", "link-window", "-k", "-s", pane.id, "-t", f"={name}:^", ";", "select-pane", "-Z", "-t", f"={name}:.{pane.id}"]
+    return [
+        *words,
+        ";",
+        "link-window",
+        "-k",
+        "-s",
+        pane.id,
+        "-t",
+        f"={name}:^",
+        ";",
+        "select-pane",
+        "-Z",
+        "-t",
+        f"={name}:.{pane.id}",
+    ]
 
 
 class TmuxClient:
@@ -100,7 +131,9 @@ class TmuxClient:
         self._process.send_signal(signal.SIGWINCH)
 
     async def redraw(self) -> None:
-        """Have the picture sent again, without counting as the activity by which the user's tmux chooses a window's size."""
+        """Have the picture sent again, without counting as the activity by which the user's tmux chooses a window's
+        size.
+        """
         await self._pane.tmux.run("refresh-client", "-t", self._device)
 
 
@@ -112,7 +145,10 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
         TmuxFailed: tmux cannot attach.
     """
     if not pane.own and (await pane.tmux.run("show-options", "-gwv", "window-size")).strip() == b"manual":
-        raise TmuxFailed("that tmux has window-size manual, with which a new session crashes it", hint="there: tmux set -g window-size latest")
+        raise TmuxFailed(
+            "that tmux has window-size manual, with which a new session crashes it",
+            hint="there: tmux set -g window-size latest",
+        )
     words = pane.tmux.words("-T", FEATURES + (",RGB" if request.truecolor else ""), *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):
         async with AsyncExitStack() as stack:
@@ -120,7 +156,9 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
                 terminfo.install(terminfo_dir)
                 master, slave = os.openpty()
                 stack.callback(os.close, master)
-                process, device = await _start(words, slave, request, {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)})
+                process, device = await _start(
+                    words, slave, request, {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)}
+                )
             except (OSError, termios.error) as error:
                 raise TmuxFailed(f"tmux cannot be started on a terminal: {error.args[-1]}") from None
             assert process.stderr is not None
@@ -142,7 +180,9 @@ async def _start(words: list[str], slave: int, request: Enter, environ: dict[str
         device = os.ttyname(slave)
         tty.setraw(slave)
         termios.tcsetwinsize(slave, (request.rows, request.cols))
-        return await trio.lowlevel.open_process(words, stdin=slave, stdout=slave, stderr=subprocess.PIPE, env=environ, cwd="/", start_new_session=True), device
+        return await trio.lowlevel.open_process(
+            words, stdin=slave, stdout=slave, stderr=subprocess.PIPE, env=environ, cwd="/", start_new_session=True
+        ), device
     finally:
         os.close(slave)
 

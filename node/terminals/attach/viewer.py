@@ -8,7 +8,7 @@ from contextlib import suppress
 import trio
 
 from mesh.base.errors import Unreachable
-from node.messages.attach import (
+from node.base.messages.attach import (
     PIECE_BYTES_MAX,
     WINDOW_BYTES,
     Dropped,
@@ -20,7 +20,7 @@ from node.messages.attach import (
     Submit,
     Text,
 )
-from node.system.key_frames import (
+from node.base.system.late_keys import (
     BEAT_S,
     DRAW_MS,
     KEYS_BYTES_MAX,
@@ -32,11 +32,12 @@ from node.system.key_frames import (
     steady_ms,
     without_paste_markers,
 )
+from node.base.wakeup import Wakeup
 from node.terminals.attach.scrollback import NEAR_ROWS, ROWS_MAX, Scrollback, capture
 from node.terminals.attach.text import feed
 from node.terminals.attach.tmux_client import TmuxClient
 from node.terminals.attach.wire import Wire
-from node.terminals.key_guard import Keyboard
+from node.terminals.keystroke_guard import Keyboard
 from node.terminals.tmux import Pane, TmuxFailed
 
 STALL_S = 60.0
@@ -64,7 +65,15 @@ class Viewer:
         may_type: Returns True while the viewer has the right.
     """
 
-    def __init__(self, wire: Wire, request: Enter, pane: Pane, client: TmuxClient, keyboard: Keyboard, may_type: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        wire: Wire,
+        request: Enter,
+        pane: Pane,
+        client: TmuxClient,
+        keyboard: Keyboard,
+        may_type: Callable[[], bool],
+    ) -> None:
         self._wire, self._pane, self._client, self._keyboard, self._may_type = wire, pane, client, keyboard, may_type
         self._size = request.cols, request.rows
         self._scrollback = Scrollback(request.mark)
@@ -72,7 +81,7 @@ class Viewer:
         self._alternate = request.alternate
         self._sent = self._shown = self._unlooked = self._drawn_ms = self._unread_ms = 0
         self._room = trio.lowlevel.ParkingLot()
-        self._scrolled, self._noticed, self._written = trio.Event(), trio.Event(), trio.Event()
+        self._scrolled, self._noticed, self._written = Wakeup(), Wakeup(), trio.Event()
         self._loss = ""
 
     async def run(self) -> None:
@@ -157,9 +166,8 @@ class Viewer:
     async def _run_beats(self) -> None:
         """Report discarded keys, and show that the link stands while the window is full."""
         while True:
-            with trio.move_on_after(BEAT_S):
-                await self._noticed.wait()
-            self._noticed, loss, self._loss = trio.Event(), self._loss, ""
+            await self._noticed.wait(BEAT_S)
+            loss, self._loss = self._loss, ""
             if loss:
                 await self._wire.send(Dropped(loss, self._keyboard.drops))
             elif self._sent - self._shown >= WINDOW_BYTES:
@@ -168,7 +176,7 @@ class Viewer:
     async def _run_scrollback(self) -> None:
         previous = None
         while True:
-            self._scrolled, self._unlooked = trio.Event(), 0
+            self._unlooked = 0
             with suppress(TmuxFailed):  # The end of the client shows that the pane is gone.
                 near = await capture(self._pane, NEAR_ROWS)
                 text = self._scrollback.advance(near, whole=False)
@@ -217,10 +225,16 @@ class Viewer:
             elif isinstance(frame, Text):
                 paste += frame.data[: TEXT_BYTES_MAX + 1 - len(paste)]
             elif isinstance(frame, Submit):
-                reason = await self._paste(Stamp(frame.typed_ms, frame.seen_ms, frame.drops), bytes(paste)) if self._may_type() else ""
+                reason = (
+                    await self._paste(Stamp(frame.typed_ms, frame.seen_ms, frame.drops), bytes(paste))
+                    if self._may_type()
+                    else ""
+                )
                 paste.clear()
             elif isinstance(frame, Keys) and self._may_type():
-                reason = await self._keyboard.admit(Stamp(frame.typed_ms, frame.seen_ms, frame.drops), frame.data, typed=frame.typed)
+                reason = await self._keyboard.admit(
+                    Stamp(frame.typed_ms, frame.seen_ms, frame.drops), frame.data, typed=frame.typed
+                )
                 if not reason:
                     await self._write(frame.data, frame.typed_ms)
                     await self._claim_size(typed=frame.typed)
@@ -247,4 +261,6 @@ class Viewer:
     async def _claim_size(self, *, typed: bool) -> None:
         """Give our own terminal this viewer's size if it is due; the user's tmux decides by its own options."""
         if self._pane.own and self._may_type() and self._keyboard.claim_size(self._size, typed=typed):
-            await self._pane.tmux.run("resize-window", "-t", self._pane.id, "-x", str(self._size[0]), "-y", str(self._size[1]))
+            await self._pane.tmux.run(
+                "resize-window", "-t", self._pane.id, "-x", str(self._size[0]), "-y", str(self._size[1])
+            )

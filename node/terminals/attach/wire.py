@@ -12,22 +12,14 @@ import trio
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
-from mesh.base.ports import NOT_SERVED, Channels
-from node.agents.transcript import fit
-from node.messages.attach import (
-    ATTACH_MESSAGES,
-    MESSAGE_BYTES_MAX,
-    PURPOSE_ATTACH,
-    WORDS_CHARS_MAX,
-    Closed,
-    Enter,
-    Entered,
-)
+from mesh.base.ports import Channels
+from node.base.agents.transcript import fit
+from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, WORDS_CHARS_MAX, Closed, Enter, Entered
+from node.base.peers.asking import open_with_retries, too_old, why_missing
+from node.base.peers.purposes import PURPOSE_ATTACH
 from node.terminals.service import Terminals
 from node.terminals.terminal import NoSuchTerminal, Terminal
 
-LINK_S = 3.0
-"""Longest wait for a link to the terminal's machine."""
 ANSWER_S = 30.0
 """Longest wait for a reply of that machine; then it counts as unreachable."""
 
@@ -45,7 +37,7 @@ class Pipe(Protocol):
 
 
 class Wire:
-    """Sends and receives the messages of :mod:`node.messages.attach`; several tasks may send."""
+    """Sends and receives the messages of :mod:`node.base.messages.attach`; several tasks may send."""
 
     def __init__(self, pipe: Pipe) -> None:
         self.pipe = pipe
@@ -118,12 +110,19 @@ class Connector:
             MeshError: The terminal's machine refuses, or cannot be reached.
         """
         name = self.terminals.machine_name(terminal.node)
-        async with self._open_here(terminal.node, request) if self.terminals.is_here(terminal) else self._open_there(terminal.node, request) as wire:
+        async with (
+            self._open_here(terminal.node, request)
+            if self.terminals.is_here(terminal)
+            else self._open_there(terminal.node, request) as wire
+        ):
             yield wire, await _first_reply(wire, name)
 
     @asynccontextmanager
     async def _open_here(self, me: NodeId, request: Enter) -> AsyncIterator[Wire]:
-        (to_server, at_server), (to_client, at_client) = trio.open_memory_channel[bytes](4), trio.open_memory_channel[bytes](4)
+        (to_server, at_server), (to_client, at_client) = (
+            trio.open_memory_channel[bytes](4),
+            trio.open_memory_channel[bytes](4),
+        )
 
         async def serve() -> None:
             with to_client:
@@ -136,19 +135,9 @@ class Connector:
 
     @asynccontextmanager
     async def _open_there(self, node: NodeId, request: Enter) -> AsyncIterator[Wire]:
-        channel = None
-        with trio.move_on_after(LINK_S):
-            while channel is None:
-                try:
-                    channel = await self.channels.open_channel(node, PURPOSE_ATTACH, ATTACH_MESSAGES.encode(request))
-                except Unreachable:
-                    await trio.sleep(0.1)
-        if channel is None:
-            raise Unreachable(f"{self.terminals.machine_name(node)} cannot be reached", hint="see hivemesh peers")
-        try:
+        name, encoded = self.terminals.machine_name(node), ATTACH_MESSAGES.encode(request)
+        async with open_with_retries(self.channels, node, name, PURPOSE_ATTACH, encoded) as channel:
             yield Wire(channel)
-        finally:
-            channel.close_nowait("done")
 
 
 async def _first_reply(wire: Wire, machine: str) -> Entered:
@@ -156,9 +145,9 @@ async def _first_reply(wire: Wire, machine: str) -> Entered:
         try:
             reply = await wire.receive()
         except Unreachable as closed:
-            if NOT_SERVED in closed.message:
-                raise Refused(f"{machine} runs a version without terminals", reason="version", hint="update hivemesh there") from None
-            if "only for machines" in closed.message:
+            if why_missing(closed) == "too_old":
+                raise too_old(machine, "without terminals") from None
+            if why_missing(closed) == "refused":
                 raise Refused(closed.message, reason="role") from None
             raise Unreachable(f"the link to {machine} was lost", hint="see hivemesh peers") from None
         if isinstance(reply, Entered):

@@ -1,4 +1,6 @@
-"""Collects the changes in a terminal's own tree while it runs, with the script and sandbox that collect those of a run."""
+"""Collects the changes in a terminal's own tree while it runs, with the script and sandbox that collect
+those of a run.
+"""
 
 from __future__ import annotations
 
@@ -9,12 +11,12 @@ from dataclasses import replace
 
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.system.open_at import open_file, open_folder
-from node.system.remove import remove_parts
+from node.base.config.task_environment import task_environment
+from node.base.system.open_at import open_file, open_folder
+from node.base.system.remove import remove_parts
 from node.tasks.executor.job import JobSpec
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.executor_handle import launch, prepare_folder
-from node.tasks.policy.environment import task_environment
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
 from node.tasks.state.task import Task
@@ -27,7 +29,11 @@ COLLECT_FOLDER = "collect"
 
 def version_of(head: ResultHeader) -> str:
     """Return a hash that is the same for the same changes; empty if there are none."""
-    return digest(head.tip.encode(), head.unmerged.encode(), person=b"hivemesh-changes")[:16].hex() if head.tip or head.unmerged else ""
+    return (
+        digest(head.tip.encode(), head.unmerged.encode(), person=b"hivemesh-changes")[:16].hex()
+        if head.tip or head.unmerged
+        else ""
+    )
 
 
 @asynccontextmanager
@@ -65,13 +71,23 @@ async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[
 
 def _job(context: TaskContext, task: Task) -> JobSpec:
     folder, times = context.folder_of(task.key), context.times
-    env = task_environment(context.environment, task=f"{task.text_id}-{COLLECT_FOLDER}", home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user)
+    env = task_environment(
+        context.environment,
+        task=f"{task.text_id}-{COLLECT_FOLDER}",
+        home=str(folder / "home"),
+        temporary=str(folder / "tmp"),
+        user=context.user,
+    )
     # With a fixed date the same files give the same commit.
     dates = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"{task.created_ms // 1000} +0000")
     step = build_collect_step(context, task, env | dates, str(folder / "tree"))
-    memory_bytes_max = context.settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
+    memory_bytes_max = (
+        context.settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
+    )
     limits = kernel_limits(context.settings, memory_bytes_max, count_threads())
-    return JobSpec((b"true",), env, folder, COLLECT_S_MAX, times.term_s, 0, 0, limits=limits, after=step, after_s=COLLECT_S_MAX)
+    return JobSpec(
+        (b"true",), env, folder, COLLECT_S_MAX, times.term_s, 0, 0, limits=limits, after=step, after_s=COLLECT_S_MAX
+    )
 
 
 async def check_fetched(context: TaskContext, task: Task) -> None:
@@ -79,11 +95,25 @@ async def check_fetched(context: TaskContext, task: Task) -> None:
     assert task.terminal is not None
     async with open_changes(context, task) as (_, head):
         if head.fault or head.left:
-            hint = f"save what you need from {context.folder_of(task.key) / 'tree'} on {context.directory.me.name}, then add --force"
-            raise Refused(f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head, ())}", reason="uncommitted", hint=hint)
+            hint = (
+                f"save what you need from {context.folder_of(task.key) / 'tree'} on {context.directory.me.name}, "
+                "then add --force"
+            )
+            raise Refused(
+                f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head, ())}",
+                reason="uncommitted",
+                hint=hint,
+            )
         if version_of(head) not in ("", task.terminal.fetched):
-            hint = f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), or set them aside with --force"
-            raise Refused(f"the tree of {task.terminal.name} has changes that are stored nowhere else", reason="uncommitted", hint=hint)
+            hint = (
+                f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), "
+                "or set them aside with --force"
+            )
+            raise Refused(
+                f"the tree of {task.terminal.name} has changes that are stored nowhere else",
+                reason="uncommitted",
+                hint=hint,
+            )
 
 
 async def is_fetched(context: TaskContext, task: Task) -> bool:

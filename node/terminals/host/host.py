@@ -1,7 +1,8 @@
 """The life of this machine's terminals: opens, follows, restarts, ends and removes them.
 
-A terminal is a task, recorded as ``starting`` before its executor exists, so it never starts twice. Its executor outlives the node,
-which finds it again by its lock; without one the terminal is ``lost``, as after a reboot, and can be restarted.
+A terminal is a task, recorded as ``starting`` before its executor exists, so it never starts twice. Its executor
+outlives the node, which finds it again by its lock; without one the terminal is ``lost``, as after a reboot, and can be
+restarted.
 """
 
 from __future__ import annotations
@@ -19,18 +20,18 @@ import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
-from node.checkouts.worktrees import Removal, Worktrees
-from node.journal.journal import Journal
-from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
-from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
+from mesh.base.printable import truncate
+from node.base.git.unpack import check_out
+from node.base.journal.journal import Journal
+from node.base.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
+from node.base.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
+from node.base.supervisor import Supervisor, contained
+from node.base.system.open_at import inode_of
+from node.base.system.processes import start_time
+from node.base.system.remove import remove_folder, remove_parts
 from node.sessions.transcripts.workspace import read_place
-from node.supervisor import Supervisor, contained
-from node.system.open_at import inode_of
-from node.system.processes import start_time
-from node.system.remove import remove_folder, remove_parts
 from node.tasks.agent.setup import renew_login_of
 from node.tasks.executor.main import MARK
-from node.tasks.git.unpack import check_out
 from node.tasks.launcher.executor_handle import (
     ExecutorHandle,
     has_executor,
@@ -43,18 +44,19 @@ from node.tasks.launcher.executor_handle import (
 )
 from node.tasks.launcher.kill import continue_stopped, kill_processes
 from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
-from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
+from node.tasks.state.task import WORKED, Key, Task, TerminalState, with_state
 from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, check_terminal
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
 from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
 from node.tasks.worker.uncollected import set_work_aside
+from node.terminals.checkouts.worktrees import Removal, Worktrees
 from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, is_fetched
 from node.terminals.host.job import TerminalJobs
-from node.terminals.host.place import Places
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
 from node.terminals.host.server import TmuxServer
+from node.terminals.host.start_folder import Places
 from node.terminals.panes import outside_terminal
 from node.terminals.rights import TYPE
 from node.terminals.service import Terminals
@@ -120,12 +122,11 @@ class TerminalHost:
 
     async def _open_accepted(self) -> None:
         while True:
-            accepted = self.queue.terminal_accepted = trio.Event()
             for task in self.terminals.context.store.live(WORKED):
                 if task.spec.terminal is not None and task.state == "accepted" and task.key not in self._busy:
                     self._busy.add(task.key)
                     self.nursery.start_soon(self._open_offered, task)
-            await accepted.wait()
+            await self.queue.terminal_accepted.wait()
 
     async def _check_offer(self, task: Task) -> tuple[str, str] | None:
         spec = task.spec.terminal
@@ -158,7 +159,10 @@ class TerminalHost:
 
     def _check_name_free(self, name: str, own_id: str = "") -> None:
         if any(one.name.casefold() == name.casefold() and one.id != own_id for one in self.terminals.local()):
-            raise Usage(f"{self.terminals.context.directory.me.name} has a terminal named {name} already", hint="choose another name")
+            raise Usage(
+                f"{self.terminals.context.directory.me.name} has a terminal named {name} already",
+                hint="choose another name",
+            )
 
     async def _check_free(self, agent: str, session: str) -> None:
         """Refuse a second writer of a conversation; both would succeed on its file."""
@@ -170,7 +174,9 @@ class TerminalHost:
     def _is_held(self, session: str) -> bool:
         return any(one.alive and one.session == session and one.has_session for one in self.terminals.local())
 
-    async def open_here(self, spec: TerminalSpec, opener: NodeId | None = None, size: TtySpec | None = None) -> Terminal:
+    async def open_here(
+        self, spec: TerminalSpec, opener: NodeId | None = None, size: TtySpec | None = None
+    ) -> Terminal:
         """Open a terminal without a sandbox, for a user of this machine or a machine whose rights were checked.
 
         Raises:
@@ -188,7 +194,9 @@ class TerminalHost:
         context = self.terminals.context
         folder = context.folder_of(key)
         prepare_folder(folder)
-        wanted = TaskSpec(KIND_TERMINAL, (spec.agent.encode(),), "", None, None, context.settings.timeout_s, tty=size, terminal=spec)
+        wanted = TaskSpec(
+            KIND_TERMINAL, (spec.agent.encode(),), "", None, None, context.settings.timeout_s, tty=size, terminal=spec
+        )
         task = Task(key, context.me, wanted, "accepted", context.now_ms(), inode=inode_of(folder))
         try:
             await self._open(task)
@@ -208,17 +216,23 @@ class TerminalHost:
             except MeshError as fault:
                 await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
         if failure.error is not None and failure.is_unforeseen:
-            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.error.message}; on its machine, {failure.error.hint}"))
+            await self.queue.advance(
+                task.key, CannotStart(OurFault.kind, f"{failure.error.message}; on its machine, {failure.error.hint}")
+            )
         self._busy.discard(task.key)
 
     async def _wait_for_brakes(self, task: Task) -> Task:
         """Wait until no brake keeps an accepted terminal from starting, or it has ended."""
         context = self.terminals.context
         # The queue notes each change of a task's reason, and wakes those who wait for the task.
-        return await self._wait(task, lambda now: now.final or (self.queue.wait_of(now.key) or context.wait_of(now)) is None)
+        return await self._wait(
+            task, lambda now: now.final or (self.queue.wait_of(now.key) or context.wait_of(now)) is None
+        )
 
     async def _open(self, task: Task) -> None:
-        """Make the folder of an accepted terminal ready, record it, and start it; one that does not start leaves nothing but a branch."""
+        """Make the folder of an accepted terminal ready, record it, and start it; one that does not start leaves
+        nothing but a branch.
+        """
         try:
             state, setup = await self._prepare(task)
         except OSError as error:
@@ -246,7 +260,11 @@ class TerminalHost:
             if state.session and self._is_held(state.session):
                 raise _in_use(state.session)
             name = spec.name or free_name(spec.worktree or spec.agent, [one.name for one in self.terminals.local()])
-            task = replace(with_state(task, "starting", context.now_ms()), terminal=replace(state, name=name), caps=replace(task.caps, sandbox=state.sandboxed))
+            task = replace(
+                with_state(task, "starting", context.now_ms()),
+                terminal=replace(state, name=name),
+                caps=replace(task.caps, sandbox=state.sandboxed),
+            )
             if (wait := await context.put_starting(task)) is not None:
                 raise Refused(wait.detail, reason=wait.reason)
         return task
@@ -266,7 +284,9 @@ class TerminalHost:
             await check_out(context.isolated_git, folder, task.spec.tree)
             sandboxed = task.caps.sandbox or context.sandbox != "none"
             cwd = os.fsencode(start_folder(folder / "tree", task.spec.folder))
-            return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), await restore_setup(context, task)
+            return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), await restore_setup(
+                context, task
+            )
         place, tree = await self.places.find(task.spec), b""
         if spec.worktree:
             place = (await self.worktrees.add(place, spec.worktree, spec.start)).path
@@ -274,10 +294,14 @@ class TerminalHost:
         if len(os.fsencode(place)) > PATH_BYTES_MAX:
             raise Usage("the path of that folder is too long")
         project = truncate((await trio.to_thread.run_sync(read_place, str(place))).project or "", NAME_BYTES_MAX)
-        return TerminalState(session="" if spec.fork else spec.resume, project=project, cwd=os.fsencode(place), worktree=tree), None
+        return TerminalState(
+            session="" if spec.fork else spec.resume, project=project, cwd=os.fsencode(place), worktree=tree
+        ), None
 
     async def _launch_or_fail(self, task: Task, setup: SetupState | None) -> None:
-        """Launch a listed terminal; an unforeseen error ends it as any other does, or it would stay ``starting`` and keep its name."""
+        """Launch a listed terminal; an unforeseen error ends it as any other does, or it would stay ``starting`` and
+        keep its name.
+        """
         with contained(f"terminal {task.text_id}", but=(MeshError,)) as failure:
             await self._launch(task, setup)
         if failure.error is not None:
@@ -297,12 +321,17 @@ class TerminalHost:
             if state.sandboxed and (agent := agent_of(task.spec)):
                 await renew_login_of(self.terminals.context, agent)
             job = self.jobs.build(task, setup, prefix, self.resume_options)
-            # With this mark the caller check takes every process below the executor for an agent's, whatever its own environment.
+            # With this mark the caller check takes every process below the executor for an agent's, whatever its own
+            # environment.
             marks = {MARK: id_} if state.sandboxed else {}
             hand_over = partial(self.server.start, id_, task.spec.tty or FIRST_SIZE, self.scrollback(), marks)
             executor = await launch_in_pane(self.terminals.folder(id_), job, task.inode, hand_over)
         except (MeshError, OSError) as error:
-            fault = error if isinstance(error, MeshError) else OurFault(f"the terminal's folder is not as it was made: {error.strerror}")
+            fault = (
+                error
+                if isinstance(error, MeshError)
+                else OurFault(f"the terminal's folder is not as it was made: {error.strerror}")
+            )
             await self._advance(task, CannotStart(_reason(fault), _sentence(fault)))
             raise fault from None
         if job.before is not None:
@@ -362,22 +391,28 @@ class TerminalHost:
         exit_ = read_exit(folder, task.inode)
         if exit_ is None:
             await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode)
-        ended = await self._advance(task, ExecutorLost(0, _LOST) if exit_ is None or exit_.outcome == "hung_up" else exited_event(exit_))
+        ended = await self._advance(
+            task, ExecutorLost(0, _LOST) if exit_ is None or exit_.outcome == "hung_up" else exited_event(exit_)
+        )
         self._record("terminal.ended", ended, state=ended.state, exit_code=ended.exit_code)
 
     def _record(self, event: str, task: Task, **fields: object) -> None:
         if (terminal := self.terminals.get(task.text_id)) is not None:
             shown = {"terminal": terminal.id, "title": terminal.name, "agent": terminal.agent}
-            self.journal.record(event, project=terminal.project or None, session=terminal.session or None, **shown, **fields)
+            self.journal.record(
+                event, project=terminal.project or None, session=terminal.session or None, **shown, **fields
+            )
 
     async def _alone(self, key: Key, work: Callable[[], Awaitable[_Result]]) -> _Result:
         """Open, restart or remove a terminal, one at a time.
 
-        If cancelled: the work goes on until it is done or the node stops. A shield would keep the node from stopping, because the
-        work waits for tasks that end with the node.
+        If cancelled: the work goes on until it is done or the node stops. A shield would keep the node from stopping,
+        because the work waits for tasks that end with the node.
         """
         if key in self._busy:
-            raise Refused("that terminal is being started or removed just now", reason="busy", hint="try again in a moment")
+            raise Refused(
+                "that terminal is being started or removed just now", reason="busy", hint="try again in a moment"
+            )
         post, outcome = trio.open_memory_channel[_Result | MeshError](1)
 
         async def run() -> None:
@@ -400,7 +435,9 @@ class TerminalHost:
         return result
 
     async def kill(self, id_: str) -> None:
-        """End a terminal's processes with SIGHUP, SIGTERM and SIGKILL, and wait until they are gone; it stays listed."""
+        """End a terminal's processes with SIGHUP, SIGTERM and SIGKILL, and wait until they are gone; it
+        stays listed.
+        """
         task = await self._advance(self.terminals.task(id_), CancelAsked())
         await self._wait(task, lambda now: now.final or not now.cancel_asked)
 
@@ -416,7 +453,11 @@ class TerminalHost:
         context, terminal = self.terminals.context, self.terminals.get(id_)
         assert terminal is not None
         if terminal.has_session and not force:
-            raise Refused(f"the agent in {terminal.name} still runs and has its conversation", reason="running", hint="to end it first, add --yes")
+            raise Refused(
+                f"the agent in {terminal.name} still runs and has its conversation",
+                reason="running",
+                hint="to end it first, add --yes",
+            )
         self.server.check(context.directory.me.name)
         await self.kill(id_)
         task = self.terminals.task(id_)
@@ -464,7 +505,11 @@ class TerminalHost:
         if task.spec.tree is not None:
             context = self.terminals.context
             is_stored = guards_tree or await is_fetched(context, self.terminals.task(task.text_id))
-            removal = Removal(copy=await set_work_aside(context, context.folder_of(task.key), "hivemesh rm", inode=task.inode, only_ignored=is_stored))
+            removal = Removal(
+                copy=await set_work_aside(
+                    context, context.folder_of(task.key), "hivemesh rm", inode=task.inode, only_ignored=is_stored
+                )
+            )
         self._record("terminal.removed", task)
         await self._forget(task)
         return removal
@@ -479,8 +524,19 @@ class TerminalHost:
 
     def check_unused(self, path: Path, own_id: str = "") -> None:
         """Refuse to remove a work tree in which another terminal runs."""
-        if other := next((one for one in self.terminals.local() if one.alive and one.id != own_id and Path(one.cwd).is_relative_to(path)), None):
-            raise Refused(f"the terminal {other.name} runs in that work tree", reason="in_use", hint=f"first: hivemesh rm {other.id[:12]}")
+        if other := next(
+            (
+                one
+                for one in self.terminals.local()
+                if one.alive and one.id != own_id and Path(one.cwd).is_relative_to(path)
+            ),
+            None,
+        ):
+            raise Refused(
+                f"the terminal {other.name} runs in that work tree",
+                reason="in_use",
+                hint=f"first: hivemesh rm {other.id[:12]}",
+            )
 
     async def _forget(self, task: Task) -> None:
         await self.server.remove(task.text_id)
@@ -492,13 +548,25 @@ class TerminalHost:
 def _next_attempt(task: Task, session: str, now_ms: int) -> Task:
     assert task.terminal is not None
     return replace(
-        task, state="starting", hops=(Hop(STATES.index("starting"), now_ms),), cancel_asked=False, exit_code=None, reason="", detail="",
-        started_ms=None, ended_ms=None, terminal=replace(task.terminal, attempt=task.terminal.attempt + 1, session=session or task.terminal.session),
-    )  # fmt: skip
+        task,
+        state="starting",
+        hops=(Hop(STATES.index("starting"), now_ms),),
+        cancel_asked=False,
+        exit_code=None,
+        reason="",
+        detail="",
+        started_ms=None,
+        ended_ms=None,
+        terminal=replace(task.terminal, attempt=task.terminal.attempt + 1, session=session or task.terminal.session),
+    )
 
 
 def _in_use(session: str) -> Refused:
-    return Refused("another process has that conversation, and two would both write to it", reason="in_use", hint=f"go there: hivemesh open {session[:8]}")
+    return Refused(
+        "another process has that conversation, and two would both write to it",
+        reason="in_use",
+        hint=f"go there: hivemesh open {session[:8]}",
+    )
 
 
 def _reason(fault: MeshError) -> str:

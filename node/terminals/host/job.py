@@ -10,16 +10,16 @@ from pathlib import Path
 
 from mesh.base.errors import Refused
 from mesh.base.printable import one_line
-from node.agents.catalog import KNOWN
-from node.home.paths import Home
+from node.base.agents.catalog import KNOWN
+from node.base.config.sandbox_paths import is_below
+from node.base.home.paths import Home
+from node.base.messages.terminals import SHELL
+from node.base.system.login_shell import login_shell
 from node.hooks.command import hooks_config
 from node.hooks.plugins.receipts import installed_agents
-from node.messages.terminals import SHELL
-from node.system.login_shell import login_shell
 from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
-from node.tasks.launcher.mounts import is_below
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.job import build_job_spec, build_setup_step
@@ -37,7 +37,9 @@ from node.terminals.host.transcripts import find_transcript
 
 ResumeOptions = Callable[[str, str], Sequence[str]]
 _IN_PROJECT = 'program=$(command -v "$1") && shift && PATH="$0:$PATH" exec "$program" "$@"'
-"""Starts a program with the project's folders first on PATH. It is looked up before, so that no dependency can replace the user's agent."""
+"""Starts a program with the project's folders first on PATH. It is looked up before, so that no dependency can replace
+the user's agent.
+"""
 
 
 def _say_notes(project: ProjectEnvironment) -> list[str]:
@@ -70,13 +72,19 @@ class TerminalJobs:
             raise Refused(lack[1], reason=lack[0])
 
     def session_to_resume(self, task: Task) -> str:
-        """Return the session that a terminal's agent continues; one that never got a prompt has no transcript, and cannot be."""
+        """Return the session that a terminal's agent continues; one that never got a prompt has no transcript, and
+        cannot be.
+        """
         spec, state = task.spec.terminal, task.terminal
         assert spec is not None
         assert state is not None
         if spec.agent == SHELL or task.text_id in self.first_prompts:
             return ""
-        folder = self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder if state.sandboxed else self.agent_folder(spec.agent)
+        folder = (
+            self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder
+            if state.sandboxed
+            else self.agent_folder(spec.agent)
+        )
         return state.session if state.session and find_transcript(spec.agent, folder, state.session) else spec.resume
 
     def session_to_write(self, task: Task) -> str:
@@ -87,7 +95,9 @@ class TerminalJobs:
         session = "" if state.sandboxed else self.session_to_resume(task)
         return "" if spec.fork and session == spec.resume else session
 
-    def build(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
+    def build(
+        self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions
+    ) -> JobSpec:
         """Build the job of a terminal that is about to start.
 
         Args:
@@ -111,7 +121,9 @@ class TerminalJobs:
             job = self._as_user(task, setup, prefix, resume_options)
         return replace(job, in_pane=True, masked=(), timeout_s=job.timeout_s if task.agent_depth else math.inf)
 
-    def _in_sandbox(self, context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, tree: Path, home: str) -> AgentSetup:
+    def _in_sandbox(
+        self, context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, tree: Path, home: str
+    ) -> AgentSetup:
         assert task.spec.terminal is not None
         shell = login_shell(context.environment)
         if not any(is_below(os.path.realpath(shell), folder) for folder in SYSTEM_FOLDERS):
@@ -119,10 +131,14 @@ class TerminalJobs:
         found = AgentSetup((os.fsencode(shell),))
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
-        found = replace(found, argv=(*map(os.fsencode, _say_notes(load_environment(context.folder_of(task.key)))), *found.argv))
+        found = replace(
+            found, argv=(*map(os.fsencode, _say_notes(load_environment(context.folder_of(task.key)))), *found.argv)
+        )
         return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
 
-    def _as_user(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
+    def _as_user(
+        self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions
+    ) -> JobSpec:
         context, spec, state = self.context, task.spec.terminal, task.terminal
         assert spec is not None
         assert state is not None
@@ -136,22 +152,45 @@ class TerminalJobs:
         project = load_environment(task_folder)
         first = project_path(task, task_folder, str(task_folder / "tree"), str(task_folder / "home"), project)
         first += [str(task_folder / WRAPPERS)] * bool(project.path)
-        env |= {name: value for name, value in project.variables({}, str(task_folder / "home")).items() if name.startswith("BUNDLE_")}
+        env |= {
+            name: value
+            for name, value in project.variables({}, str(task_folder / "home")).items()
+            if name.startswith("BUNDLE_")
+        }
         in_project = ["/bin/sh", "-c", _IN_PROJECT, ":".join(first)] if first else []
         if spec.agent == SHELL and first:
-            words, more = under_login_shell(env["SHELL"], [*in_project, *shell_with_path(env["SHELL"], first, task_folder / WRAPPERS)], env.get("PATH", os.defpath))
+            words, more = under_login_shell(
+                env["SHELL"],
+                [*in_project, *shell_with_path(env["SHELL"], first, task_folder / WRAPPERS)],
+                env.get("PATH", os.defpath),
+            )
             env |= more
         if spec.agent != SHELL:
             self.check_agent(spec.agent, sandboxed=False)
             hooks = None if spec.agent in installed_agents(self.home) else hooks_config(self.home, spec.agent)
             resume = self.session_to_resume(task)
-            arguments = agent_arguments(spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1)
+            arguments = agent_arguments(
+                spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1
+            )
             program = program_name(context, spec.agent)
             folder = os.path.dirname(find_executable(program, context.environment) or "/")
-            words, more = under_login_shell(env["SHELL"], [*in_project, program, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
+            words, more = under_login_shell(
+                env["SHELL"], [*in_project, program, *arguments], f"{folder}:{env.get('PATH', os.defpath)}"
+            )
             env |= more
         before = None
         if setup is not None and setup.has_step:
-            before = build_setup_step(context, task, setup, {**env, "HOME": str(task_folder / "home"), "TMPDIR": str(task_folder / "tmp")})
+            before = build_setup_step(
+                context, task, setup, {**env, "HOME": str(task_folder / "home"), "TMPDIR": str(task_folder / "tmp")}
+            )
         times = context.times
-        return JobSpec(tuple(map(os.fsencode, (*prefix, *_say_notes(project), *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)
+        return JobSpec(
+            tuple(map(os.fsencode, (*prefix, *_say_notes(project), *words))),
+            env,
+            cwd,
+            math.inf,
+            times.term_s,
+            times.grace_s,
+            0,
+            before=before,
+        )

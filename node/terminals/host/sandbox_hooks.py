@@ -1,7 +1,7 @@
 """Serves the hooks of agents in sandboxed terminals, each on a socket that only its sandbox sees.
 
-All code in the sandbox can write to it. So an event counts only for that terminal's agent, process and folder, never for a session
-from elsewhere, and the replies hold no lessons.
+All code in the sandbox can write to it. So an event counts only for that terminal's agent, process and folder, never
+for a session from elsewhere, and the replies hold no lessons.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from functools import partial
 import trio
 
 from mesh.base.errors import MeshError
-from node.control.caller import ProcessKey
+from node.base.messages.terminals import SHELL
+from node.base.operations.caller import ProcessKey
+from node.base.supervisor import run_supervised
+from node.base.system.process_table import process_table
+from node.base.system.processes import descendants, start_time
 from node.hooks.agent_process import find_agent_process
 from node.hooks.event import HookEvent, Report
 from node.hooks.protocol import SESSION_START, USER_PROMPT
 from node.hooks.server import Hooks
-from node.messages.terminals import SHELL
 from node.sessions.watcher import Watcher
-from node.supervisor import run_supervised
-from node.system.process_table import process_table
-from node.system.processes import descendants, start_time
 from node.tasks.launcher.executor_handle import read_main_process
 from node.tasks.state.terminal_spec import is_session_id
 from node.tasks.worker.project_environment import project_folder
@@ -67,7 +67,14 @@ class SandboxHooks:
         return self._served[id_].sessions if id_ in self._served else []
 
     def _gate_of(self, session: str) -> str:
-        return next((f"{self.terminals.folder(id_)}/{HOOKS_FOLDER}/gate" for id_, served in self._served.items() if session in served.sessions), "")
+        return next(
+            (
+                f"{self.terminals.folder(id_)}/{HOOKS_FOLDER}/gate"
+                for id_, served in self._served.items()
+                if session in served.sessions
+            ),
+            "",
+        )
 
     def update_rules(self) -> None:
         """Give the hooks this machine's present lines."""
@@ -84,13 +91,17 @@ class SandboxHooks:
         async with trio.open_nursery() as nursery:
             while True:
                 changed = self.terminals.changed()
-                wanted = {one.id: one for one in self.terminals.local() if one.alive and one.sandboxed and one.agent != SHELL}
+                wanted = {
+                    one.id: one for one in self.terminals.local() if one.alive and one.sandboxed and one.agent != SHELL
+                }
                 for id_, served in list(self._served.items()):
                     if id_ not in wanted or wanted[id_].attempt != served.terminal.attempt:
                         self._served.pop(id_).scope.cancel()
                 for id_ in wanted.keys() - self._served.keys():
                     tree = f"{INSIDE_TREE}/{project_folder(self.terminals.task(id_))}"
-                    self._served[id_] = _Served(wanted[id_], tree, sessions=[wanted[id_].session] if wanted[id_].session else [])
+                    self._served[id_] = _Served(
+                        wanted[id_], tree, sessions=[wanted[id_].session] if wanted[id_].session else []
+                    )
                     nursery.start_soon(run_supervised, f"the hooks of terminal {id_}", self._serve, self._served[id_])
                 await changed.wait()
 
@@ -102,7 +113,9 @@ class SandboxHooks:
                     room = trio.Semaphore(CONNECTIONS_MAX)
                     while True:
                         await room.acquire()
-                        nursery.start_soon(self._serve_one, trio.SocketStream((await listener.accept())[0]), served, room)
+                        nursery.start_soon(
+                            self._serve_one, trio.SocketStream((await listener.accept())[0]), served, room
+                        )
                         await trio.sleep(PAUSE_S)
             except* (OSError, MeshError) as group:
                 _log.warning("the hooks of terminal %s are not served: %s", served.terminal.id, group.exceptions[0])
@@ -131,7 +144,9 @@ class SandboxHooks:
         in_tree = event.tool and os.path.normpath(event.cwd).startswith(f"{served.tree}/")
         process = self._process(served)
         confined = replace(event, cwd=os.path.normpath(event.cwd) if in_tree else served.tree, transcript="")
-        return Report(confined, (process.pid,) if process else (), report.waits and event.name not in (SESSION_START, USER_PROMPT))
+        return Report(
+            confined, (process.pid,) if process else (), report.waits and event.name not in (SESSION_START, USER_PROMPT)
+        )
 
     def _claim(self, served: _Served, event: HookEvent) -> bool:
         if event.session not in served.sessions:
@@ -142,7 +157,9 @@ class SandboxHooks:
 
     def _is_taken(self, event: HookEvent) -> bool:
         try:
-            return any(state.body.session == event.session for state in self.watcher.listed()) or self.watcher.has_transcript(event.agent, event.session)
+            return any(
+                state.body.session == event.session for state in self.watcher.listed()
+            ) or self.watcher.has_transcript(event.agent, event.session)
         except MeshError:
             return True
 
@@ -152,6 +169,9 @@ class SandboxHooks:
             table, served.process = process_table(), None
             with suppress(MeshError):
                 root = read_main_process(self.terminals.folder(served.terminal.id))[0]
-                found = (find_agent_process(table, served.terminal.agent, [pid])[0] for pid in (descendants(root) if root else ()))
+                found = (
+                    find_agent_process(table, served.terminal.agent, [pid])[0]
+                    for pid in (descendants(root) if root else ())
+                )
                 served.process = next(filter(None, found), None)
         return served.process

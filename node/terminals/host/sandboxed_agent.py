@@ -1,6 +1,8 @@
-"""Prepares an interactive agent in a sandbox: its home with this machine's login, and hooks that report to a socket of its own.
+"""Prepares an interactive agent in a sandbox: its home with this machine's login, and hooks that report to a socket of
+its own.
 
-As in a delegated task, the settings, hooks and MCP servers that the tree defines are not used, and its written instructions are.
+As in a delegated task, the settings, hooks and MCP servers that the tree defines are not used, and its written
+instructions are.
 """
 
 from __future__ import annotations
@@ -14,21 +16,14 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of, memory_file
-from node.agents.credentials import Login, with_placeholder_keys
-from node.gate.compiled import compile_rules, read_compiled
-from node.gate.storage import with_checksum
-from node.home.lock import write_note
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of, memory_file
+from node.base.agents.credentials import Login, with_placeholder_keys
+from node.base.home.lock import write_note
+from node.base.storage.checksummed import with_checksum
+from node.base.system.files import inner_place, opened_folder
 from node.hooks.command import hooks_of
-from node.system.files import inner_place, opened_folder
-from node.tasks.agent.setup import (
-    AgentSetup,
-    has_credential_proxy,
-    instruction_files,
-    lack_of,
-    login_here,
-    program_of,
-)
+from node.hooks.gate.compiled import compile_rules, read_compiled
+from node.tasks.agent.setup import AgentSetup, has_credential_proxy, instruction_files, lack_of, login_here, program_of
 from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, lines_for, python_binds, task_lines
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
@@ -43,7 +38,9 @@ _KEY_END_CHARS = 20
 """Characters at the end of an API key by which Claude Code remembers that its user approved it."""
 
 
-def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: Path, tree: Path, home: str) -> AgentSetup:
+def prepare_sandboxed_agent(
+    context: TaskContext, task: Task, resume: str, cwd: Path, tree: Path, home: str
+) -> AgentSetup:
     """Prepare the home and the hooks of a terminal's agent, and return its command.
 
     Args:
@@ -74,21 +71,35 @@ def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: 
     memories = instruction_files(folder / "tree", cwd, tree)
     _write_home(folder / "home", _claude_files(login, start, memories) if spec.agent == CLAUDE else _codex_files(login))
     _write_hooks(context, task, start)
-    hooks = hooks_of(spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py")
+    hooks = hooks_of(
+        spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py"
+    )
     options = ["--setting-sources", "user", "--strict-mcp-config", "--permission-mode", "acceptEdits"]
     if spec.agent == CODEX:
-        has_settings = any(os.path.lexists(one / known.folder) for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree"))
+        has_settings = any(
+            os.path.lexists(one / known.folder) for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree")
+        )
         options = _codex_options(login, tree, start, has_settings=has_settings)
     arguments = agent_arguments(spec, resume, hooks, options, first=state.attempt == 1)
     hooks_folder = str(folder / HOOKS_FOLDER)
-    binds = (*map(Bind, program.needs), Bind(hooks_folder, INSIDE_HOOKS), *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"))
+    binds = (
+        *map(Bind, program.needs),
+        Bind(hooks_folder, INSIDE_HOOKS),
+        *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"),
+    )
     env = {**environment_of(spec.agent, "/tmp"), **login.env}
-    return AgentSetup(tuple(map(os.fsencode, (*program.words, *arguments))), env=env, binds=binds, credentials=credentials)
+    return AgentSetup(
+        tuple(map(os.fsencode, (*program.words, *arguments))), env=env, binds=binds, credentials=credentials
+    )
 
 
 def _claude_files(login: Login, start: str, memories: list[str]) -> dict[str, bytes]:
     approved = [key[-_KEY_END_CHARS:] for key in [login.env.get("ANTHROPIC_API_KEY", "")] if key]
-    state = {"hasCompletedOnboarding": True, "customApiKeyResponses": {"approved": approved}, "projects": {start: {"hasTrustDialogAccepted": True}}}
+    state = {
+        "hasCompletedOnboarding": True,
+        "customApiKeyResponses": {"approved": approved},
+        "projects": {start: {"hasTrustDialogAccepted": True}},
+    }
     known = KNOWN[CLAUDE]
     files = {".claude.json": json.dumps(state).encode(), f"{known.folder}/CLAUDE.md": memory_file(memories)}
     return files | ({f"{known.folder}/{known.login}": login.file} if login.file else {})
@@ -97,16 +108,32 @@ def _claude_files(login: Login, start: str, memories: list[str]) -> dict[str, by
 def _codex_files(login: Login) -> dict[str, bytes]:
     """Return Codex's login; on a terminal it reads a key only from that file."""
     known = KNOWN[CODEX]
-    return {f"{known.folder}/{known.login}": login.file or json.dumps({"auth_mode": "apikey", "OPENAI_API_KEY": login.env.get("CODEX_API_KEY")}).encode()}
+    return {
+        f"{known.folder}/{known.login}": login.file
+        or json.dumps({"auth_mode": "apikey", "OPENAI_API_KEY": login.env.get("CODEX_API_KEY")}).encode()
+    }
 
 
 def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool) -> list[str]:
-    """Return Codex's options; its own sandbox cannot be made inside ours. It asks before it opens an untrusted tree, so one without settings is trusted."""
+    """Return Codex's options; its own sandbox cannot be made inside ours. It asks before it opens an untrusted tree, so
+    one without settings is trusted.
+    """
     trust = "untrusted" if has_settings else "trusted"
-    projects = ",".join(f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="{trust}"}}' for folder in dict.fromkeys((str(tree), start)))
+    projects = ",".join(
+        f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="{trust}"}}'
+        for folder in dict.fromkeys((str(tree), start))
+    )
     settings = ["check_for_update_on_startup=false", "analytics.enabled=false", f"projects={{{projects}}}"]
-    settings += [f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address]
-    return ["--sandbox", "danger-full-access", "--ask-for-approval", "on-request", *(word for one in settings for word in ("-c", one))]
+    settings += [
+        f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address
+    ]
+    return [
+        "--sandbox",
+        "danger-full-access",
+        "--ask-for-approval",
+        "on-request",
+        *(word for one in settings for word in ("-c", one)),
+    ]
 
 
 def _write_home(home: Path, files: Mapping[str, bytes]) -> None:
@@ -127,12 +154,15 @@ def _write_hooks(context: TaskContext, task: Task, start: str) -> None:
     for name in ("gate", "run", "empty"):
         (own / HOOKS_FOLDER / name).mkdir(0o700, parents=True, exist_ok=True)
     (own / HOOKS_FOLDER / "modules").write_bytes(HOOK_MODULES)
-    (own / HOOKS_FOLDER / "start.py").write_text(hook_start("TerminalHook", f"[sys.argv[1], '--agent', {task.spec.terminal.agent!r}, '--home', folder]"))
+    (own / HOOKS_FOLDER / "start.py").write_text(
+        hook_start("TerminalHook", f"[sys.argv[1], '--agent', {task.spec.terminal.agent!r}, '--home', folder]")
+    )
     write_rules(context, task, start)
 
 
 def write_rules(context: TaskContext, task: Task, start: str | None = None) -> None:
-    """Compile this machine's present lines for a terminal's hook. Those of the tree stay as they were before any of its code ran.
+    """Compile this machine's present lines for a terminal's hook. Those of the tree stay as they were before any of its
+    code ran.
 
     Raises:
         OurFault: The file cannot be written.
@@ -142,8 +172,15 @@ def write_rules(context: TaskContext, task: Task, start: str | None = None) -> N
     first = read_compiled(gate)
     lines = task_lines(lines_for(settings, task), trusted=not task.request)
     compiled: dict[str, Any] = compile_rules(
-        lines, danger=settings.danger, protected=[INSIDE_HOOKS], tree=None if first else f"{folder}/tree", project=task.spec.project, start=start
+        lines,
+        danger=settings.danger,
+        protected=[INSIDE_HOOKS],
+        tree=None if first else f"{folder}/tree",
+        project=task.spec.project,
+        start=start,
     )
     if first:
-        compiled = with_checksum({name: first[name] if name in ("tree", "start") else value for name, value in compiled.items()})
+        compiled = with_checksum(
+            {name: first[name] if name in ("tree", "start") else value for name, value in compiled.items()}
+        )
     write_note(f"{gate}/rules.json", json.dumps(compiled))

@@ -1,7 +1,8 @@
 """The private tmux server of a home, with one session for each terminal.
 
 It starts with the first terminal and ends with the last. It has no key bindings and reads none of the user's settings.
-Tried with tmux 3.3a: a pane's process may give up its controlling terminal, as it does for a sandbox, and the pane still closes when that process ends.
+Tried with tmux 3.3a: a pane's process may give up its controlling terminal, as it does for a sandbox, and the pane
+still closes when that process ends.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
-from node.control.protocol import peer_of
-from node.home.lock import choose_control_address, write_note
-from node.home.paths import Home, read_note
-from node.messages.tasks import TtySpec
-from node.system.processes import LINUX
+from node.base.home.lock import choose_control_address, write_note
+from node.base.home.paths import Home, read_note
+from node.base.messages.tasks import TtySpec
+from node.base.operations.protocol import peer_of
+from node.base.system.processes import LINUX
 from node.tasks.launcher.bundle import PANE_CODE
 from node.terminals.tmux import COMMAND_S, INSTALL_HINT, Pane, Tmux, TmuxFailed, find_tmux
 
@@ -55,7 +56,9 @@ _PANE_FORMAT = "#{session_id} #{pane_id} #{pane_tty}"
 
 
 def socket_note(home: Home) -> str:
-    """Return the file with the server's address, which may be outside the home and must be found by every later node."""
+    """Return the file with the server's address, which may be outside the home and must be found by every
+    later node.
+    """
     return os.path.join(home.data_dir, "run", "tmux.at")
 
 
@@ -92,7 +95,9 @@ class TmuxServer:
         return program
 
     def _running(self) -> Tmux | None:
-        """Return the client of the running server. On Linux that is the server's own file, which still matches it after an upgrade."""
+        """Return the client of the running server. On Linux that is the server's own file, which still matches it after
+        an upgrade.
+        """
         address = read_note(socket_note(self._home))
         pid = _listener(address)
         program = f"/proc/{pid}/exe" if LINUX and os.access(f"/proc/{pid}/exe", os.X_OK) else find_tmux(self._environ)
@@ -110,7 +115,9 @@ class TmuxServer:
         """
         tmux = self._running()
         if tmux is None:
-            raise TmuxFailed("the picture of that terminal is gone with its tmux server", hint=f"hivemesh restart {id_[:12]}")
+            raise TmuxFailed(
+                "the picture of that terminal is gone with its tmux server", hint=f"hivemesh restart {id_[:12]}"
+            )
         if id_ not in self._panes or self._panes[id_].tmux != tmux:
             self._panes[id_] = _parse_pane(tmux, await tmux.run("list-panes", "-t", f"={id_}:", "-F", _PANE_FORMAT))
         return self._panes[id_]
@@ -119,7 +126,9 @@ class TmuxServer:
         """Return the device of a terminal whose pane was asked for; else an empty text."""
         return self._panes[id_].tty if id_ in self._panes else ""
 
-    async def start(self, id_: str, size: TtySpec, scrollback: int, marks: Mapping[str, str], files: Sequence[int]) -> None:
+    async def start(
+        self, id_: str, size: TtySpec, scrollback: int, marks: Mapping[str, str], files: Sequence[int]
+    ) -> None:
         """Make a terminal's session anew, and hand an executor's descriptors to the process in its pane.
 
         Args:
@@ -144,8 +153,22 @@ class TmuxServer:
                 # With viewers on other sessions, tmux 3.3 gives a new one their size.
                 resize = ("resize-window", "-t", f"={id_}:", *cells, ";", "set", "-wu", "-t", f"={id_}:", "window-size")
                 await self._remove(id_)
-                words = ["set", "-g", "history-limit", str(scrollback), ";", "new-session", "-d", "-s", id_, *cells, *variables]
-                pid, pane = await self._new_session([*words, "-P", "-F", "#{pane_pid} " + _PANE_FORMAT, "--", *command, ";", *resize])
+                words = [
+                    "set",
+                    "-g",
+                    "history-limit",
+                    str(scrollback),
+                    ";",
+                    "new-session",
+                    "-d",
+                    "-s",
+                    id_,
+                    *cells,
+                    *variables,
+                ]
+                pid, pane = await self._new_session(
+                    [*words, "-P", "-F", "#{pane_pid} " + _PANE_FORMAT, "--", *command, ";", *resize]
+                )
                 await _hand_over(listener, pid, files)
                 self._panes[id_] = pane
 
@@ -194,7 +217,9 @@ def _parse_pane(tmux: Tmux, line: bytes) -> Pane:
 
 
 async def _hand_over(listener: trio.socket.SocketType, pid: int, files: Sequence[int]) -> None:
-    """Send descriptors to one process when it connects. Should the node die before, that process finds no socket and ends."""
+    """Send descriptors to one process when it connects. Should the node die before, that process finds no socket and
+    ends.
+    """
     with trio.move_on_after(COMMAND_S):
         while True:
             connection, _ = await listener.accept()

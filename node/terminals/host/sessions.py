@@ -1,4 +1,6 @@
-"""Finds the agent session in each of this machine's terminals, by the process session of the agent; no variable or file can claim one."""
+"""Finds the agent session in each of this machine's terminals, by the process session of the agent; no variable or file
+can claim one.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +13,9 @@ from dataclasses import dataclass
 import trio
 
 from mesh.base.errors import MeshError
+from node.base.system.processes import LINUX, stat_fields
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
-from node.system.processes import LINUX, stat_fields
 from node.tasks.launcher.executor_handle import read_main_process
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
@@ -65,7 +67,11 @@ class TerminalSessions:
         running = [one for one in self.terminals.local() if one.alive]
         by_leader: dict[int | None, SessionState] = {}
         # An agent that another one started in the same terminal has the younger process.
-        alive = [(one, state) for state in self.watcher.listed() if running and (one := self.watcher.process_of(state.body.agent, state.body.session))]
+        alive = [
+            (one, state)
+            for state in self.watcher.listed()
+            if running and (one := self.watcher.process_of(state.body.agent, state.body.session))
+        ]
         for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
             by_leader.setdefault(_leader_of(process.terminal_pid or process.pid), state)
         for terminal in running:
@@ -78,7 +84,9 @@ class TerminalSessions:
         return next((running[one] for one in reversed(self.reported(terminal.id)) if one in running), None)
 
     def _leader(self, terminal: Terminal) -> int:
-        """Return the leader of a terminal's process session, or 0: its executor, or its program if a released version started it."""
+        """Return the leader of a terminal's process session, or 0: its executor, or its program if a released version
+        started it.
+        """
         return _leader_of(read_main_process(self.terminals.folder(terminal.id))[0]) or 0
 
 

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
-from node.agents.catalog import CLAUDE
+from node.base.agents.catalog import CLAUDE
 
 HEAD_BYTES = 1 << 20
 """Bytes at the start of a transcript in which its folder is looked for."""
@@ -23,16 +23,26 @@ _FOLDER = re.compile(rb'"cwd": ?("(?:[^"\\\n]|\\.){1,4096}")')
 def find_transcript(agent: str, folder: Path, session: str) -> Path | None:
     """Return the newest transcript of a valid session id below an agent's folder, which may be that of a sandbox."""
     if agent == CLAUDE:
-        found = [path for project in islice(_walk(f"{folder}/projects", 0), NAMES_MAX) if os.path.lexists(path := f"{project}/{session}.jsonl")]
+        found = [
+            path
+            for project in islice(_walk(f"{folder}/projects", 0), NAMES_MAX)
+            if os.path.lexists(path := f"{project}/{session}.jsonl")
+        ]
     else:
-        found = [path for path in islice(_walk(f"{folder}/sessions", 3), NAMES_MAX) if fnmatchcase(os.path.basename(path), f"rollout-*-{session}.jsonl*")]
+        found = [
+            path
+            for path in islice(_walk(f"{folder}/sessions", 3), NAMES_MAX)
+            if fnmatchcase(os.path.basename(path), f"rollout-*-{session}.jsonl*")
+        ]
     with suppress(OSError):
         return max(map(Path, found), key=lambda path: path.lstat().st_mtime_ns, default=None)
     return None
 
 
 def _walk(folder: str, depth: int) -> Iterator[str]:
-    """Yield the paths in a folder and in some levels below it, one by one: with links, a few names make endless paths."""
+    """Yield the paths in a folder and in some levels below it, one by one: with links, a few names make
+    endless paths.
+    """
     with suppress(OSError), os.scandir(folder) as entries:
         for entry in entries:
             yield entry.path
@@ -43,6 +53,10 @@ def _walk(folder: str, depth: int) -> Iterator[str]:
 def folder_of_transcript(path: Path) -> Path | None:
     """Return the first folder that a transcript names, if it still exists."""
     with suppress(OSError, ValueError), path.open("rb") as file:
-        if (found := _FOLDER.search(file.read(HEAD_BYTES))) and (folder := Path(json.loads(found[1]))).is_absolute() and folder.is_dir():
+        if (
+            (found := _FOLDER.search(file.read(HEAD_BYTES)))
+            and (folder := Path(json.loads(found[1]))).is_absolute()
+            and folder.is_dir()
+        ):
             return folder
     return None

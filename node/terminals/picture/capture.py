@@ -9,7 +9,7 @@ from typing import NamedTuple
 import trio
 
 from mesh.base.errors import Refused
-from node.messages.screen import (
+from node.base.messages.screen import (
     CELLS_MAX,
     HISTORY_MAX,
     LINE_BYTES_MAX,
@@ -28,15 +28,33 @@ TURN_BYTES = 32 * 1024
 """Bytes that are converted before the node's other tasks get their turn."""
 GONE = "the terminal is no longer open in tmux"
 _NUMBERS = (
-    "pane_width", "pane_height", "cursor_x", "cursor_y", "history_size", "cursor_flag", "alternate_on", "mouse_standard_flag", "mouse_button_flag",
-    "mouse_all_flag", "mouse_sgr_flag", "mouse_utf8_flag", "keypad_cursor_flag", "bracket_paste_flag", "pane_dead", "window_panes",
-    "session_attached", "session_group_attached", "window_active_clients",
-)  # fmt: skip
+    "pane_width",
+    "pane_height",
+    "cursor_x",
+    "cursor_y",
+    "history_size",
+    "cursor_flag",
+    "alternate_on",
+    "mouse_standard_flag",
+    "mouse_button_flag",
+    "mouse_all_flag",
+    "mouse_sgr_flag",
+    "mouse_utf8_flag",
+    "keypad_cursor_flag",
+    "bracket_paste_flag",
+    "pane_dead",
+    "window_panes",
+    "session_attached",
+    "session_group_attached",
+    "window_active_clients",
+)
 _FORMAT = ",".join(f"#{{{name}}}" for name in ("pane_id", *_NUMBERS))
 
 
 class Capture(NamedTuple):
-    """A picture as tmux wrote it; ``alone`` is true if the pane fills its window and no client sets that window's size."""
+    """A picture as tmux wrote it; ``alone`` is true if the pane fills its window and no client sets that
+    window's size.
+    """
 
     state: ScreenState
     alone: bool
@@ -58,20 +76,32 @@ def capture_untrusted(pane_id: str, output: Sequence[bytes]) -> Capture:
     if not rows <= len(output) - 1 <= rows + HISTORY_MAX:
         raise TmuxFailed("tmux sent an incomplete picture")
     state = ScreenState(
-        cols, rows, x, y, known.get("history_size", 0),
+        cols,
+        rows,
+        x,
+        y,
+        known.get("history_size", 0),
         cursor_visible="cursor_flag" in on and "pane_dead" not in on,
         alternate="alternate_on" in on,
-        mouse="move" if "mouse_all_flag" in on else "drag" if "mouse_button_flag" in on else "click" if "mouse_standard_flag" in on else "",
+        mouse="move"
+        if "mouse_all_flag" in on
+        else "drag"
+        if "mouse_button_flag" in on
+        else "click"
+        if "mouse_standard_flag" in on
+        else "",
         mouse_encoding="sgr" if "mouse_sgr_flag" in on else "utf8" if "mouse_utf8_flag" in on else "x10",
         cursor_keys="keypad_cursor_flag" in on,
         paste="bracket_paste_flag" in on if "bracket_paste_flag" in known else None,
         ended="pane_dead" in on,
-    )  # fmt: skip
+    )
     return Capture(state, known.get("window_panes") == 1 and on.isdisjoint(_NUMBERS[-3:]), output[1:])
 
 
 class LineConverter:
-    """Converts captured lines to the form that travels, and remembers the last picture, whose lines mostly come again."""
+    """Converts captured lines to the form that travels, and remembers the last picture, whose lines mostly
+    come again.
+    """
 
     def __init__(self) -> None:
         self._known: dict[tuple[bytes, Pen, bool], tuple[str, Pen]] = {}
@@ -126,11 +156,17 @@ async def capture_once(pane: Pane, history: int) -> Capture:
         TmuxFailed: The pane is gone, or tmux does not answer.
         Refused: The picture has more than PICTURE_BYTES_MAX.
     """
-    state = "display-message", "-p", "-t", pane.id, _FORMAT  # tmux takes no output of the program between the two commands.
+    # tmux takes no output of the program between the two commands.
+    state = "display-message", "-p", "-t", pane.id, _FORMAT
     lines = "capture-pane", "-p", "-e", "-N", "-t", pane.id, "-S", str(-history)
     try:
         client = await trio.lowlevel.open_process(
-            pane.tmux.words(*state, ";", *lines), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=CLIENT_ENVIRON, cwd="/"
+            pane.tmux.words(*state, ";", *lines),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env=CLIENT_ENVIRON,
+            cwd="/",
         )
     except OSError as error:
         raise TmuxFailed(f"tmux cannot be started: {error.strerror}", hint=INSTALL_HINT) from None
@@ -141,7 +177,11 @@ async def capture_once(pane: Pane, history: int) -> Capture:
             async for piece in client.stdout:
                 output += piece
                 if len(output) > PICTURE_BYTES_MAX:
-                    raise Refused(f"these lines have more than {PICTURE_BYTES_MAX >> 20} MiB", reason="limit", hint="ask for fewer" if history else "make the terminal smaller")
+                    raise Refused(
+                        f"these lines have more than {PICTURE_BYTES_MAX >> 20} MiB",
+                        reason="limit",
+                        hint="ask for fewer" if history else "make the terminal smaller",
+                    )
     finally:
         client.kill()
         with trio.CancelScope(shield=True):

@@ -11,12 +11,11 @@ import trio
 
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
-from mesh.base.ports import NOT_SERVED, Channel, Channels, Member
-from node.messages.screen import (
+from mesh.base.ports import Channels, Member
+from node.base.messages.screen import (
     CELLS_MAX,
     HISTORY_MAX,
     PICTURE_BYTES_MAX,
-    PURPOSE_SCREEN,
     SCREEN_MESSAGES,
     AskPicture,
     AskView,
@@ -24,14 +23,14 @@ from node.messages.screen import (
     Lines,
     NoPicture,
 )
+from node.base.peers.asking import open_with_retries, too_old, why_missing
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.purposes import PURPOSE_SCREEN
 from node.terminals.picture.server import ChannelPort, PictureServer
 from node.terminals.picture.styles import harmless_untrusted
 from node.terminals.picture.view import Port
 from node.terminals.terminal import NoSuchTerminal
 
-LINK_S = 10.0
-"""Longest wait for a link to a machine that is live; then it counts as unreachable."""
-LINK_RETRY_S = 0.2
 ANSWER_S = 25.0
 """Longest wait for the next message of a single picture."""
 
@@ -51,7 +50,10 @@ class _LocalPort:
 @asynccontextmanager
 async def open_local(server: PictureServer, me: Member, request: AskPicture | AskView) -> AsyncIterator[Port]:
     """Send a request to this machine's own server, which answers as that of another would."""
-    (up, from_viewer), (down, from_server) = trio.open_memory_channel[Struct | None](1), trio.open_memory_channel[Struct | None](1)
+    (up, from_viewer), (down, from_server) = (
+        trio.open_memory_channel[Struct | None](1),
+        trio.open_memory_channel[Struct | None](1),
+    )
 
     async def serve() -> None:
         await server.serve(request, me.node, _LocalPort(down, from_viewer))
@@ -70,24 +72,16 @@ async def open_remote(channels: Channels, member: Member, request: AskPicture | 
     Raises:
         Unreachable: There is no link to it.
     """
-    channel = await _open_channel(channels, member, request)
-    try:
+    if not is_reachable(member):
+        raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh peers")
+    encoded = SCREEN_MESSAGES.encode(request)
+    async with open_with_retries(channels, member.node, member.name, PURPOSE_SCREEN, encoded) as channel:
         yield ChannelPort(channel)
-    finally:
-        channel.close_nowait("done")
 
 
-async def _open_channel(channels: Channels, member: Member, request: AskPicture | AskView) -> Channel:
-    with trio.move_on_after(LINK_S):
-        while member.state == "live" or member.linked:
-            try:
-                return await channels.open_channel(member.node, PURPOSE_SCREEN, SCREEN_MESSAGES.encode(request))
-            except Unreachable:
-                await trio.sleep(LINK_RETRY_S)
-    raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh peers")
-
-
-async def receive_picture(port: Port, machine: str, *, timeout_s: float = math.inf) -> tuple[dict[int, str], Frame] | None:
+async def receive_picture(
+    port: Port, machine: str, *, timeout_s: float = math.inf
+) -> tuple[dict[int, str], Frame] | None:
     """Receive the next frame with its lines by their number; None if the other end has closed before it.
 
     Raises:
@@ -112,8 +106,8 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
         try:
             return await port.receive()
         except Unreachable as closed:
-            if NOT_SERVED in closed.message:
-                raise Refused(f"{machine} runs a version without terminals", reason="version", hint="update hivemesh there") from None
+            if why_missing(closed) == "too_old":
+                raise too_old(machine, "without terminals") from None
             raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh peers") from None
     raise Unreachable(f"{machine} did not answer in time")
 
@@ -121,4 +115,8 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
 def _error_of(failure: NoPicture) -> MeshError:
     if failure.reason == NoSuchTerminal.kind:
         return NoSuchTerminal(failure.message, hint=failure.hint)
-    return Refused(failure.message, reason=failure.reason, hint=failure.hint) if failure.reason else OurFault(failure.message, hint=failure.hint)
+    return (
+        Refused(failure.message, reason=failure.reason, hint=failure.hint)
+        if failure.reason
+        else OurFault(failure.message, hint=failure.hint)
+    )

@@ -1,4 +1,5 @@
-"""Finds the input box of Claude Code or Codex in the picture of a terminal, since neither agent tells what is typed there.
+"""Finds the input box of Claude Code or Codex in the picture of a terminal, since neither agent tells what is typed
+there.
 
 Both draw a mark in the first column, indent further lines, keep the cursor in the box, and show hints in it dimmed.
 """
@@ -39,7 +40,11 @@ def find_input_box(lines: Sequence[str], cursor_y: int) -> InputBox | None:
     if shown[first - 1].startswith(_RULE):
         end = next((y for y in range(cursor_y + 1, len(shown)) if shown[y].startswith(_RULE)), None)
     else:  # Older versions of Codex draw no rules, so the box ends at the empty line above the footer.
-        end = next((y for y in range(len(shown) - 1, cursor_y, -1) if not shown[y] and any(shown[y:])), None) if shown[first][0] != _MARKS[0] else None
+        end = (
+            next((y for y in range(len(shown) - 1, cursor_y, -1) if not shown[y] and any(shown[y:])), None)
+            if shown[first][0] != _MARKS[0]
+            else None
+        )
     if end is None:
         return None
     typed = [_typed(lines[first]), *(line[2:] for line in shown[first + 1 : end])]

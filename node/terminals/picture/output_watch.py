@@ -1,7 +1,7 @@
 """Notices that a program writes to its terminal, by Linux's inotify, without tmux and without reading the output.
 
-tmux's control mode would report it too, but a server can crash with all its panes while such a client connects (tmux pull
-requests 4980 and 5004), and it stops a program whose output that client does not take.
+tmux's control mode would report it too, but a server can crash with all its panes while such a client connects (tmux
+pull requests 4980 and 5004), and it stops a program whose output that client does not take.
 """
 
 from __future__ import annotations
@@ -22,7 +22,9 @@ _EVENT_BYTES_MAX = 1 << 18
 
 @dataclass(frozen=True, slots=True)
 class OutputWatch:
-    """A hint that a picture has changed. It misses the kernel's echo, a new size and a program's end, so its user also polls."""
+    """A hint that a picture has changed. It misses the kernel's echo, a new size and a program's end, so its user also
+    polls.
+    """
 
     handle: int | None
 
@@ -42,12 +44,16 @@ class OutputWatch:
 
 @contextmanager
 def open_output_watch(tty: str) -> Iterator[OutputWatch]:
-    """Watch a terminal's device during the block, and ``/dev/tty``, whose writes are reported without naming the terminal."""
+    """Watch a terminal's device during the block, and ``/dev/tty``, whose writes are reported without naming the
+    terminal.
+    """
     handle, works = -1, False
     if sys.platform == "linux":
         libc = ctypes.CDLL(None)
         handle = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        works = handle >= 0 and all(libc.inotify_add_watch(handle, os.fsencode(path), _IN_MODIFY) >= 0 for path in (tty, "/dev/tty"))
+        works = handle >= 0 and all(
+            libc.inotify_add_watch(handle, os.fsencode(path), _IN_MODIFY) >= 0 for path in (tty, "/dev/tty")
+        )
     try:
         yield OutputWatch(handle if works else None)
     finally:

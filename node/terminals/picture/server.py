@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import AsyncIterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 
@@ -13,11 +11,10 @@ from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture
-from node.supervisor import explain
-from node.system.key_frames import BEAT_S
-from node.tasks.state.channels import serve_channel
-from node.terminals.key_guard import KeyGuard
+from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture
+from node.base.supervisor import explain
+from node.base.system.late_keys import BEAT_S
+from node.terminals.keystroke_guard import KeyGuard
 from node.terminals.panes import SESSION_PREFIX, Panes
 from node.terminals.picture.capture import LineConverter, capture_once, in_messages
 from node.terminals.picture.output_watch import open_output_watch
@@ -32,8 +29,6 @@ READERS_MAX = 4
 """Single pictures that are read and sent at the same time; further ones wait."""
 START_S = 2.0
 """Longest wait of a view for a terminal that is starting; then the viewer has to ask again."""
-
-_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,22 +57,15 @@ class PictureServer:
         self._readers = trio.CapacityLimiter(READERS_MAX)
         self._views = 0
 
-    async def run(self, incoming: AsyncIterable[Incoming]) -> None:
-        """Answer other machines, until cancelled."""
-        async with trio.open_nursery() as nursery:
-            async for one in incoming:
-                nursery.start_soon(serve_channel, self._serve_channel, one)
-
-    async def _serve_channel(self, one: Incoming) -> None:
-        with suppress(MeshError):
-            request = SCREEN_MESSAGES.decode_untrusted(one.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
-            await self.serve(request, one.channel.peer, ChannelPort(one.channel))
-            with trio.move_on_after(TAKE_S):
-                await one.channel.aclose()
-        one.channel.close_nowait("refused")
+    async def serve_channel(self, incoming: Incoming) -> None:
+        """Serve a viewer on another machine."""
+        request = SCREEN_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        await self.serve(request, incoming.channel.peer, ChannelPort(incoming.channel))
 
     async def serve(self, request: object, peer: NodeId, port: Port) -> None:
-        """Send one picture, or a live one until the viewer leaves or the program ends or starts; an error becomes the last message."""
+        """Send one picture, or a live one until the viewer leaves or the program ends or starts; an error becomes the
+        last message.
+        """
         try:
             await self._serve(request, peer, port)
         except* Exception as error:  # A failing view must not stop the node.
@@ -91,7 +79,11 @@ class PictureServer:
         elif not isinstance(request, AskView):
             raise PeerFault("the message is no request for a picture")
         elif self._views >= VIEWS_MAX:
-            raise Refused(f"{VIEWS_MAX} terminals of this machine are already being watched", reason="limit", hint="close some of the views")
+            raise Refused(
+                f"{VIEWS_MAX} terminals of this machine are already being watched",
+                reason="limit",
+                hint="close some of the views",
+            )
         else:
             self._views += 1
             try:
@@ -106,7 +98,11 @@ class PictureServer:
         try:
             return await self._panes.own_pane(terminal.id)
         except TmuxFailed:
-            raise Refused(f"{terminal.name} has ended, and its picture is gone", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}") from None
+            raise Refused(
+                f"{terminal.name} has ended, and its picture is gone",
+                reason="ended",
+                hint=f"hivemesh restart {terminal.id[:12]}",
+            ) from None
 
     async def _send_picture(self, request: AskPicture, peer: NodeId, port: Port) -> None:
         async with self._readers:
@@ -150,7 +146,9 @@ class PictureServer:
                 nursery.cancel_scope.cancel()
 
     async def _follow(self, first: Terminal, peer: NodeId, view: View, scope: trio.CancelScope) -> None:
-        """End a view when its right or its pane does. Changes of members and of outside sessions wake nobody, hence the time limit."""
+        """End a view when its right or its pane does. Changes of members and of outside sessions wake nobody, hence the
+        time limit.
+        """
         while True:
             changed = self._panes.terminals.changed()
             terminal = self._panes.check(SEE, first.id, peer)

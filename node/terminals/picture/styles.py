@@ -1,7 +1,7 @@
 """Lines of text with colours, the only form in which the content of a terminal travels.
 
-A line holds printable characters and SGR sequences (ECMA-48, 8.3.117). It starts and ends in the default style, so it can be
-sent and drawn alone; ``capture-pane -e`` instead carries the style on from line to line.
+A line holds printable characters and SGR sequences (ECMA-48, 8.3.117). It starts and ends in the default style, so it
+can be sent and drawn alone; ``capture-pane -e`` instead carries the style on from line to line.
 """
 
 from __future__ import annotations
@@ -79,14 +79,20 @@ def standalone_untrusted(captured: str, pen: Pen) -> tuple[str, Pen]:
             spaces, tab_at = " " * (TAB_CELLS - _cells("".join(pieces[tab_at + 1 :: 2])) % TAB_CELLS), len(pieces) + 2
         for style, text in runs_untrusted(spaces or part, style):  # noqa: B020
             if text:
-                pieces += ["" if style == written else _sequence(style), text.translate(_GRAPHICS) if graphics else text]
+                pieces += [
+                    "" if style == written else _sequence(style),
+                    text.translate(_GRAPHICS) if graphics else text,
+                ]
                 written = style
     line = "".join(pieces)
     return line.rstrip(" ") if written == DEFAULT else line + RESET, Pen(style, graphics)
 
 
 def _cells(text: str) -> int:
-    return sum(0 if unicodedata.category(c) in ("Mn", "Me", "Cf") else 1 + (unicodedata.east_asian_width(c) in "WF") for c in text)
+    return sum(
+        0 if unicodedata.category(c) in ("Mn", "Me", "Cf") else 1 + (unicodedata.east_asian_width(c) in "WF")
+        for c in text
+    )
 
 
 @lru_cache(4096)
@@ -120,7 +126,9 @@ def _changed(style: Style, parameters: str) -> Style:
 
 
 def _colour(code: int, rest: list[int], codes: Iterator[str]) -> tuple[int, ...]:
-    """Read an indexed or RGB colour, whose numbers follow after colons or as further parameters; an invalid one is the default."""
+    """Read an indexed or RGB colour, whose numbers follow after colons or as further parameters; an invalid one is the
+    default.
+    """
     numbers = (int(word.partition(":")[0] or 0) for word in codes)
     kind = rest[0] if rest else next(numbers, 0)
     count = {2: 3, 5: 1}.get(kind, 0)

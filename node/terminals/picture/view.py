@@ -19,8 +19,8 @@ import trio
 
 from mesh.base.codec import Struct
 from mesh.base.errors import PeerFault, Unreachable
-from node.messages.screen import WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
-from node.system.key_frames import (
+from node.base.messages.screen import WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
+from node.base.system.late_keys import (
     BEAT_S,
     DRAW_MS,
     INTERRUPT,
@@ -30,14 +30,9 @@ from node.system.key_frames import (
     Stamp,
     steady_ms,
 )
-from node.terminals.key_guard import LINE_BYTES_MAX, LOOK_S, QUIET_LOOKS, Keyboard
-from node.terminals.picture.capture import (
-    COLOURED_BYTES_MAX,
-    Capture,
-    LineConverter,
-    capture_once,
-    in_messages,
-)
+from node.base.wakeup import Wakeup
+from node.terminals.keystroke_guard import LINE_BYTES_MAX, LOOK_S, QUIET_LOOKS, Keyboard
+from node.terminals.picture.capture import COLOURED_BYTES_MAX, Capture, LineConverter, capture_once, in_messages
 from node.terminals.picture.output_watch import OutputWatch
 from node.terminals.tmux import Pane, TmuxFailed
 
@@ -48,7 +43,9 @@ ECHO_S = 0.004
 POLL_S = 0.3
 """Longest time between two pictures where output cannot be watched."""
 REST_FACTOR = 4
-"""Multiple of the time for converting a picture that passes before the next one, so that a costly one cannot occupy the node."""
+"""Multiple of the time for converting a picture that passes before the next one, so that a costly one cannot occupy the
+node.
+"""
 UNTAKEN_MAX = 6
 """Frames that a viewer has not confirmed; then none is read until it does."""
 UNTAKEN_BYTES_MAX = 32 * 1024
@@ -84,10 +81,14 @@ def joined(inputs: list[_Input]) -> list[_Input]:
     for one in inputs:
         last = result[-1] if result else None
         if (
-            isinstance(last, ViewKeys) and isinstance(one, ViewKeys) and (last.drops, last.typed) == (one.drops, one.typed)
-            and last.typed_ms <= one.typed_ms and last.seen_ms <= one.seen_ms
-            and INTERRUPT not in (last.data, one.data) and len(last.data + one.data) <= KEYS_BYTES_MAX
-        ):  # fmt: skip
+            isinstance(last, ViewKeys)
+            and isinstance(one, ViewKeys)
+            and (last.drops, last.typed) == (one.drops, one.typed)
+            and last.typed_ms <= one.typed_ms
+            and last.seen_ms <= one.seen_ms
+            and INTERRUPT not in (last.data, one.data)
+            and len(last.data + one.data) <= KEYS_BYTES_MAX
+        ):
             result[-1] = replace(last, data=last.data + one.data)
         else:
             result.append(one)
@@ -106,7 +107,15 @@ class View:
         read_only: Returns the reason why it may not type at this moment, or an empty text.
     """
 
-    def __init__(self, pane: Pane, output: OutputWatch, port: Port, keyboard: Keyboard | None, size: tuple[int, int], read_only: Callable[[], str]) -> None:
+    def __init__(
+        self,
+        pane: Pane,
+        output: OutputWatch,
+        port: Port,
+        keyboard: Keyboard | None,
+        size: tuple[int, int],
+        read_only: Callable[[], str],
+    ) -> None:
         self._pane, self._output = pane, output
         self._port, self._keyboard, self._size, self._check = port, keyboard, size, read_only
         self._read_only = read_only()
@@ -116,7 +125,7 @@ class View:
         self._prompt_s = 0.0
         self._active_s = self._written_s = -math.inf
         self._untaken: deque[int] = deque()
-        self._changed, self._taken = trio.Event(), trio.Event()
+        self._changed, self._taken = Wakeup(), Wakeup()
         if keyboard is not None:
             keyboard.notify = self._notified
 
@@ -130,7 +139,8 @@ class View:
         """Serve the viewer until it leaves.
 
         Raises:
-            MeshError: The pane is gone, or the viewer broke the protocol or takes nothing; as part of an exception group.
+            MeshError: The pane is gone, or the viewer broke the protocol or takes nothing; as part of an exception
+                group.
         """
         post, inputs = trio.open_memory_channel[_Input](INPUTS_MAX)
         async with trio.open_nursery() as nursery:
@@ -164,7 +174,8 @@ class View:
             await self._wait_for_room()
             with suppress(TmuxFailed):  # The capture explains it.
                 await self._take_size(typed=False)
-            self._changed, drawn_ms, started_s = trio.Event(), steady_ms(), trio.current_time()
+            self._changed.clear()
+            drawn_ms, started_s = steady_ms(), trio.current_time()
             self._output.clear()
             capture = self._last = await capture_once(self._pane, 0)
             captured_s = trio.current_time()
@@ -172,7 +183,14 @@ class View:
             rest_s = REST_FACTOR * (trio.current_time() - captured_s)
             changed = [(y, line) for y, line in enumerate(lines) if line != (shown[y] if y < len(shown) else "")]
             state = capture.state if self._keyboard else replace(capture.state, ended=True, cursor_visible=False)
-            frame = Frame(state, 0, 0, self._read_only[:WORDS_CHARS_MAX], self._keyboard.drops if self._keyboard else 0, self._dropped)
+            frame = Frame(
+                state,
+                0,
+                0,
+                self._read_only[:WORDS_CHARS_MAX],
+                self._keyboard.drops if self._keyboard else 0,
+                self._dropped,
+            )
             if is_new := bool(changed) or frame != last:
                 self._active_s = started_s
             if is_new or started_s >= self._beat_s:
@@ -182,13 +200,17 @@ class View:
                 await self._port.send(replace(frame, at_ms=steady_ms(), drawn_ms=drawn_ms))
                 shown, last, self._beat_s = lines, frame, started_s + BEAT_S
             awaits_echo = not is_new and started_s < self._written_s + FRAME_S
-            await trio.sleep_until(max(captured_s + ECHO_S if awaits_echo else started_s + FRAME_S, captured_s + rest_s))
+            await trio.sleep_until(
+                max(captured_s + ECHO_S if awaits_echo else started_s + FRAME_S, captured_s + rest_s)
+            )
             if self._prompt_s > started_s:
                 self._beat_s = min(self._beat_s, self._prompt_s)
             await self._wait_for_change(started_s)
 
     async def _wait_for_change(self, looked_s: float) -> None:
-        """Wait for a sign of a change. Signs can be early or missing, so look again anyway, the later the longer nothing has happened."""
+        """Wait for a sign of a change. Signs can be early or missing, so look again anyway, the later the longer
+        nothing has happened.
+        """
         pause_s = min(2 * (looked_s - self._active_s), POLL_S if self._output.handle is None else BEAT_S)
 
         async def watch() -> None:
@@ -204,7 +226,6 @@ class View:
     async def _wait_for_room(self) -> None:
         with trio.move_on_after(TAKE_S):
             while len(self._untaken) >= UNTAKEN_MAX or sum(self._untaken) > UNTAKEN_BYTES_MAX:
-                self._taken = trio.Event()
                 await self._taken.wait()
             return
         raise Unreachable("the viewer takes no pictures")
@@ -212,13 +233,17 @@ class View:
     async def _write_inputs(self, inputs: trio.MemoryReceiveChannel[_Input]) -> None:
         paste = bytearray()
         async for first in inputs:
-            for message in joined([first, *(inputs.receive_nowait() for _ in range(inputs.statistics().current_buffer_used))]):
+            for message in joined(
+                [first, *(inputs.receive_nowait() for _ in range(inputs.statistics().current_buffer_used))]
+            ):
                 if isinstance(message, ViewSize):
                     self._size = message.cols, message.rows
                     await self._take_size(typed=False)
                 elif isinstance(message, ViewKeys):
                     if await self._admit(message):
-                        await self._write(f"send-keys -t {self._pane.id} -H {message.data.hex(' ')}", typed=message.typed)
+                        await self._write(
+                            f"send-keys -t {self._pane.id} -H {message.data.hex(' ')}", typed=message.typed
+                        )
                 else:
                     paste += message.data
                     if len(paste) > TEXT_BYTES_MAX:
@@ -232,12 +257,16 @@ class View:
         if self._keyboard is None or self._read_only:
             return False
         stamp = Stamp(message.typed_ms, message.seen_ms, message.drops)
-        if reason := await self._keyboard.admit(stamp, message.data[:KEYS_BYTES_MAX], typed=isinstance(message, ViewPaste) or message.typed):
+        if reason := await self._keyboard.admit(
+            stamp, message.data[:KEYS_BYTES_MAX], typed=isinstance(message, ViewPaste) or message.typed
+        ):
             self._notified(reason)
         return not (reason or self._read_only)
 
     async def _write(self, command: str, *, typed: bool) -> bool:
-        """Run a command that writes to the program; returns True if it ran. Copy mode, which a picture does not show, would take the keys."""
+        """Run a command that writes to the program; returns True if it ran. Copy mode, which a picture does not show,
+        would take the keys.
+        """
         assert self._keyboard is not None
         if reason := await self._pane.write(f"copy-mode -q -t {self._pane.id} ; {command}"):
             self._notified(self._keyboard.refuse(reason))
@@ -271,7 +300,9 @@ class View:
             self._notified(keyboard.refuse("unread"))
 
     async def _take_size(self, *, typed: bool) -> None:
-        """Give the terminal the viewer's size if it is its turn. A window of the user's own tmux changes only for typing, unless split or in use."""
+        """Give the terminal the viewer's size if it is its turn. A window of the user's own tmux changes only for
+        typing, unless split or in use.
+        """
         pane, last, (cols, rows) = self._pane, self._last, self._size
         if self._keyboard is None or self._read_only:
             return
@@ -289,7 +320,9 @@ class View:
 
 
 async def _is_read(keyboard: Keyboard) -> bool:
-    """Wait until a program has read its input; returns False if it stops for LATE_MS, since even Ctrl-C would wait behind the rest."""
+    """Wait until a program has read its input; returns False if it stops for LATE_MS, since even Ctrl-C would wait
+    behind the rest.
+    """
     unread, since_ms, quiet = None, steady_ms(), 0
     while quiet < QUIET_LOOKS:
         await trio.sleep(LOOK_S)

@@ -15,7 +15,9 @@ IN_TERMINALS = ("claude", "codex")
 
 
 def command_text(words: Iterable[str]) -> str:
-    """Join words to one line that sh, bash, zsh and fish all read as these words; characters that cannot be shown become escapes."""
+    """Join words to one line that sh, bash, zsh and fish all read as these words; characters that cannot be shown
+    become escapes.
+    """
     return " ".join(_quoted(escaped(word)) for word in words)
 
 
@@ -23,7 +25,10 @@ def _quoted(word: str) -> str:
     """Put quotes and backslashes outside of the quotes: fish reads escapes inside them, and the other shells do not."""
     if re.fullmatch(r"[\w@+:,./-]+", word, re.ASCII):
         return word
-    return "".join(f"\\{part}" if part in ("'", "\\") else f"'{part}'" for part in re.split(r"(['\\])", word) if part) or "''"
+    return (
+        "".join(f"\\{part}" if part in ("'", "\\") else f"'{part}'" for part in re.split(r"(['\\])", word) if part)
+        or "''"
+    )
 
 
 def resume_words(agent: str, session: str, folder: str, machine: str | None, *, has_terminals: bool) -> list[str]:
@@ -41,6 +46,18 @@ def resume_words(agent: str, session: str, folder: str, machine: str | None, *, 
     folder = folder if folder.startswith("/") else ""
     if has_terminals and agent in IN_TERMINALS:
         where = [machine] if machine else []
-        return ["hivemesh", "new", *where, "--agent", agent, "--resume", session, *(["--dir", folder] if folder else []), "--attach"]
-    line = " && ".join(command_text(words) for words in (*([["cd", folder]] if folder else []), [agent, RESUME[agent], session]))
+        return [
+            "hivemesh",
+            "new",
+            *where,
+            "--agent",
+            agent,
+            "--resume",
+            session,
+            *(["--dir", folder] if folder else []),
+            "--attach",
+        ]
+    line = " && ".join(
+        command_text(words) for words in (*([["cd", folder]] if folder else []), [agent, RESUME[agent], session])
+    )
     return ["ssh", "-t", "--", machine, line] if machine else ["sh", "-c", line]

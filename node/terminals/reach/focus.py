@@ -17,8 +17,8 @@ from typing import Any
 
 import trio
 
-from node.system.process_table import process_table
-from node.system.process_terminal import ancestors, is_confined, tty_of
+from node.base.system.process_table import process_table
+from node.base.system.process_terminal import ancestors, is_confined, tty_of
 from node.terminals.tmux import Pane, TmuxFailed
 from node.terminals.user_tmux import find_user_pane, listener_of
 
@@ -62,7 +62,9 @@ _CLIENT = re.compile(r"^([0-9]{1,19}) ([0-9]{1,9}) (\$[0-9]{1,9}) (/dev/[a-z0-9/
 
 
 async def focus(pid: int, environ: Mapping[str, str], nested: int = 0) -> str:
-    """Focus the window of a process, and return the name of the program that has it; empty if it is not on this screen."""
+    """Focus the window of a process, and return the name of the program that has it; empty if it is not on
+    this screen.
+    """
     if pane := await find_user_pane(pid, environ):
         with suppress(TmuxFailed):
             return "tmux" if nested < NESTED_MAX and await _focus_pane(pane, environ, nested) else ""
@@ -70,7 +72,12 @@ async def focus(pid: int, environ: Mapping[str, str], nested: int = 0) -> str:
     tty = tty_of(pid)
     if not tty or environ.get("SSH_CONNECTION"):
         return ""
-    for name, attempt in (("kitty", _focus_kitty), ("wezterm", _focus_wezterm), ("iterm2", _focus_iterm), ("terminal", _focus_terminal)):
+    for name, attempt in (
+        ("kitty", _focus_kitty),
+        ("wezterm", _focus_wezterm),
+        ("iterm2", _focus_iterm),
+        ("terminal", _focus_terminal),
+    ):
         if await attempt(pid, tty, environ):
             return name
     return ""
@@ -84,7 +91,11 @@ async def _focus_pane(pane: Pane, environ: Mapping[str, str], nested: int) -> bo
     if inside and (own := await find_user_pane(os.getpid(), environ)):
         own_session = own.session[1:]  # The variable is out of date once a window has moved to another session.
     for _, pid, session, tty in sorted(rows, key=lambda row: -int(row[0])):
-        if session == f"${own_session}" if inside else session == pane.session and await focus(int(pid), environ, nested + 1):
+        if (
+            session == f"${own_session}"
+            if inside
+            else session == pane.session and await focus(int(pid), environ, nested + 1)
+        ):
             await pane.tmux.run("switch-client", "-E", "-c", tty, "-t", f"{pane.session}:.{pane.id}")
             return True
     return False
@@ -94,7 +105,13 @@ async def _run(environ: Mapping[str, str], name: str, *arguments: str) -> bytes 
     """Run one of the user's programs and return its output; None if it is missing or fails."""
     if program := shutil.which(name, path=environ.get("PATH", os.defpath)):
         with suppress(OSError, subprocess.CalledProcessError), trio.move_on_after(PROGRAM_S):
-            done = await trio.run_process([program, *arguments], stdin=subprocess.DEVNULL, capture_stdout=True, stderr=subprocess.DEVNULL, env=environ)
+            done = await trio.run_process(
+                [program, *arguments],
+                stdin=subprocess.DEVNULL,
+                capture_stdout=True,
+                stderr=subprocess.DEVNULL,
+                env=environ,
+            )
             return done.stdout
     return None
 
@@ -123,7 +140,11 @@ def _is_number(value: object) -> bool:
 async def _focus_kitty(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
     """Ask the kitty above the process by its socket, and else the user's own by the terminal."""
     above = ancestors(pid)
-    owners = {one: listener_of(one.removeprefix("unix:")) for one in _variable("KITTY_LISTEN_ON", pid, environ) if one.startswith("unix:")}
+    owners = {
+        one: listener_of(one.removeprefix("unix:"))
+        for one in _variable("KITTY_LISTEN_ON", pid, environ)
+        if one.startswith("unix:")
+    }
     ways = [[f"--to={address}"] for address, owner in owners.items() if owner in above and not is_confined(owner)]
     if environ.get("KITTY_WINDOW_ID") and not environ.get("TMUX"):
         ways.append([])
@@ -136,15 +157,28 @@ async def _focus_kitty(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
 
 async def _focus_wezterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
     if _variable("WEZTERM_PANE", pid, environ):
-        for pane in objects_untrusted(await _run(environ, "wezterm", "cli", "--no-auto-start", "list", "--format", "json")):
+        for pane in objects_untrusted(
+            await _run(environ, "wezterm", "cli", "--no-auto-start", "list", "--format", "json")
+        ):
             if pane.get("tty_name") == tty and _is_number(pane.get("pane_id")):
-                return await _run(environ, "wezterm", "cli", "--no-auto-start", "activate-pane", "--pane-id", str(pane["pane_id"])) is not None
+                return (
+                    await _run(
+                        environ, "wezterm", "cli", "--no-auto-start", "activate-pane", "--pane-id", str(pane["pane_id"])
+                    )
+                    is not None
+                )
     return False
 
 
 async def _focus_iterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
-    return "iTerm.app" in _variable("TERM_PROGRAM", pid, environ) and await _run(environ, "osascript", "-e", ITERM_SCRIPT, tty) == b"focused\n"
+    return (
+        "iTerm.app" in _variable("TERM_PROGRAM", pid, environ)
+        and await _run(environ, "osascript", "-e", ITERM_SCRIPT, tty) == b"focused\n"
+    )
 
 
 async def _focus_terminal(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
-    return "Apple_Terminal" in _variable("TERM_PROGRAM", pid, environ) and await _run(environ, "osascript", "-e", TERMINAL_SCRIPT, tty) == b"focused\n"
+    return (
+        "Apple_Terminal" in _variable("TERM_PROGRAM", pid, environ)
+        and await _run(environ, "osascript", "-e", TERMINAL_SCRIPT, tty) == b"focused\n"
+    )

@@ -12,12 +12,13 @@ import trio
 
 from mesh.base.errors import MeshError, Unreachable
 from mesh.base.ports import Channel
-from node.messages.reach import PIECE_BYTES_MAX, Accepted, Connect, Piece
-from node.terminals.reach.exchange import Requests, open_plain_nursery, receive, send
+from node.base.messages.reach import PIECE_BYTES_MAX, Accepted, Connect, Piece
+from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
 from node.terminals.terminal import Terminal
 
 CONNECTIONS_MAX = 64
-"""Connections of all ports that this machine forwards; further ones wait. A link has room for twice as many channels."""
+"""Connections of all ports that this machine forwards; further ones wait. A link has room for twice as many channels.
+"""
 BULK_MAX = 8
 """Connections with a large window and a low priority; the windows of more would leave no room for other channels."""
 PAUSE_S = 0.1
@@ -58,7 +59,9 @@ async def splice(stream: trio.SocketStream, channel: Channel) -> None:
 
 
 def reset_unless_spliced(stream: trio.SocketStream) -> trio.SocketStream:
-    """Make closing a connection reset it, unless :func:`splice` has ended well, so that a part never looks like the whole."""
+    """Make closing a connection reset it, unless :func:`splice` has ended well, so that a part never looks like the
+    whole.
+    """
     _linger(stream, reset=True)
     return stream
 
@@ -81,7 +84,13 @@ class Forwarder:
         async with self._requests.open(terminal.node, Connect(terminal.id, port, check_only=True)) as channel:
             await receive(channel, Accepted)
 
-    async def run(self, listeners: Sequence[trio.SocketListener], terminal: Terminal, port: int, report: Callable[[MeshError | None], None]) -> None:
+    async def run(
+        self,
+        listeners: Sequence[trio.SocketListener],
+        terminal: Terminal,
+        port: int,
+        report: Callable[[MeshError | None], None],
+    ) -> None:
         """Forward connections until cancelled.
 
         Args:
@@ -98,7 +107,13 @@ class Forwarder:
                 started = False
                 try:
                     with suppress(OSError), trio.move_on_after(PAUSE_S):
-                        nursery.start_soon(self._forward, await listener.accept(), Connect(terminal.id, port, check_only=False), terminal, report)
+                        nursery.start_soon(
+                            self._forward,
+                            await listener.accept(),
+                            Connect(terminal.id, port, check_only=False),
+                            terminal,
+                            report,
+                        )
                         started = True
                 finally:
                     if not started:
@@ -109,7 +124,13 @@ class Forwarder:
             for listener in listeners:
                 nursery.start_soon(accept, listener)
 
-    async def _forward(self, stream: trio.SocketStream, request: Connect, terminal: Terminal, report: Callable[[MeshError | None], None]) -> None:
+    async def _forward(
+        self,
+        stream: trio.SocketStream,
+        request: Connect,
+        terminal: Terminal,
+        report: Callable[[MeshError | None], None],
+    ) -> None:
         bulk, accepted = self._bulk < BULK_MAX, False
         self._bulk += bulk
         try:

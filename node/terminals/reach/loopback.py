@@ -14,9 +14,9 @@ from contextlib import ExitStack, contextmanager, suppress
 import trio
 
 from mesh.base.errors import OurFault, PortTaken, Refused
-from node.system.port_owner import port_holder
-from node.system.process_table import LinuxProcesses
-from node.system.processes import start_time
+from node.base.system.port_owner import port_holder
+from node.base.system.process_table import LinuxProcesses
+from node.base.system.processes import start_time
 from node.tasks.executor import netns
 from node.tasks.executor.job import EGRESS_PORT
 
@@ -36,7 +36,11 @@ def own_ports() -> set[int]:
             if stat.S_ISSOCK(os.fstat(fd).st_mode):
                 borrowed = socket.socket(fileno=fd)
                 try:
-                    if borrowed.family in ADDRESSES and borrowed.type == socket.SOCK_STREAM and not _is_connected(borrowed):
+                    if (
+                        borrowed.family in ADDRESSES
+                        and borrowed.type == socket.SOCK_STREAM
+                        and not _is_connected(borrowed)
+                    ):
                         ports.add(borrowed.getsockname()[1])
                 finally:
                     borrowed.detach()
@@ -101,7 +105,9 @@ async def connect(port: int, network: int | None) -> trio.SocketStream:
         OurFault: The sandbox's network cannot be entered.
     """
     with ExitStack() as unused, trio.move_on_after(CONNECT_S):
-        for made in [unused.enter_context(one) for one in (_sockets() if network is None else await _sockets_inside(network))]:
+        for made in [
+            unused.enter_context(one) for one in (_sockets() if network is None else await _sockets_inside(network))
+        ]:
             with suppress(OSError), ExitStack() as failed:
                 one = failed.enter_context(trio.socket.from_stdlib_socket(made.dup()))
                 await one.connect((ADDRESSES[made.family], port))
@@ -124,14 +130,17 @@ async def _sockets_inside(network: int) -> list[socket.socket]:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         words = [sys.executable, "-I", "-S", netns.__file__]
-        done = await trio.run_process(words, stdin=network, stdout=theirs, stderr=subprocess.DEVNULL, env={}, cwd="/", check=False)
+        done = await trio.run_process(
+            words, stdin=network, stdout=theirs, stderr=subprocess.DEVNULL, env={}, cwd="/", check=False
+        )
         if done.returncode:
             raise OurFault("the network of the sandbox cannot be entered")
         return [socket.socket(fileno=fd) for fd in socket.recv_fds(ours, 1, len(ADDRESSES))[1]]
 
 
 def listen(port: int, *, or_any: bool) -> list[trio.SocketListener]:
-    """Listen on one port of the IPv4 loopback, and of the IPv6 one if there is one, since ``localhost`` may mean either.
+    """Listen on one port of the IPv4 loopback, and of the IPv6 one if there is one, since ``localhost`` may mean
+    either.
 
     Args:
         port: The port; 0 for any.

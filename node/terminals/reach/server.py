@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -15,19 +15,16 @@ import trio
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Incoming
-from node.messages.reach import Accepted, Connect, FileStored, FindSession, Piece, PutFile, SessionPlace
-from node.system.open_at import open_inner
+from node.base.messages.reach import Accepted, Connect, FileStored, FindSession, Piece, PutFile, SessionPlace
+from node.base.system.open_at import open_inner
 from node.tasks.launcher.executor_handle import read_main_process
-from node.tasks.state.channels import serve_channels
 from node.terminals.panes import Panes
 from node.terminals.reach import loopback, uploads
-from node.terminals.reach.exchange import declined, open_plain_nursery, parse_untrusted, receive, send
 from node.terminals.reach.forward import reset_unless_spliced, splice
+from node.terminals.reach.remote import declined, open_plain_nursery, parse_untrusted, receive, send
 from node.terminals.rights import TYPE
 from node.terminals.terminal import Terminal
 
-CHANNELS_MAX = 192
-"""Connections and files of all other machines at one time; a further channel is closed as busy."""
 SWEEP_S = 3600.0
 """Interval at which old files are deleted."""
 RECHECK_S = 5.0
@@ -51,22 +48,20 @@ class ReachServer:
     _reserving: trio.Lock = field(default_factory=trio.Lock)
     _connecting: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(8))
 
-    async def run(self, incoming: AsyncIterable[Incoming]) -> None:
-        """Serve other machines and delete old files, until cancelled."""
-        directory = self.panes.terminals.context.directory
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(serve_channels, incoming, directory, lambda one: self.serve(one.channel, one.request), CHANNELS_MAX)
-            while True:
-                for terminal in (None, *(one for one in self.panes.terminals.local() if one.sandboxed)):
-                    with suppress(OSError, MeshError), self._open_parent(terminal) as (parent, _):
-                        await trio.to_thread.run_sync(uploads.sweep, parent, time.time())
-                await trio.sleep(SWEEP_S)
+    async def run_sweeps(self) -> None:
+        """Delete old files, until cancelled."""
+        while True:
+            for terminal in (None, *(one for one in self.panes.terminals.local() if one.sandboxed)):
+                with suppress(OSError, MeshError), self._open_parent(terminal) as (parent, _):
+                    await trio.to_thread.run_sync(uploads.sweep, parent, time.time())
+            await trio.sleep(SWEEP_S)
 
-    async def serve(self, channel: Channel, encoded: bytes) -> None:
-        """Answer one request; an error is sent as the reply."""
+    async def serve(self, incoming: Incoming) -> None:
+        """Answer one request, also of this machine, and close its channel; an error is sent as the reply."""
+        channel = incoming.channel
         try:
             try:
-                await self._answer(channel, parse_untrusted(encoded, object))
+                await self._answer(channel, parse_untrusted(incoming.request, object))
             except OSError as error:
                 name = self.panes.terminals.context.directory.me.name
                 raise OurFault(f"that failed on {name}: {error.strerror}") from None
@@ -91,14 +86,20 @@ class ReachServer:
     def _check(self, id_: str, peer: NodeId) -> Terminal:
         terminal = self.panes.check(TYPE, id_, peer)
         if not terminal.alive:
-            raise Refused(f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}")
+            raise Refused(
+                f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}"
+            )
         if terminal.state == "starting":
             raise Refused(f"{terminal.name} is still starting", reason="starting", hint="try again in a moment")
         return terminal
 
     async def _connect(self, channel: Channel, request: Connect) -> None:
         terminals, terminal = self.panes.terminals, self._check(request.terminal, channel.peer)
-        holder = read_main_process(terminals.folder(terminal.id), terminals.task(terminal.id).inode) if terminal.sandboxed else None
+        holder = (
+            read_main_process(terminals.folder(terminal.id), terminals.task(terminal.id).inode)
+            if terminal.sandboxed
+            else None
+        )
         async with self._connecting:
             with loopback.open_network(holder) as network:
                 loopback.check_port(request.port, network)

@@ -16,8 +16,8 @@ from itertools import islice
 
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import Refused
-from node.system.free_space import DISK_FREE_BYTES_MIN
-from node.system.open_at import open_file, open_inner
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.open_at import open_file, open_inner
 
 FOLDER = "put"
 STORE_BYTES_MAX = 1 << 30
@@ -86,7 +86,8 @@ def sweep(parent: int, now_s: float) -> tuple[int, int]:
 
 
 class Upload:
-    """A file that is being received. Its whole size counts for the quota from the start; it gets its name when it is complete.
+    """A file that is being received. Its whole size counts for the quota from the start; it gets its name when it is
+    complete.
 
     Args:
         parent: Descriptor of the folder that has the store.

@@ -11,13 +11,22 @@ _TITLE = re.compile(rb"(={1,6}|#{1,6})[ \t]++(\S.*+)")
 _UNDERLINED = re.compile(rb"([\w\x80-\xff`'\"].*+)\n(([-=~^+])\3++)[ \t]*+$", re.MULTILINE)
 _UNDERLINES = b"=-~^+"
 _DELIMITER = re.compile(rb"(-{4,}+|\.{4,}+|/{4,}+|\+{4,}+)[ \t]*+$|(```)[^`\n]*+$", re.MULTILINE)
-_COMMENT_STYLE = re.compile(rb"\[comment[\],#.%].*+\n(?:(?:\[.*+|\.\w.*+|[ \t]*+)\n)*+(?:(--|[-=*_.+]{4,}+)[ \t]*+$)?", re.MULTILINE)
-_HIDDEN_LINE = re.compile(rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?:.*\\[ \t]*+\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+")
+_COMMENT_STYLE = re.compile(
+    rb"\[comment[\],#.%].*+\n(?:(?:\[.*+|\.\w.*+|[ \t]*+)\n)*+(?:(--|[-=*_.+]{4,}+)[ \t]*+$)?", re.MULTILINE
+)
+_HIDDEN_LINE = re.compile(
+    rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?:.*\\[ \t]*+\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+"
+)
 _BLANK_LINE = re.compile(rb"\n[ \t]*+\n")
-_MARKUP = re.compile(rb"(?:\[[\[#].*\]|(?:ifn?def|ifeval|endif|include|image)::.*\]|\*++ xref:[^\[\n]++\[\]|[-=*_+'<]++)[ \t]*+$", re.MULTILINE)
+_MARKUP = re.compile(
+    rb"(?:\[[\[#].*\]|(?:ifn?def|ifeval|endif|include|image)::.*\]|\*++ xref:[^\[\n]++\[\]|[-=*_+'<]++)[ \t]*+$",
+    re.MULTILINE,
+)
 _CAPTION = re.compile(rb"(?:\[.*\]|\.[^\s.].*+)[ \t]*+$", re.MULTILINE)
 _BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|[-*.]{1,5} |\d{1,3}\. |\|)|={1,6} |[-.]{4}|```|\[.*\] *+\n|\+ *+\n)")
-_INLINE = re.compile(r"`\+?([^`]+?)\+?`|\[\[[^\[\]]*+\]\]|\b(?:link|xref|https?):[^\s\[]{1,200}+\[([^\[\]]*+)\]|\s=++\s*+\Z|\*++|\b_|_\b")
+_INLINE = re.compile(
+    r"`\+?([^`]+?)\+?`|\[\[[^\[\]]*+\]\]|\b(?:link|xref|https?):[^\s\[]{1,200}+\[([^\[\]]*+)\]|\s=++\s*+\Z|\*++|\b_|_\b"
+)
 
 
 def extract_untrusted(data: bytes) -> list[Span]:
@@ -53,7 +62,9 @@ def extract_untrusted(data: bytes) -> list[Span]:
 
 
 def _title_at(view: bytes, start: int) -> tuple[int, bytes, int] | None:
-    """Return the level, text and end of a title. An underline differs from a block's delimiter by having the title's length."""
+    """Return the level, text and end of a title. An underline differs from a block's delimiter by having the title's
+    length.
+    """
     if found := _TITLE.match(view, start):
         return len(found[1]), found[2], found.end()
     if found := _UNDERLINED.match(view, start):

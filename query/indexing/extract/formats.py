@@ -11,9 +11,15 @@ from query.indexing.extract.code import languages
 from query.search.spans import Span, hidden_ranges, without
 
 _DOCUMENTS = {
-    "md": "markdown", "markdown": "markdown", "mdown": "markdown", "mkd": "markdown", "mdx": "mdx",
-    "rst": "rst", "adoc": "asciidoc", "asciidoc": "asciidoc",
-}  # fmt: skip
+    "md": "markdown",
+    "markdown": "markdown",
+    "mdown": "markdown",
+    "mkd": "markdown",
+    "mdx": "mdx",
+    "rst": "rst",
+    "adoc": "asciidoc",
+    "asciidoc": "asciidoc",
+}
 _PACKAGES = {"pyproject.toml": "pyproject", "package.json": "npm", "cargo.toml": "cargo", "go.mod": "gomod"}
 _TASKS = {"makefile": "make", "gnumakefile": "make", "justfile": "just", ".justfile": "just"}
 _CI = re.compile(
@@ -31,7 +37,9 @@ _DATA_TEXT = re.compile(
     r"|(?:^|[/_.-])(?:requirements?|constraints|words|wordlists?|stopwords|vocab|dict|dictionary|passwords?|output|expected)(?:[-_.][^/]*)?\.txt\Z"
 )
 """Paths of text files that hold data, unless they are in a folder of documentation."""
-_TOOL_TEXT = re.compile(r"(?:cmakelists|cmakecache|conanfile|meson_options|robots|llms-full|(?:.*[-_])?requirements(?:[-_].*)?)\.txt")
+_TOOL_TEXT = re.compile(
+    r"(?:cmakelists|cmakecache|conanfile|meson_options|robots|llms-full|(?:.*[-_])?requirements(?:[-_].*)?)\.txt"
+)
 _DOCS_FOLDER = re.compile(r"(?:^|/)(?:docs?|documentation|manual)/")
 _MANIFESTS = frozenset((*_PACKAGES.values(), *_TASKS.values(), *_CI.groupindex))
 _PROSE = frozenset((*_DOCUMENTS.values(), "text"))
@@ -118,7 +126,9 @@ def _manifest(name: str, data: bytes) -> list[Span]:
 
     if name in _TASKS.values():
         return targets.extract_untrusted(name, data)
-    return packages.extract_untrusted(name, data) if name in _PACKAGES.values() else ci_jobs.extract_untrusted(name, data)
+    return (
+        packages.extract_untrusted(name, data) if name in _PACKAGES.values() else ci_jobs.extract_untrusted(name, data)
+    )
 
 
 def _without_hidden(data: bytes, spans: list[Span]) -> list[Span]:

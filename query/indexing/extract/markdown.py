@@ -14,18 +14,33 @@ from query.indexing.extract.sections import Sections, view_of
 from query.search.spans import Span, cut, heading_text
 
 _ATX = re.compile(rb" {0,3}(#{1,6})(?:[ \t]|\xe3\x80\x80|$)(.*)", re.MULTILINE)
-_SETEXT = re.compile(rb" {0,3}(?![-*+] |\d{1,9}[.)] .*\n-[ \n]|[>|]|</|[-=]{3}|:::)(\S.*+)\n {0,3}(?:(=++)|-++)[ \t]*+$", re.MULTILINE)
-_HTML_HEADING = re.compile(rb"[ \t]*+(?:<(?!h[1-6])[^<>\n]{1,400}+>[ \t]*+){0,3}<h([1-6])(?:\s[^<>]{0,400}+)?>((?:[^<]{1,2000}+|<(?!/?h[1-6])){1,60}+)</h\1\s*+>", re.I)
-_BOLD_RELEASE = re.compile(rb"\*\*(?:[Vv]ersion |v)?\d{1,4}\.\d{1,4}\.\d[^*\n]{0,40}\*\*[-\d ()/.:]{0,20}$", re.MULTILINE)
-_BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|#{1,6}\s|[-*+] |\d{1,9}[.)] |\||<[hH][1-6]|<tr|<li|[ >]*+(?:```|~~~))|.++\n(?:={3,}+|-{3,}+)[ \t]*+\n)")
+_SETEXT = re.compile(
+    rb" {0,3}(?![-*+] |\d{1,9}[.)] .*\n-[ \n]|[>|]|</|[-=]{3}|:::)(\S.*+)\n {0,3}(?:(=++)|-++)[ \t]*+$", re.MULTILINE
+)
+_HTML_HEADING = re.compile(
+    rb"[ \t]*+(?:<(?!h[1-6])[^<>\n]{1,400}+>[ "
+    rb"\t]*+){0,3}<h([1-6])(?:\s[^<>]{0,400}+)?>((?:[^<]{1,2000}+|<(?!/?h[1-6])){1,60}+)</h\1\s*+>",
+    re.I,
+)
+_BOLD_RELEASE = re.compile(
+    rb"\*\*(?:[Vv]ersion |v)?\d{1,4}\.\d{1,4}\.\d[^*\n]{0,40}\*\*[-\d ()/.:]{0,20}$", re.MULTILINE
+)
+_BLOCK_END = re.compile(
+    rb"\n(?=[ \t]*+(?:\n|#{1,6}\s|[-*+] |\d{1,9}[.)] |\||<[hH][1-6]|<tr|<li|[ >]*+(?:```|~~~))|.++\n"
+    rb"(?:={3,}+|-{3,}+)[ \t]*+\n)"
+)
 _INDENTED_CODE = re.compile(rb"(?: {4}|\t)[ \t]*+(?![-*+] |\d{1,9}[.)] |<)")
 _CAPTION = re.compile(rb"\s*+(?::{3,}+ ?[\w{][^\n]{0,60}|(?:!!!|\?\?\?\+?|===|/{3,4}) [^\n]{1,80})\s*+")
 _TAG = r"</?[A-Za-z][\w.-]{0,40}+(?:\s[^<>]{0,2000}+)?/?>"
-_MARKUP_ONLY = re.compile(rb"(?:" + _TAG.encode() + rb"|!\[[^\[\]]{0,40}+\]\([^()]*+\)|&\w{2,6};|\{[:#][^{}\n]*+\}|[\s:/*_=>-])*+")
+_MARKUP_ONLY = re.compile(
+    rb"(?:" + _TAG.encode() + rb"|!\[[^\[\]]{0,40}+\]\([^()]*+\)|&\w{2,6};|\{[:#][^{}\n]*+\}|[\s:/*_=>-])*+"
+)
 _CODE = re.compile(r"(?<!`)`++([^`]++)`++|\\([!-/:-@\[-`{-~])")
 _LINK = re.compile(r"\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|^ *+\[([^\[\]]++)\]")
 _IMAGE = re.compile(r"!\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|<img\s[^<>]{0,600}?alt=\"([^\"<>]*+)\"[^<>]*+>")
-_DECORATION = re.compile(r"(?!(?<=\w)<[A-Z]\w{0,40}>)" + _TAG + r"|\{:? ?[#.][\w-][^{}]*+\}\s*+\Z|\s#++\s*+\Z|\{[a-z:]{2,20}\}(?=\x00)")
+_DECORATION = re.compile(
+    r"(?!(?<=\w)<[A-Z]\w{0,40}>)" + _TAG + r"|\{:? ?[#.][\w-][^{}]*+\}\s*+\Z|\s#++\s*+\Z|\{[a-z:]{2,20}\}(?=\x00)"
+)
 _MARKS = re.compile(r"[*`]++|~~|(?<!\w)_++|(?<!_)_++(?!\w)")
 
 
@@ -89,7 +104,9 @@ def plain_heading(raw: str) -> str:
     raw = raw[:2_000].replace("\0", " ")
     literals = (found[1] or found[2] for found in _CODE.finditer(raw))
     marked = _CODE.sub("\0", raw)
-    text = _words(_IMAGE.sub("", marked)).strip() or _words(_IMAGE.sub(lambda image: image[1] or image[2] or "", marked))
+    text = _words(_IMAGE.sub("", marked)).strip() or _words(
+        _IMAGE.sub(lambda image: image[1] or image[2] or "", marked)
+    )
     first, *rest = html.unescape(text).split("\0")
     return heading_text(first + "".join(next(literals, "") + part for part in rest))
 

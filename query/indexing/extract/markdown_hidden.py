@@ -1,4 +1,5 @@
-"""Finds the parts of a Markdown or MDX file that are not its text: front matter, comments, scripts, badges and navigation.
+"""Finds the parts of a Markdown or MDX file that are not its text: front matter, comments, scripts, badges and
+navigation.
 
 Code fences are found in the same pass, because a comment in an example is visible and a fence in a comment is not.
 Where renderers differ, text counts as hidden.
@@ -13,7 +14,8 @@ from query.indexing.extract.sections import blanked, indent_of, line_end
 from query.search.spans import Range, data_urls, is_inline_code
 
 _FRONT_MATTER = re.compile(
-    rb"\s*+(?:---[ \t]*+\n(?=(?:[ \t]*+(?:#[^\n]*+)?\n)*+[ \t]*+(?:[^\s:]++(?: [^\s:]++){0,2} ?:|\{|---)).*?^(?:---|\.\.\.)"
+    rb"\s*+(?:---[ \t]*+\n(?=(?:[ \t]*+(?:#[^\n]*+)?\n"
+    rb")*+[ \t]*+(?:[^\s:]++(?: [^\s:]++){0,2} ?:|\{|---)).*?^(?:---|\.\.\.)"
     rb"|\+\+\+[ \t]*+\n.*?^\+\+\+)[ \t]*+$",
     re.MULTILINE | re.DOTALL,
 )
@@ -25,7 +27,8 @@ _TITLE = re.compile(
 _OPENING = re.compile(
     rb"\n(?P<margin>[ \t>]*+(?:(?:[-*+]|\d{1,9}[.)])[ \t]++)?)(?:"
     rb"(?P<fence>`{3,}+(?![^`\n]*+`)|~{3,}+)"
-    rb"|(?P<definition>\[(?!\^)[^\]\n]{1,999}+\]:\s++\S++(?:\s++(?:\"[^\"]{0,999}+\"|'[^']{0,999}+'|\([^()]{0,999}+\)))?(?=[ \t]*+\n))"
+    rb"|(?P<definition>\[(?!\^)[^\]\n]{1,999}+\]:\s++\S++(?:\s++(?:\"[^\"]{0,999}+\"|'[^']{0,999}+'|\([^()]{0,999}+\))"
+    rb")?(?=[ \t]*+\n))"
     rb"|(?P<remark>\[[^\]\n]{0,999}+\]:[ \t]*+(?:#|<>)(?![\w-])))"
     rb"|\n(?P<obsidian>%%(?=[ \t]*+\n))|%(?P<aside>(?<=[ \t]%)%[^%\n]{1,999}+%%)"
     rb"|\n(?P<line>%|\([^()\n]{1,200}+\)=[ \t]*+\n|\[\[?_?(?:TOC|toc)_?\]\]?[ \t]*+\n)"
@@ -57,7 +60,10 @@ _RST_COMMENT = re.compile(rb"^[ \t]*+\.\.(?=\s)(?! [\w:-]{1,80}::).*+(?:\n++[ \t
 _TARGET = rb"(?:\([^()\n]{0,999}+\)|\[[^\[\]\n]{0,200}+\])"
 _IMAGE = rb"!\[[^\[\]]{0,200}+\]" + _TARGET + b"?"
 _BADGES = re.compile(rb"\[" + _IMAGE + rb"\]" + _TARGET + rb"|(?=!\[[^)\n]{0,200}(?:shields\.io|badge))" + _IMAGE)
-_LINK_LIST = re.compile(rb"(?:\n[ \t]*+(?:[-*+]|\d{1,3}\.)[ \t]++[*_]{0,2}\[.{1,300}?(?:\n[^\[\n]{1,200}?)?\]\(#[^)\n]*+\)[*_ \t]*+(?=\n|\Z)){2,}+")
+_LINK_LIST = re.compile(
+    rb"(?:\n[ \t]*+(?:[-*+]|\d{1,3}\.)[ \t]++[*_]{0,2}\[.{1,300}?(?:\n[^\[\n]{1,200}?)?\]\(#[^)\n]*+\)[*_ \t]*+(?=\n"
+    rb"|\Z)){2,}+"
+)
 _ANNOUNCEMENT = re.compile(rb"(?:\w+ ){4}\S+:\s*\Z")
 
 
@@ -108,7 +114,9 @@ class _Lexer:
         self._unclosed: set[str] = set()
 
     def run(self, at: int) -> None:
-        """Search on inside all hidden text but HTML comments, since a comment of another kind may reach beyond its end."""
+        """Search on inside all hidden text but HTML comments, since a comment of another kind may reach
+        beyond its end.
+        """
         while found := _OPENING.search(self._padded, at):
             at = found.start() + 1
             if found.lastgroup == "fence":
@@ -145,7 +153,9 @@ class _Lexer:
     def _is_module(self, start: int) -> bool:
         """Return whether a line that begins with ``import`` or ``export`` is JavaScript, and not part of a sentence."""
         above = self._view[max(0, start - 100) : max(0, start - 1)].rpartition(b"\n")[2].strip()
-        return bool(_IMPORT.match(self._view, start)) or (self._is_mdx and (not above or above.startswith((b"#", b"---", b"{", b"<", b"```"))))
+        return bool(_IMPORT.match(self._view, start)) or (
+            self._is_mdx and (not above or above.startswith((b"#", b"---", b"{", b"<", b"```")))
+        )
 
     def _fence(self, found: re.Match[bytes]) -> int:
         """Record a code block, and return where the search goes on: after it, or inside if it may hold comments."""
@@ -176,7 +186,9 @@ def _element_end(view: bytes, start: int, name: bytes) -> int:
 
 
 def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[int, bool]:
-    """Return the end of a code block, and whether all renderers agree: a fence closes it, and all lines are aligned with it."""
+    """Return the end of a code block, and whether all renderers agree: a fence closes it, and all lines are aligned
+    with it.
+    """
     at, is_aligned = line_end(view, start), True
     column, is_quoted = len(margin.expandtabs()), b">" in margin
     while at < len(view):
@@ -186,7 +198,9 @@ def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[in
             is_aligned = False
         if words.startswith(fence) and not words.strip(fence[:1]) and indent_of(line) < column + 4:
             return at + len(line), is_aligned and indent_of(line) <= max(3, column)
-        if (is_quoted and not line.lstrip().startswith(b">")) or (not is_quoted and column > 1 and _leaves_item(line, column)):
+        if (is_quoted and not line.lstrip().startswith(b">")) or (
+            not is_quoted and column > 1 and _leaves_item(line, column)
+        ):
             break
         at += len(line)
     return at, False
@@ -194,12 +208,18 @@ def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[in
 
 def _leaves_item(line: bytes, column: int) -> bool:
     """Return whether a line ends an indented code block; below four columns the block need not be in a list."""
-    return not line[:1].isspace() if column > 3 else not line[:1].isspace() and (b"<!--" in line or line.startswith(b"##"))
+    return (
+        not line[:1].isspace() if column > 3 else not line[:1].isspace() and (b"<!--" in line or line.startswith(b"##"))
+    )
 
 
 def _navigation(view: bytes) -> list[Range]:
     """Find badges and tables of contents. A list of links that a sentence announces is content, and stays."""
-    found = [badge.span() for badge in _BADGES.finditer(view) if not _is_in_row(view, badge.start())] if b"![" in view else []
+    found = (
+        [badge.span() for badge in _BADGES.finditer(view) if not _is_in_row(view, badge.start())]
+        if b"![" in view
+        else []
+    )
     for links in _LINK_LIST.finditer(b"\n" + view) if b"](#" in view else ():
         if not _ANNOUNCEMENT.search(view, max(0, links.start() - 80), links.start()):
             found.append((links.start(), links.end() - 1))

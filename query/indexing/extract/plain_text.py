@@ -1,4 +1,6 @@
-"""Plain text extractor, and the tests that tell prose from data and find the markup of a file without a telling extension."""
+"""Plain text extractor, and the tests that tell prose from data and find the markup of a file without a telling
+extension.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +17,26 @@ PROSE_SHARE_MIN = 0.3
 
 _MARKUPS = (
     ("rst", re.compile(rb"\n\.\. (?:[\w:-]{1,40}::\s|_[^\n:]{1,200}:\s)|:(?:ref|doc|class|func|mod|meth):`")),
-    ("asciidoc", re.compile(rb"\n(?:\[source[,\]]|\[verse\]|\[comment\]|//// ?\n|include::|ifn?def::|={1,2} \w[^\n=]*+\n)")),
+    (
+        "asciidoc",
+        re.compile(rb"\n(?:\[source[,\]]|\[verse\]|\[comment\]|//// ?\n|include::|ifn?def::|={1,2} \w[^\n=]*+\n)"),
+    ),
     ("markdown", re.compile(rb"\n(?:```[a-z]{1,20} ?\n|\[//\]:| ?\n#{1,3} ++[^\s#].*+\n ?\n)")),
 )
-_SENTENCE = re.compile(r"(?<!\S)[^\W\d_]{1,30}+,? ++[^\W\d_]{1,30}+,? ++[^\W\d_]|[\u0900-\u0eff\u1000-\u109f\u1780-\u17ff\u3001-\u9fff][^\x00-\x1f!-~]{11}|。")
-_RECORD = re.compile(r"\W?\d{2,4}[-/]\d\d[-/]\d\d[ T]\d\d:|[#{]|\"[^\"]*+\"[:,]|[\w.-]++ ?=|[^\t]{4,}+\t|\d++\t|[^,;|]*+[,;|][^\s\d]|(?:INFO|DEBUG|WARN|ERROR)\b")
+_SENTENCE = re.compile(
+    r"(?<!\S)[^\W\d_]{1,30}+,? ++[^\W\d_]{1,30}+,? "
+    r"++[^\W\d_]|[\u0900-\u0eff\u1000-\u109f\u1780-\u17ff\u3001-\u9fff][^\x00-\x1f!-~]{11}|。"
+)
+_RECORD = re.compile(
+    r"\W?\d{2,4}[-/]\d\d[-/]\d\d[ T]\d\d:|[#{]|\"[^\"]*+\"[:,]|[\w.-]++ "
+    r"?=|[^\t]{4,}+\t|\d++\t|[^,;|]*+[,;|][^\s\d]|(?:INFO|DEBUG|WARN|ERROR)\b"
+)
 """Start of a line of a log, a table or a settings file."""
 _RELEASE = re.compile(
-    r"(?:(?:\* )?(?:\w{1,20} ){0,2}(?:changes|new|news) (?:in|for|with|since) (?:[\w-]{1,30} ){0,2}|[\w.+-]{1,30}:? (?:version )?)?"
-    r"[(\[]?v?\d{1,4}\.\d[\w.+~-]*+[)\]]?(?:[,:]| [-–/(\[].*|,? .{0,30}\d{4}\)?:?| \w++; urgency.*)?|\d{4}-\d\d-\d\d(?: .*)?",
+    r"(?:(?:\* )?(?:\w{1,20} ){0,2}(?:changes|new|news) (?:in|for|with|since) (?:[\w-]{1,30} ){0,2}|[\w.+-]{1,30}:? "
+    r"(?:version )?)?"
+    r"[(\[]?v?\d{1,4}\.\d[\w.+~-]*+[)\]]?(?:[,:]| [-–/(\[].*|,? .{0,30}\d{4}\)?:?| \w++; "
+    r"urgency.*)?|\d{4}-\d\d-\d\d(?: .*)?",
     re.IGNORECASE,
 )
 _NUMBERED = re.compile(r"(\d{1,2}(?:\.\d{1,2}){0,3})\.? [^\W\da-z](?:[^.,:;]{0,60}|\S*+(?: \S++){0,3}(?<=\.))")
@@ -46,7 +59,9 @@ def is_prose(data: bytes) -> bool:
     view = view_of(data[:SAMPLE_BYTES]).lstrip()
     lines = [line.strip() for line in view.decode(errors="ignore").split("\n")]
     prose = sum(len(line) for line in lines if _SENTENCE.search(line) and not _RECORD.match(line))
-    return prose > 0 and (prose >= PROSE_SHARE_MIN * sum(map(len, lines)) or bool(title_at(view.decode(errors="ignore").encode(), 0)))
+    return prose > 0 and (
+        prose >= PROSE_SHARE_MIN * sum(map(len, lines)) or bool(title_at(view.decode(errors="ignore").encode(), 0))
+    )
 
 
 def extract_untrusted(data: bytes, title: str = "") -> list[Span]:
@@ -80,7 +95,11 @@ def extract_untrusted(data: bytes, title: str = "") -> list[Span]:
                 sections.enter(_LOOSE_LEVEL + 3, heading_text(clause[1].decode()), start, start)
             found = _BLOCK_END.search(view, start)
             end, guessed = found.end() if found else len(view), 0
-            sections.add(start, end, is_example=view.startswith((b"\t", b"    ", b"$ ", b"  $ "), start) and b". " not in view[start:end])
+            sections.add(
+                start,
+                end,
+                is_example=view.startswith((b"\t", b"    ", b"$ ", b"  $ "), start) and b". " not in view[start:end],
+            )
     return sections.finish()
 
 
@@ -93,6 +112,11 @@ def _guessed_level(view: bytes, start: int, end: int) -> int:
         return 1
     if is_alone and (numbered := _NUMBERED.fullmatch(words)):
         return 3 + numbered[1].count(".")
-    if words.isupper() and len(words) <= 64 and re.fullmatch(r"(?!END OF)[A-Z][A-Z ,&/'-]{2,}:?", words) and (is_alone or not below.isupper()):
+    if (
+        words.isupper()
+        and len(words) <= 64
+        and re.fullmatch(r"(?!END OF)[A-Z][A-Z ,&/'-]{2,}:?", words)
+        and (is_alone or not below.isupper())
+    ):
         return 2
     return 2 if is_flush and is_alone and _LABEL.fullmatch(words) else 0

@@ -21,19 +21,27 @@ _HIDDEN = re.compile(
     rb"|(?![\w:.+-]{1,80} ?::\s|_[^\n]{1,200}:\s|\[[\w#*.-]{1,80}\]\s))"
 )
 """Start of a comment, substitution or badge, or of a directive that shows no text of its own."""
-_DIRECTIVE = re.compile(rb"[ \t]*+\.\.[ \t]++(?:[a-z]{1,8}:)?([\w:-]{1,80}?) ?::(?!\S)(.*+)\n?(?:[ \t]++:[\w-]{1,40}:(?!\S).*+\n?)*+")
+_DIRECTIVE = re.compile(
+    rb"[ \t]*+\.\.[ \t]++(?:[a-z]{1,8}:)?([\w:-]{1,80}?) ?::(?!\S)(.*+)\n?(?:[ \t]++:[\w-]{1,40}:(?!\S).*+\n?)*+"
+)
 _OBJECT = re.compile(
     rb"(?:auto)?(?:function|(?:class|static)?method|class|exception|attribute|data|decorator|module|(?:cmd)?option|setting|property"
     rb"|envvar|describe|confval|macro|type|member|var|struct|enum|fixture|event|directive|role)"
 )
-_CODE = re.compile(rb"code|code-block|sourcecode|console|doctest|testcode|testoutput|parsed-literal|math|prompt|ipython")
+_CODE = re.compile(
+    rb"code|code-block|sourcecode|console|doctest|testcode|testoutput|parsed-literal|math|prompt|ipython"
+)
 _NOTE = re.compile(rb"note|warning|tip|hint|important|caution|danger|attention|error|seealso|deprecated|version\w+")
 _SILENT = re.compile(rb"(?:current)?module|highlight|image|figure|include|rst-class|default-\w+|\w+author")
-_BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|\.\. |[-*+] |[\d#]{1,3}\. |\+[-=])|\S.*+\n(?:={3,}+|-{3,}+|~{3,}+)[ \t]*+\n)")
+_BLOCK_END = re.compile(
+    rb"\n(?=[ \t]*+(?:\n|\.\. |[-*+] |[\d#]{1,3}\. |\+[-=])|\S.*+\n(?:={3,}+|-{3,}+|~{3,}+)[ \t]*+\n)"
+)
 _MARKUP_ONLY = re.compile(rb"(?:\|[\w-][\w -]{0,60}+\|_{0,2}|:(?:orphan|tocdepth|nosearch|hide-toc):.*+|[\s=*~_|-])*+")
 _TARGET = re.compile(rb"[ \t]*+(?:\.\. _|__ ).*+(?:\n[ \t]++http.*+)?")
 _BULLET = re.compile(rb"[ \t]*+(?:(?:[-*+]|[\d#]{1,3}\.) ++)?")
-_INLINE = re.compile(r"``([^`]++)``|(?::[a-z:+-]{1,40}:)?`[~!]?\.?([^`<]++)(?:<[^`]*+)?`_{0,2}|\\(.)|[`*|]++|(?<=[^\W_])_(?!\S)")
+_INLINE = re.compile(
+    r"``([^`]++)``|(?::[a-z:+-]{1,40}:)?`[~!]?\.?([^`<]++)(?:<[^`]*+)?`_{0,2}|\\(.)|[`*|]++|(?<=[^\W_])_(?!\S)"
+)
 _OBJECT_LEVEL = 100
 """Outline level of described objects, below all titles; each column of indentation adds one."""
 

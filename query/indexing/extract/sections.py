@@ -19,14 +19,17 @@ _BLANKS = bytes(byte if byte == 0x0A else 0x20 for byte in range(256))
 _VISIBLE = re.compile(rb"\S")
 _RELEASE = re.compile(r"(?:\S{1,40}[ @])?v?(\d{1,4}\.\d{1,4}\.\d{1,4})(?!\.?\d)")
 _CHANGES = re.compile(
-    r"\W{0,4}(?:added|changed|deprecated|removed|fixed|security|reverts|(?:new )?features|(?:bug ?)?fixes|\w{1,12} (?:changes|improvements))\W?",
+    r"\W{0,4}(?:added|changed|deprecated|removed|fixed|security|reverts|(?:new )?features|(?:bug ?)?fixes|\w{1,12} "
+    r"(?:changes|improvements))\W?",
     re.IGNORECASE,
 )
 _CONTENTS = re.compile(r"[\W_]{0,8}(?:table of contents?|contents|toc|目次|目录)[\W_]{0,80}", re.IGNORECASE)
 
 
 def view_of(data: bytes) -> bytes:
-    """Copy a file with line feeds as line ends, and without byte order mark and no-break spaces; every position stays."""
+    """Copy a file with line feeds as line ends, and without byte order mark and no-break spaces; every
+    position stays.
+    """
     if data.startswith(b"\xef\xbb\xbf"):
         data = b"\n\n\n" + data[3:]
     return data.replace(b"\r\n", b" \n").replace(b"\r", b"\n").replace(b"\xc2\xa0", b"  ")
@@ -86,7 +89,9 @@ class Sections:
         self._lead: Range | None = None
 
     def next_line(self, at: int) -> int | None:
-        """Return the start of the next line with text; None at the end, or once there are more than FILE_SPANS_MAX spans."""
+        """Return the start of the next line with text; None at the end, or once there are more than FILE_SPANS_MAX
+        spans.
+        """
         found = _VISIBLE.search(self.view, at)
         if not found or len(self._spans) > FILE_SPANS_MAX:
             return None
@@ -102,7 +107,9 @@ class Sections:
         self._outline.enter(level, heading)
         self._lead = (start, end)
         if not self._spans and len(self._headings) <= FILE_SPANS_MAX:
-            self._headings += self._named(piece for part in outside(start, end, self._hidden) for piece in cut(self.view, *part))
+            self._headings += self._named(
+                piece for part in outside(start, end, self._hidden) for piece in cut(self.view, *part)
+            )
 
     def leave(self, level: int) -> None:
         """End the sections of this level and of deeper ones."""
@@ -135,7 +142,9 @@ class Sections:
             self._blocks[-1] = (self._blocks[-1][0], end)
 
     def finish(self) -> list[Span]:
-        """Return the spans. Headings without text below them are left out, unless the document contains nothing else."""
+        """Return the spans. Headings without text below them are left out, unless the document contains
+        nothing else.
+        """
         self._flush()
         return self._spans or self._headings
 

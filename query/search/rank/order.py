@@ -34,7 +34,8 @@ FORM_WEIGHT = 1.0
 """Weights of the share of the question that stands early in a span: in any form, and in the form that was typed."""
 MINOR_WEIGHT = 0.8
 MINOR_HEADING_WEIGHT = 0.5
-"""Weights of stop words such as "own" or "before": for their share of the question in a text, and for one in a heading."""
+"""Weights of stop words such as "own" or "before": for their share of the question in a text, and for one in a heading.
+"""
 ABBREVIATION_WEIGHT = 1.5
 """Weight of the share of the question's words that a heading shortens, as ``max_len`` does "maximum length"."""
 FILE_POWER = 0.2
@@ -56,8 +57,9 @@ ROLE_SCORE = 100.0
 COVERAGE_BASE = -2.85
 UNKNOWN_WEIGHT = 1.6
 FAMILIARITY_WEIGHT = 0.5
-"""Terms of the share of the question's claims that an answer must contain. It rises with the share of words that the project
-never uses, and falls with ``Plan.familiarity``. Fitted by logistic regression on questions with and without an answer."""
+"""Terms of the share of the question's claims that an answer must contain. It rises with the share of words that the
+project never uses, and falls with ``Plan.familiarity``. Fitted by logistic regression on questions with and without an
+answer."""
 COVERAGE_MIN, COVERAGE_MAX = 0.1, 0.8
 """Bounds of that share."""
 JUDGED = 10
@@ -70,7 +72,9 @@ _SEPARATOR = re.compile(r"::|[.#/]")
 
 
 class Candidate(NamedTuple):
-    """A span that the first stage found, with its score, the mask of the plan's phrases in it and the strength of its role."""
+    """A span that the first stage found, with its score, the mask of the plan's phrases in it and the strength of its
+    role.
+    """
 
     row: int
     score: float
@@ -95,7 +99,9 @@ class Ranker:
         intent: Its intent, if any.
     """
 
-    def __init__(self, text: str, plan: Plan, stems: Mapping[str, str], literals: Sequence[Literal], intent: Intent | None) -> None:
+    def __init__(
+        self, text: str, plan: Plan, stems: Mapping[str, str], literals: Sequence[Literal], intent: Intent | None
+    ) -> None:
         self._plan, self._literals = plan, literals
         self._intent = intent if intent is not None and intent.is_whole else None
         self._words = [(share, _needle(stems[word]), *_forms(word)) for word, (_, share) in plan.words.items()]
@@ -103,7 +109,9 @@ class Ranker:
         words = _plain(text).split()[: PAIRS_MAX + 1]
         self._minor = [f" {word} " for word in dict.fromkeys(words) if word in MINOR_WORDS]
         self._minor_boost = MINOR_WEIGHT / max(1, len(self._minor) + len(stems))
-        self._abbreviations = {stem[:end] for stem in stems.values() for end in range(3, len(stem))} - stop_words(()) - set(stems)
+        self._abbreviations = (
+            {stem[:end] for stem in stems.values() for end in range(3, len(stem))} - stop_words(()) - set(stems)
+        )
         self._abbreviation_boost = ABBREVIATION_WEIGHT / max(3, len(stems))
         masks = {word: mask for word, (mask, _) in plan.words.items()}
         self._pairs = [
@@ -112,18 +120,25 @@ class Ranker:
             if first in masks or second in masks
         ]
         if self._is_unspaced:
-            self._pairs = [(-1, -1, _plain(text[at : at + 3])[1:-1]) for at in range(0, min(len(text) - 2, 2 * PAIRS_MAX), 2)]
+            self._pairs = [
+                (-1, -1, _plain(text[at : at + 3])[1:-1]) for at in range(0, min(len(text) - 2, 2 * PAIRS_MAX), 2)
+            ]
         self._pair_boost = PAIR_WEIGHT / (len(self._pairs) + 2)
         self._is_spaced = not self._is_unspaced and len(words) > len(plan.words) + 1
 
     def order(self, candidates: Sequence[Candidate]) -> list[tuple[float, Candidate]]:
-        """Order the first stage's candidates, without copies; the start of the order does not depend on their number."""
+        """Order the first stage's candidates, without copies; the start of the order does not depend on
+        their number.
+        """
         best = candidates[:RESCORED]
         scored = sorted(zip(map(self._score, best, _supports(best)), best, strict=True), key=_SCORE, reverse=True)
         namesakes: dict[str, list[tuple[str, str]]] = {}
         for at, (score, one) in enumerate(scored):
             if better := namesakes.setdefault(one.heading or one.path, []):
-                scored[at] = (score * NAMESAKE_FACTOR ** len(better) * REPEAT_FACTOR ** better.count((one.path, one.trail)), one)
+                scored[at] = (
+                    score * NAMESAKE_FACTOR ** len(better) * REPEAT_FACTOR ** better.count((one.path, one.trail)),
+                    one,
+                )
             better.append((one.path, one.trail))
         scored.sort(key=_SCORE, reverse=True)
         scored += [(min(one.score, scored[-1][0]), one) for one in candidates[RESCORED:]]
@@ -149,14 +164,20 @@ class Ranker:
         return any(sum(share for mask, share in self._plan.claims if mask & one.mask) >= least for one in best)
 
     def is_exact(self, best: Candidate) -> bool:
-        """Return whether a span answers by its role, a literal or a pasted message, so that no other order can be better."""
+        """Return whether a span answers by its role, a literal or a pasted message, so that no other order can be
+        better.
+        """
         if self._intent is not None and best.role:
             return True
-        return bool(best.mask & self._plan.message) or any(self._exactness(literal, best) >= EXACT_FACTOR for literal in self._literals)
+        return bool(best.mask & self._plan.message) or any(
+            self._exactness(literal, best) >= EXACT_FACTOR for literal in self._literals
+        )
 
     def _score(self, one: Candidate, support: float) -> float:
         if self._intent is not None and one.role:
-            is_other = not all(_needle(word[:4]) in _plain(f"{one.text} {one.heading}") for word in self._intent.qualifiers)
+            is_other = not all(
+                _needle(word[:4]) in _plain(f"{one.text} {one.heading}") for word in self._intent.qualifiers
+            )
             return ROLE_SCORE * one.role * (0.5 if is_other else 1.0) * self._language(one)
         heading, names, parts = _name(one.kind, one.heading)
         text = heading + _plain(one.text[:READ_CHARS], self._is_ascii)
@@ -175,7 +196,9 @@ class Ranker:
         return score * max(self._exactness(literal, one) for literal in self._literals) if self._literals else score
 
     def _word_boost(self, text: str, heading: str, parts: int, is_section: bool) -> float:
-        """Weigh the places and forms of the question's words in a plain text that starts with its heading of ``parts`` words."""
+        """Weigh the places and forms of the question's words in a plain text that starts with its heading of ``parts``
+        words.
+        """
         boost, named = 0.0, 0
         for share, needle, form, plural in self._words:
             if (at := text.find(needle)) >= 0:
@@ -214,7 +237,9 @@ class Ranker:
 
 
 def _supports(best: Sequence[Candidate]) -> list[float]:
-    """Compute a factor for each candidate from the others of its file: a page about the subject matches in many places."""
+    """Compute a factor for each candidate from the others of its file: a page about the subject matches in
+    many places.
+    """
     files: dict[str, float] = {}
     squares = [(one.path, (one.score / best[0].score) ** 2) for one in best]
     for path, square in squares:
@@ -224,8 +249,16 @@ def _supports(best: Sequence[Candidate]) -> list[float]:
 
 @lru_cache(4096)
 def _name(kind: str, heading: str) -> tuple[str, list[str], int]:
-    """Return a span's own name as a plain text and as words, both with the parts of camel case, and its length in words."""
-    own = heading if kind == "section" else heading.partition(" (")[0] if kind == "fact" else _SEPARATOR.split(heading)[-1]
+    """Return a span's own name as a plain text and as words, both with the parts of camel case, and its length in
+    words.
+    """
+    own = (
+        heading
+        if kind == "section"
+        else heading.partition(" (")[0]
+        if kind == "fact"
+        else _SEPARATOR.split(heading)[-1]
+    )
     plain = _plain(f"{own} {camel_parts(own)}")
     return plain, plain.split(), len(_NAME_PARTS.findall(_folded(own).encode()))
 
@@ -235,7 +268,8 @@ def _folded(text: str) -> str:
 
 
 def _plain(text: str, is_for_ascii: bool = False) -> str:
-    """Turn a text into lower-case words between blanks, in which a search for substrings is far faster than a tokenizer.
+    """Turn a text into lower-case words between blanks, in which a search for substrings is far faster than a
+    tokenizer.
 
     Other characters are left undecoded if only ASCII will be searched for.
     """
@@ -246,7 +280,9 @@ def _plain(text: str, is_for_ascii: bool = False) -> str:
 
 def _forms(word: str) -> tuple[str, str]:
     """Return the substrings that show a word as it was typed, and the plural that a heading would have."""
-    return word if is_run(word) else f" {word} ", f" {word[:-1]}ies " if word.endswith("y") and word[-2:-1] not in "aeou" else f" {word}s "
+    return word if is_run(word) else f" {word} ", f" {word[:-1]}ies " if word.endswith("y") and word[
+        -2:-1
+    ] not in "aeou" else f" {word}s "
 
 
 def _needle(stem: str) -> str:

@@ -35,7 +35,9 @@ ABSENT_SHARE = 0.8
 ABSENT_NAME_SHARE = 3.0
 """The same for a proper name or a version, for which a text would not use another word."""
 LOANWORD_SPANS_MIN = 20
-"""Spans with a katakana word from which it is looked up whole only; a rarer one may be a compound that is also written apart."""
+"""Spans with a katakana word from which it is looked up whole only; a rarer one may be a compound that is also written
+apart.
+"""
 SMALL_SPANS = 400
 """Size of an index below which a single unknown word claims less: a few pages lack most words of the language."""
 LARGE_SPANS = 3_000
@@ -84,13 +86,18 @@ class Plan(NamedTuple):
     familiarity: float
 
 
-def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], shingles: Sequence[str], names: frozenset[str]) -> list[Clause]:
+def clauses_of(
+    text: str, terms: Sequence[Term], literals: Sequence[Literal], shingles: Sequence[str], names: frozenset[str]
+) -> list[Clause]:
     """List what to look for, with at most PHRASES_MAX phrases; ``names`` are the words that mean the project."""
     clauses = []
     for literal in literals:
         spellings = (f'"{literal.phrase}"', f'"v{literal.phrase}"')
         if literal.kind == "version":
-            clauses += [Clause(spellings, 1.0, 1.0, is_name=True), Clause(tuple(f"{{heading trail}}: {one}" for one in spellings), 3.0)]
+            clauses += [
+                Clause(spellings, 1.0, 1.0, is_name=True),
+                Clause(tuple(f"{{heading trail}}: {one}" for one in spellings), 3.0),
+            ]
             continue
         if " " in literal.phrase:
             clauses.append(Clause(spellings[:1], 1.0 if literal.kind == "symbol" else COMPOUND_WEIGHT))
@@ -98,7 +105,9 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
             clauses.append(Clause((f"{{heading path}}: {spellings[0]}",), 1.0))
     has_subject = bool(clauses) or any(not term.is_framing and term.word not in names for term in terms)
     is_capitalised = (text.isupper() or text.istitle()) and not has_run(text)
-    proper = set() if is_capitalised else set(re.findall(r"(?<=[^.?!:] )[A-Z]\w+|^[A-Z]\w+(?= ?[^ -~])", text, re.ASCII))
+    proper = (
+        set() if is_capitalised else set(re.findall(r"(?<=[^.?!:] )[A-Z]\w+|^[A-Z]\w+(?= ?[^ -~])", text, re.ASCII))
+    )
     for term in terms:
         phrases = [f'"{term.word}" *' if term.run is not None and len(term.word) == 1 else f'"{term.word}"']
         if parts := camel_parts(term.typed).lower():
@@ -107,8 +116,12 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
             phrases.append(f'"{other}"')
         factor = NAME_WEIGHT if term.word in names else FRAMING_WEIGHT if term.is_framing else 1.0
         claim = 0.0 if factor != 1 and has_subject else term.weight
-        clauses.append(Clause(tuple(phrases), term.weight * factor, claim, term.word, term.typed in proper and not shingles))
-    clauses += [Clause((f'"{phrase}"',), LOANWORD_WEIGHT, 1.0, bigrams=tuple(phrase.split())) for phrase in loanwords(text)[:4]]
+        clauses.append(
+            Clause(tuple(phrases), term.weight * factor, claim, term.word, term.typed in proper and not shingles)
+        )
+    clauses += [
+        Clause((f'"{phrase}"',), LOANWORD_WEIGHT, 1.0, bigrams=tuple(phrase.split())) for phrase in loanwords(text)[:4]
+    ]
     clauses += [Clause((f'"{phrase}"',), SHINGLE_WEIGHT, is_message=True) for phrase in shingles]
     room = PHRASES_MAX
     return [clause for clause in clauses if (room := room - len(clause.phrases)) >= 0]
@@ -136,7 +149,9 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
             words[clause.word], holdings[clause.word] = (mask, worth), holding
         if clause.claim and clause.word not in borders:
             uses.append((holding, clause.claim))
-            claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else absent)))
+            claims.append(
+                (mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else absent))
+            )
     weight = sum(share for _, share in words.values()) or rarity(spans, 1)
     claimed = sum(share for _, share in claims)
     return Plan(
@@ -153,7 +168,9 @@ def _familiarity(uses: Sequence[tuple[int, float]], spans: int) -> float:
     """Compute ``Plan.familiarity`` from the number of spans and the claim of each word."""
     spans = max(spans, SMALL_SPANS)
     floor = 1 / min(spans, LARGE_SPANS)
-    return sum(claim * math.log(holding / spans + floor) for holding, claim in uses) / (sum(claim for _, claim in uses) or 1.0)
+    return sum(claim * math.log(holding / spans + floor) for holding, claim in uses) / (
+        sum(claim for _, claim in uses) or 1.0
+    )
 
 
 def _whole_loanwords(clauses: Sequence[Clause], counts: Mapping[str, int]) -> Sequence[Clause]:
@@ -184,7 +201,8 @@ def rarity(spans: int, holding: int) -> float:
 
 
 def _sqlite_rarity(spans: int, holding: int) -> float:
-    """Compute the rarity within SQLite's score, to replace it: it is nearly 0 for every word of a project with few pages.
+    """Compute the rarity within SQLite's score, to replace it: it is nearly 0 for every word of a project with few
+    pages.
 
     Source: SQLite, FTS5, "The bm25() function".
     """

@@ -1,4 +1,5 @@
-"""Roles: the intents of :mod:`query.search.rank.intents` that a span answers, by the conventions of READMEs, guides and manifests.
+"""Roles: the intents of :mod:`query.search.rank.intents` that a span answers, by the conventions of READMEs, guides and
+manifests.
 
 A role has a strength of at most 1. One that is followed by a word, such as ``about vue``, only counts if that word is a
 name of the project. The role ``name`` states such a name.
@@ -37,14 +38,17 @@ _PAGES = {
 }
 _DOCS_FOLDER = re.compile(r"docs?|\.github|source|src|site|www|website|content|guides?|main|user|dev|[a-z]{2}")
 _INSTALLS = (
-    r"\b(?:pip3?|pipx|uv|poetry|conda|cargo|go|gem|brew|apt|apt-get|dnf|composer) (?:install|add|get|require) (?!-[er] |\.)"
+    r"\b(?:pip3?|pipx|uv|poetry|conda|cargo|go|gem|brew|apt|apt-get|dnf|composer) (?:install|add|get|require) "
+    r"(?!-[er] |\.)"
     r"|\b(?:npm|pnpm|yarn|bun) (?:install|i|add|create) (?:-\S+ )?[@\w]|\[dependencies\]|<dependency>|\| ?(?:ba)?sh\b"
 )
 _TESTS = (
-    r"\b(?:pytest|tox|nox|ctest|rspec|(?:cargo|go|make|just|npm|pnpm|yarn|bun|mvn|gradlew?|rake)(?: run)? test|make check|m unittest)\b"
+    r"\b(?:pytest|tox|nox|ctest|rspec|(?:cargo|go|make|just|npm|pnpm|yarn|bun|mvn|gradlew?|rake)(?: "
+    r"run)? test|make check|m unittest)\b"
 )
 _VERSIONS = (
-    r"\b(?:python|node(?:\.?js)?|rustc?|go|java|jdk|ruby|php)\b(?:\]\(\S{1,80}\))?[^\w\n]{1,6}(?:versions? |の?バージョン ?)?\W?v?\d"
+    r"\b(?:python|node(?:\.?js)?|rustc?|go|java|jdk|ruby|php)\b(?:\]\(\S{1,80}\))?[^\w\n"
+    r"]{1,6}(?:versions? |の?バージョン ?)?\W?v?\d"
 )
 _CONVENTIONS = {
     "install": _Convention(
@@ -53,10 +57,13 @@ _CONVENTIONS = {
         _INSTALLS,
     ),
     "uninstall": _Convention("readme install", r"(?:how to )?uninstal\w*|アンインストール"),
-    "upgrade": _Convention("readme install", r"(?:how to )?upgrad\w+|^updating$|self update|アップグレード|バージョンアップ"),
+    "upgrade": _Convention(
+        "readme install", r"(?:how to )?upgrad\w+|^updating$|self update|アップグレード|バージョンアップ"
+    ),
     "start": _Convention(
         "readme install intro",
-        r"get(?:ting)? started|quick ?start|(?:basic )?usage|(?:a )?(?:simple |minimal |basic )?example|hello world|クイックスタート|はじめに|使い方|快速上手",
+        r"get(?:ting)? started|quick ?start|(?:basic )?usage|(?:a )?(?:simple |minimal |basic )?example|hello "
+        r"world|クイックスタート|はじめに|使い方|快速上手",
     ),
     "test": _Convention(
         "readme contributing",
@@ -65,7 +72,8 @@ _CONVENTIONS = {
     ),
     "requirements": _Convention(
         "readme install intro",
-        r"(?:system )?requirements|prerequisites|msrv|(?:minimum|supported) (?:\w+ ){0,2}versions?|(?:python|node js|node|rust|go) (?:versions?|support)"
+        r"(?:system )?requirements|prerequisites|msrv|(?:minimum|supported) (?:\w+ ){0,2}versions?|(?:python|node "
+        r"js|node|rust|go) (?:versions?|support)"
         r"|compatibility|動作環境|前提条件|(?:システム|動作)要件",
         _VERSIONS,
     ),
@@ -76,7 +84,8 @@ _CONVENTIONS = {
     ),
     "contribute": _Convention(
         "readme contributing",
-        r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull request)|貢献(?:する|方法)?|開発(?:に|への)?参加(?:する)?|コントリビュー\S*|贡献",
+        r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull "
+        r"request)|貢献(?:する|方法)?|開発(?:に|への)?参加(?:する)?|コントリビュー\S*|贡献",
     ),
     "build": _Convention(
         "readme contributing install",
@@ -84,7 +93,8 @@ _CONVENTIONS = {
         r"\b(?:cargo build|go build|cmake|run build|mvn)\b|\bmake\n",
     ),
     "security": _Convention(
-        "readme security", r"report\w* (?:a )?(?:vulnerab\w+|security \w+)|vulnerability reporting|security policy|脆弱性の報告"
+        "readme security",
+        r"report\w* (?:a )?(?:vulnerab\w+|security \w+)|vulnerability reporting|security policy|脆弱性の報告",
     ),
     "bugs": _Convention(
         "readme contributing",
@@ -93,9 +103,12 @@ _CONVENTIONS = {
     ),
     "features": _Convention("readme intro", r"(?:main |key |core )?features|highlights|特[徴長]"),
     "develop": _Convention(
-        "readme contributing", r"(?:local )?develop(?:ment|ing)(?: environment| setup| workflow)?|first time setup|開発環境"
+        "readme contributing",
+        r"(?:local )?develop(?:ment|ing)(?: environment| setup| workflow)?|first time setup|開発環境",
     ),
-    "help": _Convention("readme contributing", r"^(?:get(?:ting)? help|help|support|(?:support )?questions|community)$"),
+    "help": _Convention(
+        "readme contributing", r"^(?:get(?:ting)? help|help|support|(?:support )?questions|community)$"
+    ),
 }
 _FACTS = {
     "project description": ("about", 0.68),
@@ -114,19 +127,23 @@ _WHOLE_PAGES = {
 }
 """Roles of the start of a page."""
 _SUBJECT_PAGE = re.compile(
-    r"(?i)(?:^|/)(?:(?P<uninstall>uninstal\w*)|(?P<upgrade>upgrad(?:e|ing)|self.update)|(?P<requirements>(?:system.)?requirements?|prerequisites))\.\w+$"
+    r"(?i)(?:^|/)(?:(?P<uninstall>uninstal\w*)|(?P<upgrade>upgrad(?:e|ing)|self.update)|(?P<requirements>(?:system.)"
+    r"?requirements?|prerequisites))\.\w+$"
 )
 """Further pages whose name is the role of their start."""
 _HEADINGS = {name: re.compile(rf"(?<![a-z])(?:{one.heading})(?![a-z])") for name, one in _CONVENTIONS.items()}
 _ANY_HEADING = re.compile("|".join(one.heading for one in _CONVENTIONS.values()) + "|what is|about")
 _DEFINITION = re.compile(
-    r"(?<![a-z0-9])([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)"
+    r"(?<![a-z0-9])([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n"
+    r"]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)"
 )
 _MARKUP = re.compile(r"<[^<>]{0,400}>|\]\([^()]{0,400}\)|https?://\S+")
 
 
 def roles_of(path: str, kind: str, headings: Sequence[str], start: int, text: str) -> dict[str, float]:
-    """Return the roles of a span with their strengths, which fall a little along a file; its own heading is the last one."""
+    """Return the roles of a span with their strengths, which fall a little along a file; its own heading is the last
+    one.
+    """
     if kind == "fact":
         found = _fact_roles(path, headings[-1], text)
     elif kind == "section":
@@ -145,7 +162,9 @@ def roles_of(path: str, kind: str, headings: Sequence[str], start: int, text: st
 def _page(path: str) -> tuple[str | None, float]:
     """Return the key of _PAGES that a file is, and how far it speaks for the whole project."""
     *folders, name = path.lower().split("/")
-    page = next((page for page, pattern in _PAGES.items() if re.match(rf"(?:(?:ch)?\d[\d._-]*)?(?:{pattern})", name)), None)
+    page = next(
+        (page for page, pattern in _PAGES.items() if re.match(rf"(?:(?:ch)?\d[\d._-]*)?(?:{pattern})", name)), None
+    )
     inner = [folder for folder in folders if not _DOCS_FOLDER.fullmatch(folder)]
     weight = 0.96 ** bool(folders) * (0.8 * 0.95 ** len(inner) if inner else 1.0)
     if path_classes(path) & {"changelog", "news", "test"}:
@@ -201,17 +220,28 @@ def _title(heading: str) -> str:
 
 def _about_roles(path: str, title: str, start: int, text: str) -> Iterator[tuple[str, float]]:
     page = _page(path)[0]
-    if asked := re.fullmatch(r"(?:what is|about|什么是) ?([a-z0-9]+)(?: js)?|([a-z0-9]+)(?: js)? ?とは(?:何\w*)?", title):
+    if asked := re.fullmatch(
+        r"(?:what is|about|什么是) ?([a-z0-9]+)(?: js)?|([a-z0-9]+)(?: js)? ?とは(?:何\w*)?", title
+    ):
         yield f"about {asked[1] or asked[2]}", 1.0 if page else 0.9
     if page not in ("readme", "intro", "install") or start > _TOP_BYTES or _HEADINGS["install"].search(title):
         return
     is_readme = page == "readme"
     early = 1 - 0.25 * start / _TOP_BYTES
     prose = _MARKUP.sub("", text)
-    yield from ((f"about {word}", (1.0 if is_readme else 0.93) * early) for word in _DEFINITION.findall(prose[:700])[:3])
+    yield from (
+        (f"about {word}", (1.0 if is_readme else 0.93) * early) for word in _DEFINITION.findall(prose[:700])[:3]
+    )
     if re.fullmatch(r"intro(?:duction)?|overview|about|description|what is (?:it|this)|概要|はじめに|简介", title):
         yield "about", 0.86 if is_readme else 0.7
     elif is_readme and not _ANY_HEADING.match(title):
         yield "about", (0.85 if len(" ".join(prose.split()).encode()) > 100 else 0.68) * early
-    if is_readme and "/" not in path and title and " " not in title and start <= len(codecs.BOM_UTF8) and not _ANY_HEADING.match(title):
+    if (
+        is_readme
+        and "/" not in path
+        and title
+        and " " not in title
+        and start <= len(codecs.BOM_UTF8)
+        and not _ANY_HEADING.match(title)
+    ):
         yield f"name {title}", 1.0

@@ -1,4 +1,6 @@
-"""MCP over streamable HTTP: one JSON reply to each POST, with neither sessions nor streams that could outlive a revocation."""
+"""MCP over streamable HTTP: one JSON reply to each POST, with neither sessions nor streams that could outlive a
+revocation.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,8 @@ from query.server.service import Answered, Client, InvalidQuestion, NotFound, Qu
 async def answer_untrusted(
     service: QueryService, refusals: RefusalLog, client: Client, headers: Mapping[str, str], body: bytes
 ) -> Reply | NotFound | TryLater:
-    """Answer one ``POST /mcp`` about the project of the client's grant; without a valid token every message gives NotFound.
+    """Answer one ``POST /mcp`` about the project of the client's grant; without a valid token every message gives
+    NotFound.
 
     Args:
         service: Authorises, charges and runs operations.
@@ -24,14 +27,20 @@ async def answer_untrusted(
         body: Any bytes.
     """
     is_json = headers.get("content-type", "").partition(";")[0].strip().lower() == "application/json"
-    request = parse_untrusted(body, headers) if is_json else error(None, INVALID_REQUEST, "the header Content-Type must be application/json", status=415)
+    request = (
+        parse_untrusted(body, headers)
+        if is_json
+        else error(None, INVALID_REQUEST, "the header Content-Type must be application/json", status=415)
+    )
     if not isinstance(request, Request) or request.tool is None:
         permit = await service.admit_untrusted(client, None, "mcp")
         if not isinstance(permit, Permit):
             return permit
         return describe(request, permit.project, permit.scopes) if isinstance(request, Request) else request
     tool = request.tool
-    outcome = await service.run_untrusted(client, None, tool.operation, request.arguments, bytes_max=OPERATION_BYTES_MAX)
+    outcome = await service.run_untrusted(
+        client, None, tool.operation, request.arguments, bytes_max=OPERATION_BYTES_MAX
+    )
     if isinstance(outcome, Answered):
         return request.reply(tool.success(outcome.body))
     if isinstance(outcome, InvalidQuestion):

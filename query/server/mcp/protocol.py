@@ -71,7 +71,14 @@ class Request:
 
 def error(request_id: int | str | None, code: int, message: str, *, status: int = 400, data: object = None) -> Reply:
     """Build the reply with a JSON-RPC error."""
-    return Reply(status, {"jsonrpc": "2.0", "id": request_id, "error": {"code": code, "message": message} | ({"data": data} if data else {})})
+    return Reply(
+        status,
+        {
+            "jsonrpc": "2.0",
+            "id": request_id,
+            "error": {"code": code, "message": message} | ({"data": data} if data else {}),
+        },
+    )
 
 
 def parse_untrusted(data: bytes, headers: Mapping[str, str] | None) -> Request | Reply:
@@ -102,7 +109,9 @@ def parse_untrusted(data: bytes, headers: Mapping[str, str] | None) -> Request |
     if "id" not in message:
         return Reply(202, None)
     if request_id is None:
-        return error(None, INVALID_REQUEST, f"an id must be a whole number or a text of at most {NAME_CHARS_MAX} characters")
+        return error(
+            None, INVALID_REQUEST, f"an id must be a whole number or a text of at most {NAME_CHARS_MAX} characters"
+        )
     if not isinstance(params, dict):
         return error(request_id, INVALID_PARAMS, "params must be an object")
     return _request(request_id, str(method), params, headers)
@@ -113,7 +122,9 @@ def _is_name(value: object) -> bool:
     return isinstance(value, str) and len(value) <= NAME_CHARS_MAX and value.isprintable()
 
 
-def _request(request_id: int | str, method: str, params: dict[str, Any], headers: Mapping[str, str] | None) -> Request | Reply:
+def _request(
+    request_id: int | str, method: str, params: dict[str, Any], headers: Mapping[str, str] | None
+) -> Request | Reply:
     version = _version(request_id, method, params, headers)
     if isinstance(version, Reply):
         return version
@@ -122,7 +133,9 @@ def _request(request_id: int | str, method: str, params: dict[str, Any], headers
         return error(request_id, HEADER_MISMATCH, f"the header {header} is missing or does not match the message")
     if method not in (_METHODS if is_current else _HANDSHAKE_METHODS):
         # An older client takes status 404 for the end of its session.
-        return error(request_id, METHOD_NOT_FOUND, f"there is no method {json.dumps(method)}", status=404 if is_current else 200)
+        return error(
+            request_id, METHOD_NOT_FOUND, f"there is no method {json.dumps(method)}", status=404 if is_current else 200
+        )
     if method != "tools/call":
         return Request(request_id, method, version)
     name, arguments = params.get("name"), params.get("arguments")
@@ -133,25 +146,44 @@ def _request(request_id: int | str, method: str, params: dict[str, Any], headers
     return Request(request_id, method, version, TOOLS[name], TOOLS[name].operation_arguments(arguments or {}))
 
 
-def _version(request_id: int | str, method: str, params: dict[str, Any], headers: Mapping[str, str] | None) -> str | Reply:
+def _version(
+    request_id: int | str, method: str, params: dict[str, Any], headers: Mapping[str, str] | None
+) -> str | Reply:
     """Find the revision of a request."""
     meta = params["_meta"] if isinstance(params.get("_meta"), dict) else {}
     in_body, in_header = meta.get(f"{_META}protocolVersion"), (headers or {}).get("mcp-protocol-version")
     if in_body is None and method == "initialize":
-        return next((known for known in HANDSHAKE_VERSIONS if known == params.get("protocolVersion")), HANDSHAKE_VERSIONS[0])
+        return next(
+            (known for known in HANDSHAKE_VERSIONS if known == params.get("protocolVersion")), HANDSHAKE_VERSIONS[0]
+        )
     if in_body is not None and headers is not None and in_header != in_body:
-        return error(request_id, HEADER_MISMATCH, "the header MCP-Protocol-Version is missing or does not match the message")
-    version = in_body if in_body is not None else in_header or (VERSION if method == "server/discover" else HANDSHAKE_VERSIONS[0])
+        return error(
+            request_id, HEADER_MISMATCH, "the header MCP-Protocol-Version is missing or does not match the message"
+        )
+    version = (
+        in_body
+        if in_body is not None
+        else in_header or (VERSION if method == "server/discover" else HANDSHAKE_VERSIONS[0])
+    )
     if not _is_name(version) or (version == VERSION and (in_body is None or f"{_META}clientCapabilities" not in meta)):
-        return error(request_id, INVALID_PARAMS, f"params._meta needs {_META}protocolVersion and {_META}clientCapabilities")
+        return error(
+            request_id, INVALID_PARAMS, f"params._meta needs {_META}protocolVersion and {_META}clientCapabilities"
+        )
     supported = [VERSION, *HANDSHAKE_VERSIONS]
     if version not in supported:
-        return error(request_id, UNSUPPORTED_VERSION, "Unsupported protocol version", data={"supported": supported, "requested": version})
+        return error(
+            request_id,
+            UNSUPPORTED_VERSION,
+            "Unsupported protocol version",
+            data={"supported": supported, "requested": version},
+        )
     return str(version)
 
 
 def _wrong_header(headers: Mapping[str, str], method: str, name: object, *, is_required: bool) -> str | None:
-    """Name a routing header that contradicts the message, so that a proxy cannot be shown another call than the one that runs."""
+    """Name a routing header that contradicts the message, so that a proxy cannot be shown another call than the one
+    that runs.
+    """
     allowed = {"Mcp-Method": [method]}
     if method == "tools/call" and isinstance(name, str):
         allowed["Mcp-Name"] = [name, f"=?base64?{base64.b64encode(name.encode(errors='replace')).decode()}?="]
@@ -162,7 +194,8 @@ def _wrong_header(headers: Mapping[str, str], method: str, name: object, *, is_r
 
 
 def describe(request: Request, project: str, scopes: Collection[str] | None) -> Reply:
-    """Answer a request that calls no tool. No text of the project is in the reply, because clients give it to a model as instructions.
+    """Answer a request that calls no tool. No text of the project is in the reply, because clients give it to a model
+    as instructions.
 
     Args:
         request: The request.
@@ -170,7 +203,10 @@ def describe(request: Request, project: str, scopes: Collection[str] | None) -> 
         scopes: Those of the client's grant; None where no token is needed.
     """
     cached = {"ttlMs": LIST_TTL_MS, "cacheScope": "private"} if request.version == VERSION else {}
-    instructions = f"These tools answer questions about the project {project} with verbatim, cited quotes from its documentation. {NOTICE}"
+    instructions = (
+        f"These tools answer questions about the project {project} with verbatim, cited quotes from its "
+        f"documentation. {NOTICE}"
+    )
     about = {"capabilities": {"tools": {}}, "instructions": instructions}
     if request.method == "initialize":
         return request.reply({"protocolVersion": request.version, "serverInfo": _SERVER, **about})

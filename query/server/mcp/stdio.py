@@ -49,7 +49,9 @@ def _answer(indexes: Callable[[], Indexes], project: str, line: bytes) -> Reply:
     if request.tool is None:
         return describe(request, project, None)
     try:
-        result = indexes().run_untrusted(project, request.tool.operation, request.arguments, Caller(OPERATION_BYTES_MAX))
+        result = indexes().run_untrusted(
+            project, request.tool.operation, request.arguments, Caller(OPERATION_BYTES_MAX)
+        )
     except MeshError as fault:
         return request.reply(failure("; ".join(filter(None, (fault.message, fault.hint)))))
     return request.reply(request.tool.success(result))

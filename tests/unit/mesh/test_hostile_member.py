@@ -1,6 +1,7 @@
-"""A hostile member with a valid signature: whatever it sends, and in whatever order, other members' data does not change.
+"""A hostile member with a valid signature: whatever it sends, and in whatever order, other members' data does not
+change.
 
-SECURITY 16. Two machines receive the same messages in opposite orders. Their records of all others stay equal, byte for
+Two machines receive the same messages in opposite orders. Their records of all others stay equal, byte for
 byte, live machines stay live, and their records of the hostile member are equal and limited by its quotas.
 """
 
@@ -25,7 +26,9 @@ from mesh.records.schemas import AboutBody
 from tests.fakes.meshes import NOW, Machine
 from tests.unit.mesh.replica.test_replica import SEALED, Cast, Node
 
-MEMBER_BYTES_MAX = sum(min(rule.body_bytes_max + 256, RECORD_BYTES_MAX) * rule.quota for rule in KINDS.values()) + UNKNOWN_QUOTA * 768
+MEMBER_BYTES_MAX = (
+    sum(min(rule.body_bytes_max + 256, RECORD_BYTES_MAX) * rule.quota for rule in KINDS.values()) + UNKNOWN_QUOTA * 768
+)
 
 
 class Stage(Cast):
@@ -46,7 +49,10 @@ class Stage(Cast):
         for machine in self.others:
             self.old.append(self.mesh.sign(machine, kinds.LESSON, b"k", SEALED))
             self.honest += [self.mesh.sign(machine, kinds.LESSON, b"%d" % n, SEALED) for n in range(20)]
-            self.honest += [self.mesh.sign(machine, kind, b"k", SEALED) for kind in (kinds.LESSON, kinds.SESSION, kinds.WAITING, kinds.ACCEPTANCE)]
+            self.honest += [
+                self.mesh.sign(machine, kind, b"k", SEALED)
+                for kind in (kinds.LESSON, kinds.SESSION, kinds.WAITING, kinds.ACCEPTANCE)
+            ]
             self.honest.append(self.mesh.sign(machine, kinds.GRANT, b"g", encode(AboutBody(machine.node, b"grant"))))
             self.honest.append(self.presence(machine, [m.node for m in [*self.others, self.liar] if m is not machine]))
         self.honest.append(self.presence(self.liar, [m.node for m in self.others]))
@@ -60,7 +66,9 @@ class Stage(Cast):
 
     def rows(self, store: Node, *, of_liar: bool) -> dict[tuple[bytes, int, bytes], bytes]:
         rows = store.database.reader.execute("SELECT author, kind, key, wire FROM record")
-        return {(a, k, key): wire for a, k, key, wire in rows if (a == self.liar.node) is of_liar and k != kinds.CERTIFICATE}
+        return {
+            (a, k, key): wire for a, k, key, wire in rows if (a == self.liar.node) is of_liar and k != kinds.CERTIFICATE
+        }
 
 
 Lie = Callable[[Stage], list[Record]]
@@ -69,26 +77,39 @@ Lie = Callable[[Stage], list[Record]]
 def equivocates(stage: Stage) -> list[Record]:
     """Two things under one version of one register."""
     version = stage.mesh.version()
-    return [stage.sign(kinds.LESSON, b"%d" % n, SEALED[:-1] + bytes([half]), version) for n in range(20) for half in (0, 1)]
+    return [
+        stage.sign(kinds.LESSON, b"%d" % n, SEALED[:-1] + bytes([half]), version) for n in range(20) for half in (0, 1)
+    ]
 
 
 def comes_from_the_future(stage: Stage) -> list[Record]:
     """Versions of the next century, of ordinary kinds and of terminal ones."""
     ahead = [(NOW.wall_ms + FUTURE_MS_MAX + step) << 16 for step in (1, 10**9, 10**12)] + [(1 << 63) - 1]
-    return [stage.sign(kind, b"%d" % n, SEALED, version) for n, version in enumerate(ahead) for kind in (kinds.LESSON, kinds.SESSION, 999)] + [
-        stage.sign(kinds.PRESENCE, b"", stage.presence(stage.liar, []).body, version) for version in ahead
-    ]
+    return [
+        stage.sign(kind, b"%d" % n, SEALED, version)
+        for n, version in enumerate(ahead)
+        for kind in (kinds.LESSON, kinds.SESSION, 999)
+    ] + [stage.sign(kinds.PRESENCE, b"", stage.presence(stage.liar, []).body, version) for version in ahead]
 
 
 def has_false_neighbours(stage: Stage) -> list[Record]:
     """Links to all machines, to none, to unknown ones; and presences in the name of others."""
-    said = [stage.presence(stage.liar, links) for links in ([m.node for m in stage.others], [], [NodeId(bytes([n]) * 16) for n in range(LINKS_MAX)])]
+    said = [
+        stage.presence(stage.liar, links)
+        for links in ([m.node for m in stage.others], [], [NodeId(bytes([n]) * 16) for n in range(LINKS_MAX)])
+    ]
     bodies = [stage.presence(machine, []).body for machine in stage.others]
-    return said + [stage.sign(kinds.PRESENCE, machine.node, body) for machine, body in zip(stage.others, bodies, strict=True)] + [stage.presence(stage.liar, [])]
+    return (
+        said
+        + [stage.sign(kinds.PRESENCE, machine.node, body) for machine, body in zip(stage.others, bodies, strict=True)]
+        + [stage.presence(stage.liar, [])]
+    )
 
 
 def stuffs_quotas(stage: Stage) -> list[Record]:
-    """More than its share of each sort of kind, and two hundred kinds that there are not; every kind by itself is in test_store."""
+    """More than its share of each sort of kind, and two hundred kinds that there are not; every kind by itself is in
+    test_store.
+    """
     bodies = {kind: SEALED for kind in (kinds.WAITING, kinds.LESSON)}
     bodies[kinds.FLEET_EPOCH] = encode(EpochBody(b"e" * 32))
     made = [stage.sign(kind, b"%d" % n, body) for kind, body in bodies.items() for n in range(rule_of(kind).quota + 20)]
@@ -101,18 +122,29 @@ def writes_about_others(stage: Stage) -> list[Record]:
     for machine in stage.others:
         made.append(stage.sign(kinds.CERTIFICATE, machine.node, machine.certificate))
         made.append(stage.sign(kinds.EXPULSION, machine.node, encode(Expulsion(machine.node, ()))))
-        made.append(stage.sign(kinds.COPY_PROOF, machine.node, encode_proof(ProofBody(machine.key.public, (), (machine.record.wire, machine.record.wire)))))
+        made.append(
+            stage.sign(
+                kinds.COPY_PROOF,
+                machine.node,
+                encode_proof(ProofBody(machine.key.public, (), (machine.record.wire, machine.record.wire))),
+            )
+        )
     made.append(stage.sign(kinds.GRANT_REVOCATION, b"g", encode(AboutBody(stage.bens.node, b"not its own"))))
     return [*made, stage.sign(kinds.EPOCH, b"e" * 16, encode(EpochBody(b"e" * 32)))]
 
 
 def speaks_for_others(stage: Stage) -> list[Record]:
-    """Records that name other authors, with its own signature, with theirs of something else, with none; newer and empty."""
+    """Records that name other authors, with its own signature, with theirs of something else, with none; newer and
+    empty.
+    """
     made: list[Record] = []
     for record in stage.honest[:40]:
         forged = make(stage.liar.key, stage.mesh.mesh, record.kind, record.key, stage.mesh.version(), b"")
         body = record.wire[:-64].replace(bytes(record.author), bytes(stage.liar.node))
-        made += [Record(record.kind, record.author, record.key, record.version, b"", b"r" * 32, wire) for wire in (body + forged.wire[-64:], record.wire[:-64] + forged.wire[-64:])]
+        made += [
+            Record(record.kind, record.author, record.key, record.version, b"", b"r" * 32, wire)
+            for wire in (body + forged.wire[-64:], record.wire[:-64] + forged.wire[-64:])
+        ]
     return made
 
 
@@ -127,9 +159,15 @@ def withdraws_what_is_not_its_own(stage: Stage) -> list[Record]:
 
 
 LIES: list[Lie] = [
-    equivocates, comes_from_the_future, has_false_neighbours, stuffs_quotas, writes_about_others, speaks_for_others, says_again_what_is_old,
+    equivocates,
+    comes_from_the_future,
+    has_false_neighbours,
+    stuffs_quotas,
+    writes_about_others,
+    speaks_for_others,
+    says_again_what_is_old,
     withdraws_what_is_not_its_own,
-]  # fmt: skip
+]
 
 
 @pytest.fixture

@@ -81,35 +81,60 @@ def world() -> tuple[Mesh, Machine]:
 def identity() -> Vectors:
     mesh, mini = world()
     root, owner, node = (SigningKey(bytes([n]) * 32) for n in (1, 2, 3))
-    genesis, certificate = found(root=root, owner=owner, node=node, name="studio", owner_name="ana", now_s=NOW_S, nonce=bytes(range(24)))
+    genesis, certificate = found(
+        root=root, owner=owner, node=node, name="studio", owner_name="ana", now_s=NOW_S, nonce=bytes(range(24))
+    )
     goods = founding(name="studio", owner_name="ana", entropy=Drawn("founding"), now=NOW)
     return {
-        "root_seed": root.seed, "root_public": root.public, "owner_seed": owner.seed, "owner_public": owner.public,
-        "node_seed": node.seed, "node_public": node.public, "node_id": node_id(node.public), "owner_id": owner_id(owner.public),
-        "fingerprint": fingerprint_text(node.public), "suffix": suffix(node_id(node.public)),
-        "genesis": genesis, "mesh_id": mesh_id(genesis), "founding_certificate": certificate,
-        "member_mesh": mesh.mesh, "member_certificate": mini.certificate, "member_chain": mesh.founder.certificate,
+        "root_seed": root.seed,
+        "root_public": root.public,
+        "owner_seed": owner.seed,
+        "owner_public": owner.public,
+        "node_seed": node.seed,
+        "node_public": node.public,
+        "node_id": node_id(node.public),
+        "owner_id": owner_id(owner.public),
+        "fingerprint": fingerprint_text(node.public),
+        "suffix": suffix(node_id(node.public)),
+        "genesis": genesis,
+        "mesh_id": mesh_id(genesis),
+        "founding_certificate": certificate,
+        "member_mesh": mesh.mesh,
+        "member_certificate": mini.certificate,
+        "member_chain": mesh.founder.certificate,
         "unproven_certificate": Mesh("unproven").machine("evil", countersigned=False).certificate,
         "founded_records": [record.wire for record in goods.records],
-        "gate": GATE, "gate_commitment": network_key_commitment(GATE), "discovery_tag": discovery_tag(GATE, NOW),
+        "gate": GATE,
+        "gate_commitment": network_key_commitment(GATE),
+        "discovery_tag": discovery_tag(GATE, NOW),
         "link_mark": link_mark(mesh.founder.node, mini.node),
         "signatures": {context.value: node.sign(context, mesh_id(genesis), b"bytes as sent") for context in Context},
-        "derived": derive(GATE, "label", b"transcript"), "digest": digest(b"a", b"bc", size=16, key=GATE, person=b"hivemesh-test"),
+        "derived": derive(GATE, "label", b"transcript"),
+        "digest": digest(b"a", b"bc", size=16, key=GATE, person=b"hivemesh-test"),
         "content_id": content_id(b"bytes as sent"),
-    }  # fmt: skip
+    }
 
 
 def stated(machine: Machine, transcript: bytes) -> Statement:
     """A machine's signed statement in its seventh handshake, a minute after its start."""
     transcript, counter = transcript.rjust(32, b"0"), make_counter(60, 7)
     signed = transcript + machine.boot + counter.to_bytes(8, "big")
-    return Statement(True, transcript, machine.boot, counter, machine.key.sign(Context.LINK_INITIATOR, world()[0].mesh, signed))
+    return Statement(
+        True, transcript, machine.boot, counter, machine.key.sign(Context.LINK_INITIATOR, world()[0].mesh, signed)
+    )
 
 
 def bodies() -> dict[int, tuple[bytes, bytes]]:
     mesh, mini = world()
     presence = Presence(
-        bytes(8), 30, "studio", "0.1.0", ("192.0.2.1:9847", "[2001:db8::1]:9847"), (link_mark(mesh.founder.node, mini.node),), 1, 2
+        bytes(8),
+        30,
+        "studio",
+        "0.1.0",
+        ("192.0.2.1:9847", "[2001:db8::1]:9847"),
+        (link_mark(mesh.founder.node, mini.node),),
+        1,
+        2,
     )
     sealed = encode(SealedBody(0, seal(FLEET_KEY, b"plain", entropy=Drawn("seal"), associated=mesh.founder.node)))
     commitment = network_key_commitment(GATE)
@@ -117,7 +142,10 @@ def bodies() -> dict[int, tuple[bytes, bytes]]:
         kinds.CERTIFICATE: (mini.node, mini.certificate),
         kinds.EPOCH: (commitment[:16], b"\x81\x58\x20" + commitment),
         kinds.EXPULSION: (mini.node, encode(Expulsion(mini.node, (content_id(mini.certificate),)))),
-        kinds.ROTATION: (mini.node, encode(end(mesh.founder.key, mini.key, mesh.mesh, until=VERSION, keep=(bytes(32),)))),
+        kinds.ROTATION: (
+            mini.node,
+            encode(end(mesh.founder.key, mini.key, mesh.mesh, until=VERSION, keep=(bytes(32),))),
+        ),
         kinds.SUCCESSION: (mini.node, encode(ask(mesh.founder.key, mini.key, mesh.mesh, None))),
         kinds.GRANT: (bytes(range(10)), encode(AboutBody(mini.node, b"content"))),
         kinds.GRANT_REVOCATION: (bytes(range(10)), encode(AboutBody(mini.node, b""))),
@@ -126,8 +154,14 @@ def bodies() -> dict[int, tuple[bytes, bytes]]:
         kinds.LEAVING: (b"", encode(LeavingBody(1_800_000_000))),
         kinds.PRESENCE: (b"", encode(presence)),
         kinds.FORGOTTEN: (mini.node, encode(ForgottenBody(1_800_000_000_000))),
-        **dict.fromkeys((kinds.SESSION, kinds.WAITING, kinds.LESSON, kinds.ACCEPTANCE, kinds.LAST_LOOK, kinds.AUDIT_HEAD), (b"key", sealed)),
-        **dict.fromkeys((kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER), (b"key", sealed)),
+        **dict.fromkeys(
+            (kinds.SESSION, kinds.WAITING, kinds.LESSON, kinds.ACCEPTANCE, kinds.LAST_LOOK, kinds.AUDIT_HEAD),
+            (b"key", sealed),
+        ),
+        **dict.fromkeys(
+            (kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER),
+            (b"key", sealed),
+        ),
     }
 
 
@@ -136,7 +170,12 @@ def records() -> Vectors:
     made = {f"{number} {KINDS[number].name}": (number, *pair) for number, pair in bodies().items()}
     made["48 lesson, withdrawn"] = (kinds.LESSON, b"key", b"")
     made["999 unknown"] = (999, bytes(range(32)), b"unread")
-    out: Vectors = {"mesh_id": mesh.mesh, "author_seed": mesh.founder.key.seed, "author": mesh.founder.node, "version": VERSION}
+    out: Vectors = {
+        "mesh_id": mesh.mesh,
+        "author_seed": mesh.founder.key.seed,
+        "author": mesh.founder.node,
+        "version": VERSION,
+    }
     for name, (kind, key, body) in made.items():
         record = make(mesh.founder.key, mesh.mesh, kind, key, VERSION, body)
         out[name] = {"kind": kind, "key": key, "body": body, "record_id": record.record_id, "wire": record.wire}
@@ -146,49 +185,92 @@ def records() -> Vectors:
 def handshake() -> Vectors:
     mesh, mini = world()
     members = mesh.members()
-    initiator = Initiator(mesh.credentials(mesh.founder, members, counter=7), GATE, entropy=Drawn("initiator"), now=NOW, expected=mini.node)
-    responder = Responder(mesh.credentials(mini, members, counter=8), (GATE,), HelloCache(), entropy=Drawn("responder"), now=NOW)
+    initiator = Initiator(
+        mesh.credentials(mesh.founder, members, counter=7),
+        GATE,
+        entropy=Drawn("initiator"),
+        now=NOW,
+        expected=mini.node,
+    )
+    responder = Responder(
+        mesh.credentials(mini, members, counter=8), (GATE,), HelloCache(), entropy=Drawn("responder"), now=NOW
+    )
     reply = responder.accept_untrusted(initiator.hello)
     closing, mine = initiator.answer_untrusted(reply)
     theirs = responder.finish_untrusted(closing)
     assert (mine.send_key, mine.receive_key, mine.salt) == (theirs.receive_key, theirs.send_key, theirs.salt)
     return {
-        "gate": GATE, "wall_ms": NOW.wall_ms, "mesh_id": mesh.mesh,
-        "initiator_seed": mesh.founder.key.seed, "initiator_boot": mesh.founder.boot, "initiator_counter": 7,
-        "responder_seed": mini.key.seed, "responder_boot": mini.boot, "responder_counter": 8,
-        "initiator_ephemeral_secret": Drawn("initiator")(32), "responder_ephemeral_secret": Drawn("responder")(32),
-        "m1": initiator.hello, "m2": reply, "m3": closing,
-        "initiator_to_responder_key": mine.send_key, "responder_to_initiator_key": mine.receive_key, "salt": mine.salt, "version": mine.version,
-    }  # fmt: skip
+        "gate": GATE,
+        "wall_ms": NOW.wall_ms,
+        "mesh_id": mesh.mesh,
+        "initiator_seed": mesh.founder.key.seed,
+        "initiator_boot": mesh.founder.boot,
+        "initiator_counter": 7,
+        "responder_seed": mini.key.seed,
+        "responder_boot": mini.boot,
+        "responder_counter": 8,
+        "initiator_ephemeral_secret": Drawn("initiator")(32),
+        "responder_ephemeral_secret": Drawn("responder")(32),
+        "m1": initiator.hello,
+        "m2": reply,
+        "m3": closing,
+        "initiator_to_responder_key": mine.send_key,
+        "responder_to_initiator_key": mine.receive_key,
+        "salt": mine.salt,
+        "version": mine.version,
+    }
 
 
 def pairing(*, mine: bool) -> Vectors:
     goods = founding(name="studio", owner_name="ana", entropy=Drawn("founding"), now=NOW)
     mesh, node = mesh_id(goods.genesis), goods.keys["node"]
     invite = InviteBody(
-        1, mesh, node.public, bytes(range(16)), bytes(range(16, 32)), int(Role.MEMBER | Role.WORKER), 1, NOW_S + 86_400, mine,
-        "ana" if mine else "ben", ("192.0.2.1:9847", "[2001:db8::1]:9847"),
-    )  # fmt: skip
+        1,
+        mesh,
+        node.public,
+        bytes(range(16)),
+        bytes(range(16, 32)),
+        int(Role.MEMBER | Role.WORKER),
+        1,
+        NOW_S + 86_400,
+        mine,
+        "ana" if mine else "ben",
+        ("192.0.2.1:9847", "[2001:db8::1]:9847"),
+    )
     joiner_key, owner = SigningKey(bytes([4]) * 32), None if mine else SigningKey(bytes([5]) * 32)
     joiner = Joiner(invite, joiner_key, owner, "mini", entropy=Drawn("joiner"))
     issuer = Issuer(
-        OpenInvite(invite, 1), node, goods.keys["owner"] if mine else None, goods.genesis, (goods.records[0].body,),
+        OpenInvite(invite, 1),
+        node,
+        goods.keys["owner"] if mine else None,
+        goods.genesis,
+        (goods.records[0].body,),
         entropy=Drawn("issuer"),
-    )  # fmt: skip
+    )
     reply = issuer.accept_untrusted(joiner.hello, now_s=NOW_S)
     request = joiner.request_untrusted(reply)
     offer, _ = issuer.offer_untrusted(request)
     confirmation, _ = joiner.confirm_untrusted(offer, now_s=NOW_S)
     certificate = issuer.certificate_untrusted(confirmation, now_s=NOW_S)
     record = make(node, mesh, kinds.CERTIFICATE, node_id(joiner_key.public), VERSION + 2, certificate)
-    grant = issuer.grant(record.wire, goods.gates, goods.fleet_key if mine else None, tuple(r.wire for r in goods.records))
+    grant = issuer.grant(
+        record.wire, goods.gates, goods.fleet_key if mine else None, tuple(r.wire for r in goods.records)
+    )
     joined = joiner.finish_untrusted(grant, now_ms=NOW.wall_ms)
     assert joined.certified.wire == certificate
     return {
-        "link": write_link(node, invite), "seed": invite.seed, "issuer_seed": node.seed, "joiner_seed": joiner_key.seed,
-        "j1": joiner.hello, "j2": reply, "j3": request, "j4": offer, "j5": confirmation, "j6": grant, "certificate": certificate,
-    }  # fmt: skip
-
+        "link": write_link(node, invite),
+        "seed": invite.seed,
+        "issuer_seed": node.seed,
+        "joiner_seed": joiner_key.seed,
+        "j1": joiner.hello,
+        "j2": reply,
+        "j3": request,
+        "j4": offer,
+        "j5": confirmation,
+        "j6": grant,
+        "certificate": certificate,
+    }
 
 
 def messages() -> Vectors:
@@ -207,12 +289,23 @@ def messages() -> Vectors:
         "ranges, by name": Ranges(0, 3, (), (leaf,), last=False, later=False),
         "ranges, over": Ranges(4, 7, (), (), last=True, later=False),
         "ranges, later": Ranges(0, 0, (), (), last=True, later=True),
-        "ranges, every field": Ranges(2, 1, (Span(5, b"a", (Cut(END_VERSION_MAX, bytes(32), bytes(12)),)),), (Leaf(0, b"", 5, b"a", names),), last=True, later=False),
+        "ranges, every field": Ranges(
+            2,
+            1,
+            (Span(5, b"a", (Cut(END_VERSION_MAX, bytes(32), bytes(12)),)),),
+            (Leaf(0, b"", 5, b"a", names),),
+            last=True,
+            later=False,
+        ),
         "have": Have(1, names),
         "want": Want(names),
         "records": RecordBatch(tuple(record.wire for record in mesh.records)),
     }
-    plain = {"lane digest": category_digest(salt, content_id(b"root")), "fingerprint of all": whole.fingerprint(0, 99), "fingerprint of none": whole.fingerprint(0, 0)}
+    plain = {
+        "lane digest": category_digest(salt, content_id(b"root")),
+        "fingerprint of all": whole.fingerprint(0, 99),
+        "fingerprint of none": whole.fingerprint(0, 0),
+    }
     return {name: MESSAGES.encode(message) for name, message in made.items()} | plain
 
 
@@ -220,10 +313,13 @@ def sealed() -> Vectors:
     mesh, _ = world()
     sealer = FleetSealer(mesh.founder.node, {0: bytes(32), 1: FLEET_KEY}, lambda node: True, entropy=Drawn("sealer"))
     return {
-        "fleet_key": FLEET_KEY, "epoch": 1, "author": mesh.founder.node, "plain": b"only for ana's machines",
+        "fleet_key": FLEET_KEY,
+        "epoch": 1,
+        "author": mesh.founder.node,
+        "plain": b"only for ana's machines",
         "body": sealer.seal(b"only for ana's machines"),
         "seal": seal(GATE, b"plain", entropy=Drawn("seal"), associated=b"context"),
-    }  # fmt: skip
+    }
 
 
 def stream() -> Vectors:
@@ -234,16 +330,29 @@ def stream() -> Vectors:
 def pairwise() -> Vectors:
     mesh, _ = world()
     starter = SasInitiator(
-        Introduction("studio", mesh.mesh, mesh.founder.key.public, "ana", NOW_S, False, True), (b"abcdefghijklmnop", b"qrstuvwxyz234567"), entropy=Drawn("starter")
+        Introduction("studio", mesh.mesh, mesh.founder.key.public, "ana", NOW_S, False, True),
+        (b"abcdefghijklmnop", b"qrstuvwxyz234567"),
+        entropy=Drawn("starter"),
     )
-    answerer = SasResponder(Introduction("mini", bytes(16), bytes(range(32)), "ben", NOW_S + 1, True, False), starter.hello, entropy=Drawn("answerer"))
+    answerer = SasResponder(
+        Introduction("mini", bytes(16), bytes(range(32)), "ben", NOW_S + 1, True, False),
+        starter.hello,
+        entropy=Drawn("answerer"),
+    )
     opening = starter.opening_untrusted(answerer.reply)
     closing, there = answerer.agreement_untrusted(opening)
     here = starter.agreement_untrusted(closing)
     return {
-        "p1": starter.hello, "p2": answerer.reply, "p3": opening, "p4": closing, "starter_digits": here.shown, "answerer_digits": there.shown,
-        "p5_starter_right": here.result(right=True), "p5_answerer_wrong": there.result(right=False), "p6": here.seal_link("hmi_abc"),
-    }  # fmt: skip
+        "p1": starter.hello,
+        "p2": answerer.reply,
+        "p3": opening,
+        "p4": closing,
+        "starter_digits": here.shown,
+        "answerer_digits": there.shown,
+        "p5_starter_right": here.result(right=True),
+        "p5_answerer_wrong": there.result(right=False),
+        "p6": here.seal_link("hmi_abc"),
+    }
 
 
 FILES: dict[str, Callable[[], Vectors]] = {
@@ -285,7 +394,7 @@ def test_the_bytes_are_those_that_were_frozen(name: str):
 
 
 def test_every_file_is_tested_and_no_file_is_stray():
-    assert {path.stem for path in FOLDER.glob("*.json")} == {*FILES}
+    assert {path.stem for path in FOLDER.glob("*.json")} == {*FILES, "operations", "purposes", "home_files"}
 
 
 # What was frozen is still understood -------------------------------------------------------------------------------
@@ -320,7 +429,9 @@ def test_frozen_signatures_are_valid_for_their_purpose_only():
     mesh, public = MeshId(raw(vectors["mesh_id"])), raw(vectors["node_public"])
     assert vectors["signatures"].keys() == {context.value for context in Context}
     for name, signature in vectors["signatures"].items():
-        valid = {context.value for context in Context if verify(public, context, mesh, b"bytes as sent", raw(signature))}
+        valid = {
+            context.value for context in Context if verify(public, context, mesh, b"bytes as sent", raw(signature))
+        }
         assert valid == {name}
 
 
@@ -329,7 +440,9 @@ def test_a_frozen_handshake_is_answered_and_finished():
     mesh, mini = world()
     vectors = frozen("handshake")
     members = mesh.members()
-    responder = Responder(mesh.credentials(mini, members, counter=8), (GATE,), HelloCache(), entropy=Drawn("responder"), now=NOW)
+    responder = Responder(
+        mesh.credentials(mini, members, counter=8), (GATE,), HelloCache(), entropy=Drawn("responder"), now=NOW
+    )
     assert responder.accept_untrusted(raw(vectors["m1"])) == raw(vectors["m2"])
     session = responder.finish_untrusted(raw(vectors["m3"]))
     assert session.receive_key == raw(vectors["initiator_to_responder_key"])
@@ -359,7 +472,11 @@ def test_a_frozen_pairing_ends_with_the_frozen_digits():
 def test_frozen_messages_are_read():
     vectors = frozen("messages")
     plain = {"lane digest", "fingerprint of all", "fingerprint of none"}
-    read = {name: MESSAGES.decode_untrusted(raw(data), bytes_max=MESSAGE_BYTES_MAX) for name, data in vectors.items() if name not in plain}
+    read = {
+        name: MESSAGES.decode_untrusted(raw(data), bytes_max=MESSAGE_BYTES_MAX)
+        for name, data in vectors.items()
+        if name not in plain
+    }
     assert {type(message) for message in read.values()} == {Digests, Ranges, Have, Want, RecordBatch}
 
 

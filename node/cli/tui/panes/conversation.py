@@ -46,7 +46,9 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key]) -> I
         if part["tool"] is not None:
             yield from _call_lines(key, part, unfolded=key in unfolded)
             continue
-        head, style = ("> ", BOLD) if part["role"] == "user" else ("  ", "") if part["kind"] == "text" else ("! ", YELLOW)
+        head, style = (
+            ("> ", BOLD) if part["role"] == "user" else ("  ", "") if part["kind"] == "text" else ("! ", YELLOW)
+        )
         yield from (Line(text, style, head, head, item=key) for text in part["text"].strip("\r\n").splitlines())
 
 
@@ -54,7 +56,14 @@ def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
     state = {True: "", False: "failed: ", None: "… "}[part["ok"]]
     first, *further = f"{state}{part['tool']}: {part['text']}".splitlines()
     mark = "→ " if part["agent"] else "▾ " if unfolded else "▸ "
-    yield Line(first + " …" * bool(further and not unfolded), RED if part["ok"] is False else DIM, mark, head_style=CYAN, item=key, one_row=not unfolded)
+    yield Line(
+        first + " …" * bool(further and not unfolded),
+        RED if part["ok"] is False else DIM,
+        mark,
+        head_style=CYAN,
+        item=key,
+        one_row=not unfolded,
+    )
     diff = (part["diff"] or "").splitlines()
     if not unfolded:
         changed = [text for text in diff if text[:1] in "+-" and not text.startswith(("--- ", "+++ "))]
@@ -73,9 +82,13 @@ class ConversationPane(Pane):
     """The conversation of a row of ``fleet``, or of the sub-agent whose id is its ``subagent``."""
 
     HELP: ClassVar[Any] = (
-        *MOVE_KEYS, ("Enter", "unfold a call, or open a sub-agent"), ("Space", "fold or unfold a call"), *SEARCH_KEYS,
-        ("Esc", "back from a sub-agent"), *CLOSE_KEYS,
-    )  # fmt: skip
+        *MOVE_KEYS,
+        ("Enter", "unfold a call, or open a sub-agent"),
+        ("Space", "fold or unfold a call"),
+        *SEARCH_KEYS,
+        ("Esc", "back from a sub-agent"),
+        *CLOSE_KEYS,
+    )
 
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         self.view = LineView(cursor=True, tail=True)
@@ -94,7 +107,9 @@ class ConversationPane(Pane):
 
         async def watch() -> None:
             nonlocal state
-            async with self.client.open("fleet", {"watch": True, "all": True, "node": self.subject["node"]}) as exchange:
+            async with self.client.open(
+                "fleet", {"watch": True, "all": True, "node": self.subject["node"]}
+            ) as exchange:
                 async for event, _ in exchange.events():
                     row = next(filter(self._is_subject, event.get("fleet", ())), None)
                     # A sub-agent writes without a change of the row.
@@ -121,7 +136,9 @@ class ConversationPane(Pane):
 
     async def _read(self) -> None:
         session = self.subject["session"]
-        self._parts = keyed_parts(await self.client.call("session.turns", {"session": session, "subagent": self._subagent}) if session else [])
+        self._parts = keyed_parts(
+            await self.client.call("session.turns", {"session": session, "subagent": self._subagent}) if session else []
+        )
         self._unfolded.intersection_update(self._parts)
         self.set_trouble("")
         self.draw()
@@ -131,8 +148,19 @@ class ConversationPane(Pane):
         row = self.subject
         name = row.get("terminal_name") or row.get("title") or (row["session"] or "")[:8]
         where = f"{row['agent']} on {row['name']}, {row['status']}"
-        self.set_title(f"sub-agent {self._subagent[:8]}" if self._subagent else cut(name, max(12, self.size.width - len(where) - 4)), where)
-        empty = "reading…" if self._parts is None else "nothing was said yet, or its transcript is gone" if row["session"] else "no agent's session runs in this terminal"
+        self.set_title(
+            f"sub-agent {self._subagent[:8]}"
+            if self._subagent
+            else cut(name, max(12, self.size.width - len(where) - 4)),
+            where,
+        )
+        empty = (
+            "reading…"
+            if self._parts is None
+            else "nothing was said yet, or its transcript is gone"
+            if row["session"]
+            else "no agent's session runs in this terminal"
+        )
         self.view.show(list(conversation_lines(self._parts or {}, self._unfolded)) or [Line(empty, DIM)])
         self.set_keys(f"Enter unfold  / search  G end  Esc {'back' if self._callers else 'close'}")
 
@@ -165,7 +193,12 @@ class ConversationPane(Pane):
         """Unfold the calls that contain a text, and go to it."""
         if words:
             calls = ((key, part) for key, part in (self._parts or {}).items() if part["tool"] is not None)
-            texts = {key: (part["text"], part["diff"] or "", part["result"] or "", *(part["input"] or {}).values()) for key, part in calls}
-            self._unfolded |= {key for key, found in texts.items() if any(words.lower() in text.lower() for text in found)}
+            texts = {
+                key: (part["text"], part["diff"] or "", part["result"] or "", *(part["input"] or {}).values())
+                for key, part in calls
+            }
+            self._unfolded |= {
+                key for key, found in texts.items() if any(words.lower() in text.lower() for text in found)
+            }
             self.draw()
         super().search(words, step)

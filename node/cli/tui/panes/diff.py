@@ -13,7 +13,7 @@ from textual import events
 from mesh.base.errors import MeshError, OurFault
 from node.cli.client import NodeError
 from node.cli.console import counted
-from node.cli.tasks.results import DIFF_S
+from node.cli.tasks.diff_and_apply import DIFF_S
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView, diff_style
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Pane, explained
@@ -30,11 +30,28 @@ async def read_diff(found: Mapping[str, Any]) -> bytes:
     Raises:
         OurFault: Git failed.
     """
-    words = [f"--git-dir={found['repository']}", "-c", "core.quotePath=false", "diff", "--no-color", "--no-ext-diff", "--no-textconv"]
+    words = [
+        f"--git-dir={found['repository']}",
+        "-c",
+        "core.quotePath=false",
+        "diff",
+        "--no-color",
+        "--no-ext-diff",
+        "--no-textconv",
+    ]
     environ = {"PATH": os.environ.get("PATH", os.defpath), "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
     null = asyncio.subprocess.DEVNULL
     try:
-        git = await asyncio.create_subprocess_exec("git", *words, found["from"], found["to"], env=environ, stdin=null, stdout=asyncio.subprocess.PIPE, stderr=null)
+        git = await asyncio.create_subprocess_exec(
+            "git",
+            *words,
+            found["from"],
+            found["to"],
+            env=environ,
+            stdin=null,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=null,
+        )
     except OSError as error:
         raise OurFault(f"git cannot be started: {error.strerror}", hint="install git") from None
     assert git.stdout is not None
@@ -42,7 +59,9 @@ async def read_diff(found: Mapping[str, Any]) -> bytes:
         return await git.stdout.readexactly(DIFF_BYTES_MAX + 1)
     except asyncio.IncompleteReadError as short:
         if await git.wait():
-            raise OurFault("git cannot show the changes", hint=f"for its message: hivemesh diff {found['task'][:12]}") from None
+            raise OurFault(
+                "git cannot show the changes", hint=f"for its message: hivemesh diff {found['task'][:12]}"
+            ) from None
         return short.partial
     finally:
         with suppress(ProcessLookupError):
@@ -52,7 +71,11 @@ async def read_diff(found: Mapping[str, Any]) -> bytes:
 
 def diff_lines(data: bytes, task: str) -> Iterator[Line]:
     """Format a diff; the item of a line is the number of its file."""
-    texts = data[:DIFF_BYTES_MAX].decode(errors="backslashreplace").removesuffix("\n").split("\n", DIFF_LINES_MAX) if data else []
+    texts = (
+        data[:DIFF_BYTES_MAX].decode(errors="backslashreplace").removesuffix("\n").split("\n", DIFF_LINES_MAX)
+        if data
+        else []
+    )
     file, in_head = 0, False
     for text in texts[:DIFF_LINES_MAX]:
         if text.startswith(_FILE):
@@ -72,7 +95,13 @@ def diff_lines(data: bytes, task: str) -> Iterator[Line]:
 class DiffPane(Pane):
     """The changes of a task or of a row of ``fleet``, as they were when it was opened."""
 
-    HELP: ClassVar[Any] = (*MOVE_KEYS, ("] [", "next, previous file"), ("r", "read the changes again"), *SEARCH_KEYS, *CLOSE_KEYS)
+    HELP: ClassVar[Any] = (
+        *MOVE_KEYS,
+        ("] [", "next, previous file"),
+        ("r", "read the changes again"),
+        *SEARCH_KEYS,
+        *CLOSE_KEYS,
+    )
 
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         self.view = LineView(classes="text")
@@ -93,14 +122,20 @@ class DiffPane(Pane):
                 raise
             self._lines, self._files = [Line(explained(error), YELLOW)], None
         else:
-            self._lines, self._files = list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)], len(found["files"])
+            self._lines, self._files = (
+                list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)],
+                len(found["files"]),
+            )
         self.set_trouble("")
         self.draw()
 
     def draw(self) -> None:
         """Show the changes."""
         name = self.subject.get("terminal_name") or self._task_id[:12]
-        self.set_title("Changes", f"{name} on {self.subject['name']}" + ("" if self._files is None else f", {counted(self._files, 'file')}"))
+        self.set_title(
+            "Changes",
+            f"{name} on {self.subject['name']}" + ("" if self._files is None else f", {counted(self._files, 'file')}"),
+        )
         self.view.show(self._lines)
         self.set_keys("] [ file  / search  r read again  q close")
 

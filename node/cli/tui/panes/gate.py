@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.printable import escaped_exactly
+from node.base.journal.store import DecisionFilter
 from node.cli.console import counted
 from node.cli.gate.decisions import decision_cells, subject_of
 from node.cli.gate.mode import MODES
@@ -19,22 +20,32 @@ from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, field_lines
-from node.journal.store import DecisionFilter
 from node.learning.review.decisions import decisions_in, needs_review
 
 DECISIONS_MAX = 200
 SEARCHED_MAX = 5_000
-"""Decisions that are listed, and the newest ones among which they are chosen; ``gate decisions`` and ``gate review`` have all."""
+"""Decisions that are listed, and the newest ones among which they are chosen; ``gate decisions`` and ``gate review``
+have all.
+"""
 READ_S = 2.0
 """Time between two looks at the journal's files."""
 TABS = ("decisions", "review", "insights")
 _EMPTY = {"decisions": "no decisions on this machine yet", "review": "nothing to review", "insights": "no insights"}
-_HEADS = (Column("TIME", 2), Column("PROJECT", 3), Column("GATE"), Column("SOURCE", 4), Column("YOU", 1), Column("CALL", 0, 16))
+_HEADS = (
+    Column("TIME", 2),
+    Column("PROJECT", 3),
+    Column("GATE"),
+    Column("SOURCE", 4),
+    Column("YOU", 1),
+    Column("CALL", 0, 16),
+)
 
 
 def _decisions(journal: Path, project: str | None, *, to_review: bool) -> dict[str, dict[str, Any]]:
     newest = islice(decisions_in(journal, DecisionFilter(0, project, None, None), newest_first=True), SEARCHED_MAX)
-    wanted = (one for one in newest if one["decision"] and not (to_review and (one["forgotten"] or not needs_review(one))))
+    wanted = (
+        one for one in newest if one["decision"] and not (to_review and (one["forgotten"] or not needs_review(one)))
+    )
     return {one["decision"]: one for one in islice(wanted, DECISIONS_MAX)}
 
 
@@ -50,9 +61,13 @@ class GatePane(ListPane):
     """Decisions, review and insights as three tabs."""
 
     HELP: ClassVar[Any] = (
-        ("Tab l h", "decisions, review, insights"), *ListPane.DETAIL_KEYS, ("y c", "the answer was right; correct it"),
-        ("a d", "allow or deny was right, where nobody answered"), ("m", "change the mode"), *CLOSE_KEYS,
-    )  # fmt: skip
+        ("Tab l h", "decisions, review, insights"),
+        *ListPane.DETAIL_KEYS,
+        ("y c", "the answer was right; correct it"),
+        ("a d", "allow or deny was right, where nobody answered"),
+        ("m", "change the mode"),
+        *CLOSE_KEYS,
+    )
     DEFAULT_CSS = "GatePane > .list { max-height: 45%; }"
 
     def __init__(self, client: NodeClient, tab: str = "decisions") -> None:
@@ -71,7 +86,10 @@ class GatePane(ListPane):
                     await self._read_insights()
             elif (now := await asyncio.to_thread(_written, journal)) != written or not now:
                 project = (await self.client.call("gate.decisions"))["project"]
-                written, self._found = now, await asyncio.to_thread(_decisions, journal, project, to_review=self._tab == "review")
+                written, self._found = (
+                    now,
+                    await asyncio.to_thread(_decisions, journal, project, to_review=self._tab == "review"),
+                )
             self.set_trouble("")
             self.draw()
             await asyncio.sleep(READ_S)
@@ -87,10 +105,18 @@ class GatePane(ListPane):
         found, mode = self._found or {}, self._status.get("mode", "unknown")
         self.set_tabs((*TABS, f" mode: {mode}"), self._tab)
         if self._tab == "insights":
-            lines = [Line(one["text"], head="new " if one["new"] else "    ", head_style=YELLOW, item=key, one_row=True) for key, one in found.items()]
+            lines = [
+                Line(one["text"], head="new " if one["new"] else "    ", head_style=YELLOW, item=key, one_row=True)
+                for key, one in found.items()
+            ]
         else:
-            head, *rows = table_lines(_HEADS, [decision_cells(one)[1:] for one in found.values()], columns=self.entries.columns)
-            lines = [Line(head, DIM, one_row=True), *(Line(row, item=key, one_row=True) for key, row in zip(found, rows, strict=True))]
+            head, *rows = table_lines(
+                _HEADS, [decision_cells(one)[1:] for one in found.values()], columns=self.entries.columns
+            )
+            lines = [
+                Line(head, DIM, one_row=True),
+                *(Line(row, item=key, one_row=True) for key, row in zip(found, rows, strict=True)),
+            ]
         self.entries.display = bool(found)
         self.entries.show(lines)
         one = found.get(str(self.entries.item))
@@ -100,12 +126,30 @@ class GatePane(ListPane):
     def _details(self, one: dict[str, Any] | None) -> list[Line]:
         if one is None:
             status = self._status
-            about = [f"{status['mode']}: {MODES[status['mode']]}", f"{counted(status['lines'] or 0, 'line')} accepted, {status['proposed']} proposed"] if status else []
+            about = (
+                [
+                    f"{status['mode']}: {MODES[status['mode']]}",
+                    f"{counted(status['lines'] or 0, 'line')} accepted, {status['proposed']} proposed",
+                ]
+                if status
+                else []
+            )
             return [Line("reading…" if self._found is None else _EMPTY[self._tab], DIM), Line(), *map(Line, about)]
         if self._tab == "insights":
-            return [Line(one["kind"].replace("_", " "), BOLD), Line(one["text"]), Line(), Line(one["command"], head="$ ", hang="> ")]
-        subject = [Line(escaped_exactly(text), head="> ", hang="> ", head_style=YELLOW) for text in subject_of(one).split("\n")]
-        return [Line(decision_head(one), BOLD), *subject, *field_lines([*decision_facts(one), ("reviewed", "yes" * one["reviewed"])])]
+            return [
+                Line(one["kind"].replace("_", " "), BOLD),
+                Line(one["text"]),
+                Line(),
+                Line(one["command"], head="$ ", hang="> "),
+            ]
+        subject = [
+            Line(escaped_exactly(text), head="> ", hang="> ", head_style=YELLOW) for text in subject_of(one).split("\n")
+        ]
+        return [
+            Line(decision_head(one), BOLD),
+            *subject,
+            *field_lines([*decision_facts(one), ("reviewed", "yes" * one["reviewed"])]),
+        ]
 
     def press(self, key: str, event: events.Key) -> bool:
         """Change the tab or the mode, or review the chosen decision."""
@@ -127,7 +171,9 @@ class GatePane(ListPane):
         """Ask for the mode by its number."""
         modes = {str(number): mode for number, mode in enumerate(MODES, 1)}
         question = "mode of this machine:  " + "  ".join(f"{number} {mode}" for number, mode in modes.items())
-        self.ask_key(question, {number: partial(self.start, partial(self._set_mode, mode)) for number, mode in modes.items()})
+        self.ask_key(
+            question, {number: partial(self.start, partial(self._set_mode, mode)) for number, mode in modes.items()}
+        )
 
     async def _set_mode(self, mode: str) -> None:
         self._status = await self.client.call("gate.mode", {"mode": mode})
@@ -136,6 +182,13 @@ class GatePane(ListPane):
 
     async def _review(self, decision: str, verdict: str) -> None:
         found = await self.client.call("gate.review", {"decision": decision, "verdict": verdict})
-        said = [f"{'corrected' if found['corrected'] else 'confirmed'}: the right answer is {verdict}", *(f"ended: {line}" for line in found["ended"])]
-        self.tell("; ".join(said + [STILL_HOLDS.get(found["source"], "")] * (found["corrected"] and found["source"] in STILL_HOLDS)))
+        said = [
+            f"{'corrected' if found['corrected'] else 'confirmed'}: the right answer is {verdict}",
+            *(f"ended: {line}" for line in found["ended"]),
+        ]
+        self.tell(
+            "; ".join(
+                said + [STILL_HOLDS.get(found["source"], "")] * (found["corrected"] and found["source"] in STILL_HOLDS)
+            )
+        )
         self.reload()

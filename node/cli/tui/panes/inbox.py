@@ -1,8 +1,8 @@
 """Main pane with the inbox of all machines. An answer carries the digest of the item as it was drawn.
 
-A key answers only an item that the user can have read: one that has stood for SETTLE_S without an answering key, so that
-a held key answers nothing. An item that came under the cursor or changed by itself refuses the first key in any case.
-A yes also needs the item's last line to have been on the screen.
+A key answers only an item that the user can have read: one that has stood for SETTLE_S without an answering key, so
+that a held key answers nothing. An item that came under the cursor or changed by itself refuses the first key in any
+case. A yes also needs the item's last line to have been on the screen.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.errors import OurFault
+from node.base.operations.unheard import away_names, unheard_note
 from node.cli.client import NodeError
 from node.cli.console import age, counted, shown
 from node.cli.table import Column, machine, table_lines
@@ -24,10 +25,10 @@ from node.cli.tasks.inbox import answer_elsewhere, item_notes
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, diff_style
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
-from node.control.unheard import away_names, unheard_note
 
 SETTLE_S = 0.7
-"""Time for which an item must have been shown before a key answers it; longer than the delay before a held key repeats."""
+"""Time for which an item must have been shown before a key answers it; longer than the delay before a held key repeats.
+"""
 WHOLE_BYTES_MAX = 1 << 20
 """Bytes of an item that are fetched to be shown; a longer one stays cut, and cannot be allowed here."""
 _HEADS = (Column("KIND"), Column("MACHINE", 1, 8), Column("SINCE", 2), Column("WHAT", 0, 16))
@@ -60,22 +61,33 @@ def numbered_options(item: Item) -> list[dict[int, str]]:
         elif line.startswith(_OPTION) and len(found[question]) < 9:
             found[question][at] = line.removeprefix(_OPTION)
     labels = [{at: text.partition(": ")[0] for at, text in options.items()} for options in found]
-    return [short if len(set(short.values())) == len(short) else whole for short, whole in zip(labels, found, strict=True)]
+    return [
+        short if len(set(short.values())) == len(short) else whole for short, whole in zip(labels, found, strict=True)
+    ]
 
 
 def item_lines(item: Item, now: datetime) -> Iterator[Line]:
     """Format all of an item. Each row of its text has a mark in front, so that none can pass for HiveMesh's own."""
     yield Line(item["what"], BOLD)
     folder = item.get("cwd")
-    fields = ("machine", machine(item)), ("folder", None if folder and f"({folder})" in item["what"] else folder), ("session", item["session"]), ("task", item["task"])
+    fields = (
+        ("machine", machine(item)),
+        ("folder", None if folder and f"({folder})" in item["what"] else folder),
+        ("session", item["session"]),
+        ("task", item["task"]),
+    )
     yield from field_lines(fields)
     form = item.get("form") or ("text" if item["kind"] == "question" else "command")
     numbers = {at: number for options in numbered_options(item) for number, at in enumerate(options, 1)}
-    for at, text in enumerate([*item["command"].split("\n"), *(item.get("options") or ())] if item["command"] or item.get("options") else ()):
+    for at, text in enumerate(
+        [*item["command"].split("\n"), *(item.get("options") or ())] if item["command"] or item.get("options") else ()
+    ):
         if at in numbers:
             yield Line(text.removeprefix(_OPTION), "", f"| [{numbers[at]}] ", ">     ", YELLOW)
         else:
-            yield Line(text, diff_style(text) if form == "diff" else "", "$ " if form == "command" else "| ", "> ", YELLOW)
+            yield Line(
+                text, diff_style(text) if form == "diff" else "", "$ " if form == "command" else "| ", "> ", YELLOW
+            )
     yield from (Line(note, hang="  ") for note in item_notes(item, now))
     if item["can_answer"] is False:
         yield Line(answer_elsewhere(item), YELLOW)
@@ -85,7 +97,11 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
 
 def _summary(item: Item) -> str:
     first = "" if item.get("mode") == "decision" else item["command"][:200].partition("\n")[0]
-    return f"edit {first.rpartition('/')[2]}" if item.get("form") == "diff" and first.startswith("--- ") else str(first or item["what"])
+    return (
+        f"edit {first.rpartition('/')[2]}"
+        if item.get("form") == "diff" and first.startswith("--- ")
+        else str(first or item["what"])
+    )
 
 
 def _identity(item: Item | None) -> tuple[str, str, str] | None:
@@ -96,10 +112,17 @@ class InboxPane(ListPane):
     """The items that wait for the user. The subject, an item or a row of ``fleet``, names the one to choose."""
 
     HELP: ClassVar[Any] = (
-        *ListPane.DETAIL_KEYS, ("y", "allow"), ("A", "allow, and the same in future"), ("N", "deny, with a reason"),
-        ("1-9", "answer a question with that choice"), ("Enter", "type the answer to a question; else open"),
-        ("o", "open its session or task"), ("m", "send its session a message"), (".", "all actions of its session"), *CLOSE_KEYS,
-    )  # fmt: skip
+        *ListPane.DETAIL_KEYS,
+        ("y", "allow"),
+        ("A", "allow, and the same in future"),
+        ("N", "deny, with a reason"),
+        ("1-9", "answer a question with that choice"),
+        ("Enter", "type the answer to a question; else open"),
+        ("o", "open its session or task"),
+        ("m", "send its session a message"),
+        (".", "all actions of its session"),
+        *CLOSE_KEYS,
+    )
 
     def __init__(self, client: NodeClient, subject: dict[str, Any] | None = None) -> None:
         super().__init__(client)
@@ -121,7 +144,11 @@ class InboxPane(ListPane):
         async with self.client.open("inbox", {"watch": True, "whole_bytes": 0}) as exchange:
             async for event, _ in exchange.events():
                 if event.get("kind") == "inbox":
-                    self._unheard = "" if event["inbox"] else unheard_note(away_names(await self.client.call("peers", {"members": True})), "prompts")
+                    self._unheard = (
+                        ""
+                        if event["inbox"]
+                        else unheard_note(away_names(await self.client.call("peers", {"members": True})), "prompts")
+                    )
                     self.set_trouble("")
                     self._take(event["inbox"])
         raise OurFault("the node stopped")
@@ -135,7 +162,9 @@ class InboxPane(ListPane):
             self.entries.go_to(wanted)
         self.draw()
         if _identity(self._shown) != before:
-            self._unasked = (self.subject is not None and wanted is None) if first else before is None or before != self._answered
+            self._unasked = (
+                (self.subject is not None and wanted is None) if first else before is None or before != self._answered
+            )
             self._answered = None
 
     def _is_subject(self, item: Item) -> bool:
@@ -148,7 +177,12 @@ class InboxPane(ListPane):
     def _draw_list(self) -> None:
         now, items = datetime.now(UTC), self._items or {}
         cells = [
-            (item["kind"], item["name"], age((now - datetime.fromisoformat(item["since"])).total_seconds()), _summary(item))
+            (
+                item["kind"],
+                item["name"],
+                age((now - datetime.fromisoformat(item["since"])).total_seconds()),
+                _summary(item),
+            )
             for item in items.values()
         ]
         rows = table_lines(_HEADS, cells, columns=self.entries.columns)[1:]
@@ -202,7 +236,9 @@ class InboxPane(ListPane):
         finally:
             if wanted := self._fetching == _identity(item):
                 self._fetching = None
-        whole = next((one for one in found if (one["node"], one["id"]) == (item["node"], item["id"]) and one["complete"]), None)
+        whole = next(
+            (one for one in found if (one["node"], one["id"]) == (item["node"], item["id"]) and one["complete"]), None
+        )
         if wanted and whole is not None:
             self._whole = _identity(item), whole
             self.draw()
@@ -215,7 +251,9 @@ class InboxPane(ListPane):
     def press(self, key: str, event: events.Key) -> bool:
         """Answer the shown item, or go to its session."""
         item = self._shown
-        answering = key in ("y", "A", "N") or re.fullmatch("[1-9]", key) or (key == "enter" and item and _takes_words(item))
+        answering = (
+            key in ("y", "A", "N") or re.fullmatch("[1-9]", key) or (key == "enter" and item and _takes_words(item))
+        )
         if not answering and key not in (*_ACTS, "enter"):
             return super().press(key, event)
         if item is None:
@@ -244,7 +282,11 @@ class InboxPane(ListPane):
         if not item["complete"] or not self.detail.end_drawn:
             return "not answered: read it to its end first" + " (Space)" * bool(item["complete"])
         if (key in ("y", "A")) == _takes_words(item):
-            return "this is a question; Enter types an answer" if key in ("y", "A") else "this is no question; y allows it and N denies it"
+            return (
+                "this is a question; Enter types an answer"
+                if key in ("y", "A")
+                else "this is no question; y allows it and N denies it"
+            )
         return None
 
     def _answer_by(self, key: str, item: Item) -> None:
@@ -253,12 +295,21 @@ class InboxPane(ListPane):
         if key == "y":
             self._send(item, {"answer": "allow"})
         elif key == "A" and (modes := item.get("modes")):
-            keys = {str(at): partial(self._send, item, {"answer": "allow", "mode": mode}) for at, mode in enumerate(modes, 1)}
+            keys = {
+                str(at): partial(self._send, item, {"answer": "allow", "mode": mode})
+                for at, mode in enumerate(modes, 1)
+            }
             self.ask_key("allow, and go on in: " + "  ".join(f"{at} {mode}" for at, mode in enumerate(modes, 1)), keys)
         elif key == "A":
-            self.ask_key(f"allow {named}, and the same in future? y yes", {"y": partial(self._send, item, {"answer": "allow", "always": True})})
+            self.ask_key(
+                f"allow {named}, and the same in future? y yes",
+                {"y": partial(self._send, item, {"answer": "allow", "always": True})},
+            )
         elif key == "N":
-            self.ask_text(f"deny {named}; a reason, if any, then Enter:", lambda text: self._send(item, {"answer": "deny", "reason": text.strip() or None}))
+            self.ask_text(
+                f"deny {named}; a reason, if any, then Enter:",
+                lambda text: self._send(item, {"answer": "deny", "reason": text.strip() or None}),
+            )
         elif key == "enter":
             self.ask_text(f"your answer to {named}:", partial(self._add_answer, item, [*self._answers]))
         elif choice := [*numbered_options(item)[len(self._answers)].values()][int(key) - 1 : int(key)]:
@@ -290,11 +341,17 @@ class InboxPane(ListPane):
         except NodeError as refused:
             if refused.reason != "needs_yes":
                 raise
-            self.ask_key(f"{refused.message} Send it? Y yes", {"Y": partial(self._send, item, {**answer, "secret": True})})
+            self.ask_key(
+                f"{refused.message} Send it? Y yes", {"Y": partial(self._send, item, {**answer, "secret": True})}
+            )
             return
         finally:
             if found is None:
                 self._answered = None
-        word = "dismissed" if _is_warning(item) else {"allow": "allowed", "deny": "denied"}.get(str(answer["answer"]), "answered")
+        word = (
+            "dismissed"
+            if _is_warning(item)
+            else {"allow": "allowed", "deny": "denied"}.get(str(answer["answer"]), "answered")
+        )
         more = [f"from now on: {found['line']}"] * bool(found["line"]) + [found["note"]] * bool(found["note"])
         self.tell("; ".join([f"{word} {item['id'][:8]} on {item['name']}", *more]))

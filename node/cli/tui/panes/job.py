@@ -1,6 +1,7 @@
 """Main pane with one job: its steps by stage, the chosen one in full, and the actions that the node lists for them.
 
-A gate is approved as its inbox item, with the digest of the text that is on the screen, and only after its last line was.
+A gate is approved as its inbox item, with the digest of the text that is on the screen, and only after its last line
+was.
 """
 
 from __future__ import annotations
@@ -54,12 +55,25 @@ class JobPane(ListPane):
     """The job that the subject names; its ``step``, if any, is chosen, and ``menu`` begins with the actions."""
 
     HELP: ClassVar[Any] = (
-        *ListPane.DETAIL_KEYS, ("Enter", "watch the step's worker"), ("b", "the step's brief"), ("p", "the plan"), ("d", "the changes"),
-        ("f", "flip between the job and the step"), (".", "all actions"), ("a c x", "at a gate: approve, ask for changes, reject"), ("e", "at a gate: edit the plan"),
-        ("B R", "at a gate: go back, think again"), ("i", "answer in the inbox"), ("s", "say something to the lead or the step"),
-        ("r o u", "retry, override, resume"), ("z U", "pause; merge the newest work into the step"), ("F N", "finish; have a lead plan the rest"),
-        ("A m", "accept, ask for more"), ("X D", "cancel, discard"), ("q Esc", "back"),
-    )  # fmt: skip
+        *ListPane.DETAIL_KEYS,
+        ("Enter", "watch the step's worker"),
+        ("b", "the step's brief"),
+        ("p", "the plan"),
+        ("d", "the changes"),
+        ("f", "flip between the job and the step"),
+        (".", "all actions"),
+        ("a c x", "at a gate: approve, ask for changes, reject"),
+        ("e", "at a gate: edit the plan"),
+        ("B R", "at a gate: go back, think again"),
+        ("i", "answer in the inbox"),
+        ("s", "say something to the lead or the step"),
+        ("r o u", "retry, override, resume"),
+        ("z U", "pause; merge the newest work into the step"),
+        ("F N", "finish; have a lead plan the rest"),
+        ("A m", "accept, ask for more"),
+        ("X D", "cancel, discard"),
+        ("q Esc", "back"),
+    )
     DEFAULT_CSS = "JobPane > .list { max-height: 40%; }"
 
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
@@ -80,7 +94,10 @@ class JobPane(ListPane):
             with known_shape():
                 check_job(job)
             known = {item["id"]: item for item in self._items if item["complete"]}
-            self._job, self._items = job, [item for id_ in job["inbox"] if (item := known.get(id_) or await self._read_item(id_))]
+            self._job, self._items = (
+                job,
+                [item for id_ in job["inbox"] if (item := known.get(id_) or await self._read_item(id_))],
+            )
             self.set_trouble("")
             self.draw()
             if self._wanted:
@@ -97,7 +114,11 @@ class JobPane(ListPane):
 
     @property
     def _step(self) -> Row | None:
-        return next((step for step in self._job["steps"] if step["step"] == self.entries.item), None) if self._job else None
+        return (
+            next((step for step in self._job["steps"] if step["step"] == self.entries.item), None)
+            if self._job
+            else None
+        )
 
     def draw(self) -> None:
         """Show the steps and the chosen one, or the text that was asked for."""
@@ -121,8 +142,16 @@ class JobPane(ListPane):
         else:
             self.show_detail(tuple(item["digest"] for item in self._items), job_lines(job, self._items))
         allowed = [one["do"] for one in (step or job)["actions"] if not one["refused"]]
-        first = [f"{ACTION_KEYS[do]} {do}" for do in ("approve", "changes", "reject", "accept", "retry", "resume") if do in allowed]
-        looks = ["Enter watch", "b brief"] if step else ["i answer"] * bool(self._items and not job["gate"]) + ["e edit"] * bool(job["gate"])
+        first = [
+            f"{ACTION_KEYS[do]} {do}"
+            for do in ("approve", "changes", "reject", "accept", "retry", "resume")
+            if do in allowed
+        ]
+        looks = (
+            ["Enter watch", "b brief"]
+            if step
+            else ["i answer"] * bool(self._items and not job["gate"]) + ["e edit"] * bool(job["gate"])
+        )
         self.set_keys("  ".join([*first, ". actions", *looks, "p plan", "d diff", "Space more", "q back"]))
 
     def moved(self) -> None:
@@ -182,17 +211,27 @@ class JobPane(ListPane):
 
     async def _read_diff(self, step: str | None) -> None:
         found = await self.client.call("job.diff", {"job": self._id, "step": step}, timeout_s=ORDER_S)
-        rest = [Line(f"this is only the start; for all of it: hivemesh job diff {self._id[:12]}", YELLOW)] * found["cut"]
-        self._page = f"Changes of {step}" if step else "Changes", [*diff_lines(found["diff"].encode(errors="replace"), self._id), *rest] or [Line("no changes", DIM)]
+        rest = [Line(f"this is only the start; for all of it: hivemesh job diff {self._id[:12]}", YELLOW)] * found[
+            "cut"
+        ]
+        self._page = (
+            f"Changes of {step}" if step else "Changes",
+            [*diff_lines(found["diff"].encode(errors="replace"), self._id), *rest] or [Line("no changes", DIM)],
+        )
         self.draw()
 
     async def _watch(self, job: Row, step: Row) -> None:
         try:
             await self.client.call("task", {"task": step["task"]})
         except NodeError:
-            self.tell(f"this machine does not have its output; on {job['name']}: hivemesh logs {step['task'][:12]}", error=True)
+            self.tell(
+                f"this machine does not have its output; on {job['name']}: hivemesh logs {step['task'][:12]}",
+                error=True,
+            )
         else:
-            self.post_message(ShowPane("worker", {"job": self._id, "step": step["step"], "task": step["task"], "node": step["node"]}))
+            self.post_message(
+                ShowPane("worker", {"job": self._id, "step": step["step"], "task": step["task"], "node": step["node"]})
+            )
 
     def _edit(self) -> None:
         """Leave the screen to the user's editor, as ``job edit`` does."""
@@ -215,21 +254,31 @@ class JobPane(ListPane):
     def _begin(self, job: Row, step: Row | None, do: str) -> None:
         """Ask for what an action needs. It is the chosen step's if that lists it, and stays bound to what was shown."""
         of_step = next((one for one in step["actions"] if one["do"] == do), None) if step else None
-        action = of_step or next((one for one in job["actions"] if one["do"] == do and not (step and do == "cancel")), None)
+        action = of_step or next(
+            (one for one in job["actions"] if one["do"] == do and not (step and do == "cancel")), None
+        )
         if action is None or action["refused"]:
             self.tell(action["refused"] if action else f"{do} does not apply here; . lists the actions", error=True)
             return
         name = step["step"] if step and of_step else None
         args = {"job": self._id, "step": name, "verb": do, "digest": (job["gate"] or {}).get("digest")}
-        question, send = f"{action['label']}{f' ({name})' if name else ''}", partial(self._send, _OPERATIONS.get(do, "job.order"))
+        question, send = (
+            f"{action['label']}{f' ({name})' if name else ''}",
+            partial(self._send, _OPERATIONS.get(do, "job.order")),
+        )
         if do == "approve":
             self._approve()
         elif action["needs"] == "text":
             self.ask_text(f"{question}:", lambda text: text.strip() and send(args | {"text": text}))
         elif do in _WITH_REASON:
-            self.ask_text(f"{question}? A reason, if any, then Enter; Esc cancels:", lambda text: send(args | {"text": text}))
+            self.ask_text(
+                f"{question}? A reason, if any, then Enter; Esc cancels:", lambda text: send(args | {"text": text})
+            )
         else:
-            self.ask_key(f"{question}{' into ' + (job['base']['branch'] or 'HEAD') if do == 'accept' else ''}? y yes", {"y": partial(send, args)})
+            self.ask_key(
+                f"{question}{' into ' + (job['base']['branch'] or 'HEAD') if do == 'accept' else ''}? y yes",
+                {"y": partial(send, args)},
+            )
 
     def _approve(self) -> None:
         gate = next((item for item in self._items if item["kind"] in APPROVED_KINDS and item["complete"]), None)
@@ -239,7 +288,16 @@ class JobPane(ListPane):
             self.entries.go_to(WHOLE)
             self.tell("not approved: read it to its end first (Space)", error=True)
         else:
-            self.ask_key("Approve this? y yes", {"y": partial(self._send, "answer", {"id": gate["id"], "digest": gate["digest"], "answer": "allow", "verb": "approve"})})
+            self.ask_key(
+                "Approve this? y yes",
+                {
+                    "y": partial(
+                        self._send,
+                        "answer",
+                        {"id": gate["id"], "digest": gate["digest"], "answer": "allow", "verb": "approve"},
+                    )
+                },
+            )
 
     def _send(self, operation: str, args: Mapping[str, Any]) -> None:
         async def send() -> None:

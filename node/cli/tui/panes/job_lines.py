@@ -21,14 +21,33 @@ APPROVED_KINDS = ("gate", "proposal")
 LOG_SHOWN = 8
 NAME_COLUMNS = 16
 ACTION_KEYS = {
-    "approve": "a", "changes": "c", "reject": "x", "back": "B", "rethink": "R", "say": "s", "more": "m", "accept": "A",
-    "retry": "r", "override": "o", "resume": "u", "cancel": "X", "discard": "D",
-    "pause": "z", "refresh": "U", "finish": "F", "promote": "N",
-}  # fmt: skip
+    "approve": "a",
+    "changes": "c",
+    "reject": "x",
+    "back": "B",
+    "rethink": "R",
+    "say": "s",
+    "more": "m",
+    "accept": "A",
+    "retry": "r",
+    "override": "o",
+    "resume": "u",
+    "cancel": "X",
+    "discard": "D",
+    "pause": "z",
+    "refresh": "U",
+    "finish": "F",
+    "promote": "N",
+}
 _GLYPHS = {
-    "waiting": ("○", DIM), "ready": ("○", DIM), "running": ("●", GREEN), "checking": ("◐", GREEN), "needs_human": ("◆", RED),
-    "done": ("✓", GREEN), "failed": ("✗", RED),
-}  # fmt: skip
+    "waiting": ("○", DIM),
+    "ready": ("○", DIM),
+    "running": ("●", GREEN),
+    "checking": ("◐", GREEN),
+    "needs_human": ("◆", RED),
+    "done": ("✓", GREEN),
+    "failed": ("✗", RED),
+}
 
 
 @contextmanager
@@ -37,7 +56,9 @@ def known_shape() -> Iterator[None]:
     try:
         yield
     except (LookupError, TypeError, AttributeError):
-        raise OurFault("a job has a form that this version cannot show", hint="update both machines: hivemesh update") from None
+        raise OurFault(
+            "a job has a form that this version cannot show", hint="update both machines: hivemesh update"
+        ) from None
 
 
 def progress(job: Row) -> str:
@@ -59,9 +80,20 @@ def step_lines(job: Row, columns: int) -> Iterator[Line]:
         yield from [Line(f"stage {stage}", DIM)] * (len(stages) > 1)
         for step in (step for step in job["steps"] if step["plan_stage"] == stage):
             glyph, style = _GLYPHS.get(step["state"], ("·", DIM))
-            name, word = cut(step["step"], width), step["stage"] if step["state"] == "checking" and step["stage"] else step["state"]
-            notes = [f"try {step['attempt']}" * (step["attempt"] > 1), "flaky" * step["flaky"], step["name"], step["title"] if columns > 60 else ""]
-            text = f"{name}{' ' * (width - width_of(name))}  {word.replace('_human', ' you'):<9}  {'  '.join(filter(None, notes))}"
+            name, word = (
+                cut(step["step"], width),
+                step["stage"] if step["state"] == "checking" and step["stage"] else step["state"],
+            )
+            notes = [
+                f"try {step['attempt']}" * (step["attempt"] > 1),
+                "flaky" * step["flaky"],
+                step["name"],
+                step["title"] if columns > 60 else "",
+            ]
+            text = (
+                f"{name}{' ' * (width - width_of(name))}  {word.replace('_human', ' you'):<9}  "
+                f"{'  '.join(filter(None, notes))}"
+            )
             yield Line(text, head=f"{glyph} ", head_style=style, item=step["step"], one_row=True)
 
 
@@ -76,29 +108,53 @@ def _section(title: str, lines: Sequence[Line]) -> list[Line]:
 
 def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
     """Format a job, below the inbox items that it waits for; at a gate, only these."""
-    asked = [line for item in items for line in (Line(item["what"], f"{BOLD} {YELLOW}"), *quoted(item["command"]), Line())]
+    asked = [
+        line for item in items for line in (Line(item["what"], f"{BOLD} {YELLOW}"), *quoted(item["command"]), Line())
+    ]
     if any(item["kind"] in APPROVED_KINDS for item in items):
         return asked[:-1]
     base, untrusted = job["base"], job["untrusted"]
-    cost = " of ".join(dollars(usd) for usd in (job["cost_usd"] or 0, job["budget_usd"])) if job["budget_usd"] else job["cost_usd"] and dollars(job["cost_usd"])
+    cost = (
+        " of ".join(dollars(usd) for usd in (job["cost_usd"] or 0, job["budget_usd"]))
+        if job["budget_usd"]
+        else job["cost_usd"] and dollars(job["cost_usd"])
+    )
     fields = (
-        ("why", job["reason"]), ("left", None if job["left_s"] is None else f"about {age(job['left_s'])}"), ("cost", cost or None),
-        ("home", job["name"]), ("project", job["project"]), ("base", f"{base['branch'] or base['commit'][:12]}{', which has moved' * bool(base.get('moved'))}"),
-        ("round", job["round"] if job["round"] > 1 else None), ("untrusted", untrusted and f"text was read: {untrusted['source']}"),
-    )  # fmt: skip
+        ("why", job["reason"]),
+        ("left", None if job["left_s"] is None else f"about {age(job['left_s'])}"),
+        ("cost", cost or None),
+        ("home", job["name"]),
+        ("project", job["project"]),
+        ("base", f"{base['branch'] or base['commit'][:12]}{', which has moved' * bool(base.get('moved'))}"),
+        ("round", job["round"] if job["round"] > 1 else None),
+        ("untrusted", untrusted and f"text was read: {untrusted['source']}"),
+    )
     handled = [Line(f"{one['what']}: {one['why']}", head="- ") for one in job["handled"]]
     log = [Line(": ".join(filter(None, (one["step"], one["text"]))), head="- ") for one in job["log"][-LOG_SHOWN:]]
-    return [*asked, *field_lines(fields), *_section("goal", quoted(job["text"])), *_section(f"the lead handled {len(handled)}", handled), *_section("latest", log)]
+    return [
+        *asked,
+        *field_lines(fields),
+        *_section("goal", quoted(job["text"])),
+        *_section(f"the lead handled {len(handled)}", handled),
+        *_section("latest", log),
+    ]
 
 
 def inspector_lines(step: Row) -> list[Line]:
     """Format a step."""
     agent = " ".join(filter(None, (step["agent"], step["model"], step["effort"])))
     fields = (
-        ("why", step["reason"]), ("agent", agent), ("machine", step["name"]), ("attempt", step["attempt"] or None),
-        ("size", ", ".join(filter(None, (step["size"], step["test"] and f"test: {step['test']}")))), ("after", step["after"]), ("owns", step["owns"]),
-        ("covers", step["covers"]), ("lessons", step["lessons"]), ("cost", dollars(step["cost_usd"]) if step["cost_usd"] else None),
-    )  # fmt: skip
+        ("why", step["reason"]),
+        ("agent", agent),
+        ("machine", step["name"]),
+        ("attempt", step["attempt"] or None),
+        ("size", ", ".join(filter(None, (step["size"], step["test"] and f"test: {step['test']}")))),
+        ("after", step["after"]),
+        ("owns", step["owns"]),
+        ("covers", step["covers"]),
+        ("lessons", step["lessons"]),
+        ("cost", dollars(step["cost_usd"]) if step["cost_usd"] else None),
+    )
     checks: list[Line] = []
     for check in step["checks"]:
         head, style = ("✓ ", GREEN) if check["verdict"] == "pass" else ("✗ ", RED)
@@ -107,13 +163,19 @@ def inspector_lines(step: Row) -> list[Line]:
         checks += [line for reason in check["reasons"] for line in quoted(reason)]
     findings = [line for one in step["findings"] for line in (Line(_place(one)), *quoted(one["text"]))]
     return [
-        Line(step["title"], BOLD), *field_lines(fields), *_section("checks", checks), *_section(counted(len(step["findings"]), "finding"), findings),
+        Line(step["title"], BOLD),
+        *field_lines(fields),
+        *_section("checks", checks),
+        *_section(counted(len(step["findings"]), "finding"), findings),
         *_section("its last words", quoted(step["message"]) if step["message"] else []),
-    ]  # fmt: skip
+    ]
 
 
 def _place(finding: Row) -> str:
-    return f"{finding['weight']}, {':'.join(str(part) for part in (finding['file'] or finding['about'], finding['line']) if part)}"
+    return (
+        f"{finding['weight']}, "
+        f"{':'.join(str(part) for part in (finding['file'] or finding['about'], finding['line']) if part)}"
+    )
 
 
 def brief_lines(step: Row) -> list[Line]:
@@ -124,7 +186,12 @@ def brief_lines(step: Row) -> list[Line]:
 def action_lines(actions: Sequence[Row]) -> Iterator[Line]:
     """Format actions with their keys; those that are refused come last, with the reason."""
     for one in sorted((one for one in actions if one["do"] in ACTION_KEYS), key=lambda one: bool(one["refused"])):
-        yield Line(": ".join(filter(None, (one["label"], one["refused"]))), DIM if one["refused"] else "", f"{ACTION_KEYS[one['do']]}  ", head_style=BOLD)
+        yield Line(
+            ": ".join(filter(None, (one["label"], one["refused"]))),
+            DIM if one["refused"] else "",
+            f"{ACTION_KEYS[one['do']]}  ",
+            head_style=BOLD,
+        )
 
 
 def check_job(job: Row) -> None:

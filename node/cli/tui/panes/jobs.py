@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 from textual import events
 
+from node.base.operations.unheard import unheard_note
 from node.cli.console import counted
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
@@ -14,7 +15,6 @@ from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.panes.line_view import DIM, Line, LineView
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
-from node.control.unheard import unheard_note
 
 READ_S = 3.0
 """Time between two readings of the list."""
@@ -39,7 +39,10 @@ class JobsPane(Pane):
         while True:
             found = await self.client.call("job.list")
             with known_shape():
-                self._jobs = {job["job"]: (state_word(job), progress(job), job["project"], job["name"], job["title"]) for job in found["jobs"]}
+                self._jobs = {
+                    job["job"]: (state_word(job), progress(job), job["project"], job["name"], job["title"])
+                    for job in found["jobs"]
+                }
             self._is_whole = not found["unreachable"]
             self.set_trouble(unheard_note(found["unreachable"], "jobs"))
             self.draw()
@@ -56,7 +59,12 @@ class JobsPane(Pane):
             self.view.show([Line("reading…", DIM)] if self._jobs is None else list(map(Line, _EMPTY * self._is_whole)))
             return
         head, *rows = table_lines(_HEADS, list(self._jobs.values()), columns=self.view.columns)
-        self.view.show([Line(head, DIM, one_row=True), *(Line(row, item=job, one_row=True) for job, row in zip(self._jobs, rows, strict=True))])
+        self.view.show(
+            [
+                Line(head, DIM, one_row=True),
+                *(Line(row, item=job, one_row=True) for job, row in zip(self._jobs, rows, strict=True)),
+            ]
+        )
 
     def press(self, key: str, event: events.Key) -> bool:
         """Open the chosen job."""

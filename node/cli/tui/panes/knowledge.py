@@ -31,7 +31,13 @@ def lesson_nodes(rows: Mapping[str, Row]) -> Iterator[Node]:
             parent = f"{folder}/{name}/" if name else f"{folder}/"
             yield from [Node(parent, f"{folder}/", ((name, "cyan"),))] * bool(name)
             for key in keys:
-                mark = ("✗", "red") if rows[key]["category"] == "failure" else ("○", "yellow") if rows[key]["state"] in WAITING else ("•", "green")
+                mark = (
+                    ("✗", "red")
+                    if rows[key]["category"] == "failure"
+                    else ("○", "yellow")
+                    if rows[key]["state"] in WAITING
+                    else ("•", "green")
+                )
                 yield Node(parent + key, parent, (mark, (" " + rows[key]["text"], "")))
 
 
@@ -39,9 +45,16 @@ class KnowledgePane(LessonsPane):
     """The page of lessons with a graph in the place of its list."""
 
     HELP: ClassVar[Any] = (
-        ("arrows", "choose a box"), ("h j k l", "pan; so do the wheel and a drag"), ("0", "return to the chosen box"), ("+ -", "longer or shorter labels"),
-        ("Enter", "show or hide the lesson in full"), ("Space b", "its text a page down, up"), *DECISION_KEYS, ("Esc", "back to the list"), ("q", "close"),
-    )  # fmt: skip
+        ("arrows", "choose a box"),
+        ("h j k l", "pan; so do the wheel and a drag"),
+        ("0", "return to the chosen box"),
+        ("+ -", "longer or shorter labels"),
+        ("Enter", "show or hide the lesson in full"),
+        ("Space b", "its text a page down, up"),
+        *DECISION_KEYS,
+        ("Esc", "back to the list"),
+        ("q", "close"),
+    )
     HINT = "Enter inspect  hjkl pan  + - zoom  / filter  Esc back"
     DEFAULT_CSS = "KnowledgePane > GraphView { height: 2fr; } KnowledgePane > .list { display: none; }"
 
@@ -78,7 +91,12 @@ class KnowledgePane(LessonsPane):
         elif key in ("up", "down", "left", "right") and keys:
             at = keys.index(self._cursor)
             child = next((node.key for node in self._boxes if node.parent == self._cursor), None)
-            self._cursor = {"up": keys[max(0, at - 1)], "down": keys[min(len(keys) - 1, at + 1)], "left": self._boxes[at].parent, "right": child}[key] or self._cursor
+            self._cursor = {
+                "up": keys[max(0, at - 1)],
+                "down": keys[min(len(keys) - 1, at + 1)],
+                "left": self._boxes[at].parent,
+                "right": child,
+            }[key] or self._cursor
         elif key == "enter" or (key == "a" and not self._inspects):
             self._inspects = not self._inspects
         elif key != "g":

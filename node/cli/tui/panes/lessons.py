@@ -19,9 +19,12 @@ READ_S = 3.0
 """Time between two readings of the lessons."""
 WAITING = ("suggested", "trial")
 DECISION_KEYS = (
-    ("a", "approve: agents are told it"), ("r", "reject"), ("d", "forget, on all your machines"), ("t", "show rejected and archived ones too"),
+    ("a", "approve: agents are told it"),
+    ("r", "reject"),
+    ("d", "forget, on all your machines"),
+    ("t", "show rejected and archived ones too"),
     ("/", "only those with these words in their text or files"),
-)  # fmt: skip
+)
 
 Row = dict[str, Any]
 
@@ -30,9 +33,13 @@ class LessonsPane(ListPane):
     """The lessons in words, and the chosen one in full. An approval counts only for the text that was on the screen."""
 
     HELP: ClassVar[Any] = (
-        ("j k Home G", "choose an entry"), *ListPane.DETAIL_KEYS[1:], *DECISION_KEYS, ("g", "draw them as a graph"),
-        ("Esc", "clear the filter, else back to the profile"), ("q", "close"),
-    )  # fmt: skip
+        ("j k Home G", "choose an entry"),
+        *ListPane.DETAIL_KEYS[1:],
+        *DECISION_KEYS,
+        ("g", "draw them as a graph"),
+        ("Esc", "clear the filter, else back to the profile"),
+        ("q", "close"),
+    )
     HINT = "a approve  r reject  d forget  g graph  / filter  t all  Esc back"
 
     def __init__(self, client: NodeClient, subject: Row | None = None) -> None:
@@ -46,7 +53,11 @@ class LessonsPane(ListPane):
     def rows(self) -> dict[str, Row]:
         """The lessons that the filter leaves."""
         words = self.words.casefold().split()
-        return {key: row for key, row in (self._rows or {}).items() if all(word in " ".join((row["text"], *row["files"])).casefold() for word in words)}
+        return {
+            key: row
+            for key, row in (self._rows or {}).items()
+            if all(word in " ".join((row["text"], *row["files"])).casefold() for word in words)
+        }
 
     @property
     def chosen(self) -> Row | None:
@@ -62,7 +73,11 @@ class LessonsPane(ListPane):
         self._project = (await self.client.call("profile.show", {"cwd": current_folder()}))["project"]
         while True:
             found = await self.client.call("hive.lessons", {"project": self._project, "all": self._shows_all})
-            self._rows = {row["lesson"]: row for row in found if row["category"] in ("lesson", "failure") and (self._shows_all or row["state"] != "muted")}
+            self._rows = {
+                row["lesson"]: row
+                for row in found
+                if row["category"] in ("lesson", "failure") and (self._shows_all or row["state"] != "muted")
+            }
             self.set_trouble("")
             self.draw()
             await asyncio.sleep(READ_S)
@@ -71,14 +86,33 @@ class LessonsPane(ListPane):
         """Show the list, and the chosen lesson."""
         rows = self.rows
         waiting = sum(row["state"] in WAITING for row in rows.values())
-        self.set_title(f"Lessons with {self.words}" if self.words else "Lessons", f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project)
+        self.set_title(
+            f"Lessons with {self.words}" if self.words else "Lessons",
+            f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project,
+        )
         self.set_keys(self.HINT)
-        self.entries.show([Line(row["text"], YELLOW * (row["state"] in WAITING), f"{_state(row):<10}", item=key, one_row=True) for key, row in rows.items()])
+        self.entries.show(
+            [
+                Line(row["text"], YELLOW * (row["state"] in WAITING), f"{_state(row):<10}", item=key, one_row=True)
+                for key, row in rows.items()
+            ]
+        )
         if (row := self.chosen) is None:
-            empty = "Choose a lesson." if rows else "Nothing matches; Esc clears the filter." if self._rows else "No lessons yet. They come from steps and jobs that went badly."
+            empty = (
+                "Choose a lesson."
+                if rows
+                else "Nothing matches; Esc clears the filter."
+                if self._rows
+                else "No lessons yet. They come from steps and jobs that went badly."
+            )
             self.show_detail(None, [Line("reading…" if self._rows is None else empty, DIM)])
             return
-        fields = [("files", row["files"]), ("credit", f"{row['positive']} for, {row['negative']} against"), ("seen by", row["owners"]), ("id", row["lesson"][:12])]
+        fields = [
+            ("files", row["files"]),
+            ("credit", f"{row['positive']} for, {row['negative']} against"),
+            ("seen by", row["owners"]),
+            ("id", row["lesson"][:12]),
+        ]
         self.show_detail(_content(row), [Line(row["text"]), *field_lines(fields)])
 
     def press(self, key: str, event: events.Key) -> bool:
@@ -111,7 +145,9 @@ class LessonsPane(ListPane):
                 return
             await self.client.call("hive.accept", {"lessons": [now["id"]], "contents": [now["content"]]})
         else:
-            await self.client.call(*(("hive.withdraw", named | {"mute": True}) if key == "r" else ("hive.forget", named)), timeout_s=None)
+            await self.client.call(
+                *(("hive.withdraw", named | {"mute": True}) if key == "r" else ("hive.forget", named)), timeout_s=None
+            )
         self.tell({"a": "approved on this machine", "r": "rejected", "d": "forgotten"}[key])
         self.reload()
 

@@ -98,7 +98,9 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
         blanks: The cursor may stand on lines without an item.
     """
 
-    DEFAULT_CSS = "LineView { height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size: 0 1; scrollbar-gutter: stable; }"
+    DEFAULT_CSS = (
+        "LineView { height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size: 0 1; scrollbar-gutter: stable; }"
+    )
 
     @dataclass
     class Moved(Message):
@@ -202,7 +204,18 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
     def navigate(self, key: str) -> bool:
         """Act on a key that moves; False for any other key."""
         page, whole = max(1, self.size.height - 1), len(self._rows)
-        rows = {"j": 1, "down": 1, "k": -1, "up": -1, "pagedown": page, "pageup": -page, "g": -whole, "home": -whole, "G": whole, "end": whole}
+        rows = {
+            "j": 1,
+            "down": 1,
+            "k": -1,
+            "up": -1,
+            "pagedown": page,
+            "pageup": -page,
+            "g": -whole,
+            "home": -whole,
+            "G": whole,
+            "end": whole,
+        }
         if key in rows:
             self.move(rows[key])
         return key in rows
@@ -244,6 +257,12 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
                 body.stylize(span.style, max(0, span.start - row.start), span.end - row.start)
         if self._sought is not None:
             body.highlight_regex(self._sought, _FOUND)
-        text = Text.assemble(("▌" if marked else " " * self._has_cursor, CYAN), (row.head, row.line.head_style), body, end="")
-        base = self.rich_style + Style(reverse=True) if marked and not self._blanks and row.line.item is not None else self.rich_style
+        text = Text.assemble(
+            ("▌" if marked else " " * self._has_cursor, CYAN), (row.head, row.line.head_style), body, end=""
+        )
+        base = (
+            self.rich_style + Style(reverse=True)
+            if marked and not self._blanks and row.line.item is not None
+            else self.rich_style
+        )
         return Strip(text.render(self.app.console)).apply_style(base).adjust_cell_length(width, base)

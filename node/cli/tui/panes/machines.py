@@ -6,7 +6,7 @@ import asyncio
 from typing import Any, ClassVar
 
 from node.cli.console import age
-from node.cli.machines.machines import NO_PEERS, PEERS_HEADS, peer_cells
+from node.cli.machines.peers_and_mesh import NO_PEERS, PEERS_HEADS, peer_cells
 from node.cli.table import machine, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
@@ -30,8 +30,16 @@ class MachinesPane(ListPane):
         """Read the machines again and again."""
         while True:
             status, peers = await self.client.call("status"), await self.client.call("peers")
-            own = {"node": status["node"]["id"], "mine": True, "roles": status["mesh"]["roles"], "addresses": status["advertise"] or status["listen"]}
-            self._status, self._rows = status, [status["node"] | own | {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}, *peers]
+            own = {
+                "node": status["node"]["id"],
+                "mine": True,
+                "roles": status["mesh"]["roles"],
+                "addresses": status["advertise"] or status["listen"],
+            }
+            self._status, self._rows = (
+                status,
+                [status["node"] | own | {"state": "here", "link": None, "rtt_ms": None, "last_seen_s": None}, *peers],
+            )
             self.set_trouble("")
             self.draw()
             await asyncio.sleep(READ_S)
@@ -45,17 +53,31 @@ class MachinesPane(ListPane):
             return
         head, *texts = table_lines(PEERS_HEADS, [peer_cells(row) for row in self._rows], columns=self.entries.columns)
         rows = zip(self._rows, texts, strict=True)
-        self.entries.show([Line(head, DIM, one_row=True), *(Line(text, "" if row["state"] in ("here", "live") else DIM, item=row["node"], one_row=True) for row, text in rows)])
+        self.entries.show(
+            [
+                Line(head, DIM, one_row=True),
+                *(
+                    Line(text, "" if row["state"] in ("here", "live") else DIM, item=row["node"], one_row=True)
+                    for row, text in rows
+                ),
+            ]
+        )
         chosen = next(row for row in self._rows if row["node"] == self.entries.item)
         self.show_detail(chosen["node"], self._details(chosen))
 
     def _details(self, row: dict[str, Any]) -> list[Line]:
         status, here = self._status, row is self._rows[0]
-        fields: list[tuple[str, object]] = [(head.head.lower(), cell) for head, cell in zip(PEERS_HEADS, peer_cells(row), strict=True)][2:]
+        fields: list[tuple[str, object]] = [
+            (head.head.lower(), cell) for head, cell in zip(PEERS_HEADS, peer_cells(row), strict=True)
+        ][2:]
         fields = [(head, f"{cell} ago" if head == "seen" else cell) for head, cell in fields if cell != "-"]
         fields += [("via", link["via"]) for link in status["links"] if link["node"] == row["node"]]
         if here:
             fields += [("up for", age(row["uptime_s"])), ("runs", status["runs"]), ("sandbox", status.get("sandbox"))]
         notes = [*status["warnings"], *[NO_PEERS] * (len(self._rows) == 1)] if here else []
         title = Line(f"{machine(row)}, {'this machine' if here else row['state']}", BOLD)
-        return [title, *field_lines([*fields, ("fingerprint", row["fingerprint"])]), *(Line(note, YELLOW, hang="  ") for note in notes)]
+        return [
+            title,
+            *field_lines([*fields, ("fingerprint", row["fingerprint"])]),
+            *(Line(note, YELLOW, hang="  ") for note in notes),
+        ]

@@ -10,24 +10,34 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.printable import escaped_exactly
+from node.base.operations.unheard import away_names, unheard_note
 from node.cli.coordination.role import address_of
 from node.cli.table import Column, local_time, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
-from node.control.unheard import away_names, unheard_note
 
 READ_S = 2.0
 """Time between two readings of the tab's list."""
 MESSAGES_MAX = 100
 """Open messages that are listed, and as many that were sent from here; ``mail --all`` has more."""
 TABS = ("messages", "roles", "claims")
-_EMPTY = {"messages": "No mail. w writes a message.", "roles": "No roles. Ctrl-r in the list gives a session one.", "claims": "No claims. An agent's edits take them."}
+_EMPTY = {
+    "messages": "No mail. w writes a message.",
+    "roles": "No roles. Ctrl-r in the list gives a session one.",
+    "claims": "No claims. An agent's edits take them.",
+}
 _KEYS = {"messages": "w write  r reply  a done", "roles": "w write  x free  o open", "claims": "x free  o open"}
 _HEADS = {
     "messages": (Column("STATE"), Column("FROM", 2, 8), Column("TO", 0, 8), Column("KIND", 3), Column("TEXT", 0, 12)),
     "roles": (Column("ROLE", 0, 12), Column("MACHINE", 0, 8), Column("SESSION", 2), Column("STATUS"), Column("BY", 1)),
-    "claims": (Column("PATHS", 0, 16), Column("HOLDER", 0, 8), Column("MODE", 1), Column("STATE", 2), Column("PROJECT", 3, 8)),
+    "claims": (
+        Column("PATHS", 0, 16),
+        Column("HOLDER", 0, 8),
+        Column("MODE", 1),
+        Column("STATE", 2),
+        Column("PROJECT", 3, 8),
+    ),
 }
 
 Row = Mapping[str, Any]
@@ -47,12 +57,25 @@ def _cells(tab: str, row: Row) -> tuple[object, ...]:
     if tab == "messages":
         return row["state"], _who(row["from"]), _to(row), row["kind"], " ".join(row["text"][:200].split())
     if tab == "roles":
-        return address_of(row), row["name"], row["session"] and row["session"][:8], "away" if row["stale"] else row["status"], row["by"]
+        return (
+            address_of(row),
+            row["name"],
+            row["session"] and row["session"][:8],
+            "away" if row["stale"] else row["status"],
+            row["by"],
+        )
     return " ".join(row["paths"]), _who(row), row["mode"], row["state"], row["project"]
 
 
 def _quoted(text: str | None) -> list[Line]:
-    return [Line(escaped_exactly(line), head="> ", hang="> ", head_style=YELLOW) for line in text.expandtabs(4).split("\n")] if text else []
+    return (
+        [
+            Line(escaped_exactly(line), head="> ", hang="> ", head_style=YELLOW)
+            for line in text.expandtabs(4).split("\n")
+        ]
+        if text
+        else []
+    )
 
 
 def _times(row: Row, **names: str) -> list[tuple[str, object]]:
@@ -61,25 +84,53 @@ def _times(row: Row, **names: str) -> list[tuple[str, object]]:
 
 def _details(tab: str, row: Row) -> list[Line]:
     if tab == "roles":
-        fields = [("machine", row["name"]), ("session", row["session"] or "none yet; its mail waits"), ("agent", row["agent"]), ("folder", row["cwd"])]
+        fields = [
+            ("machine", row["name"]),
+            ("session", row["session"] or "none yet; its mail waits"),
+            ("agent", row["agent"]),
+            ("folder", row["cwd"]),
+        ]
         return [Line(address_of(row), BOLD), *field_lines([*fields, *_times(row, since="since")])]
     if tab == "claims":
-        fields = [("paths", row["paths"]), ("project", row["project"]), ("branch", row["branch"]), ("token", row["token"]), ("claim", row["claim"])]
+        fields = [
+            ("paths", row["paths"]),
+            ("project", row["project"]),
+            ("branch", row["branch"]),
+            ("token", row["token"]),
+            ("claim", row["claim"]),
+        ]
         title = Line(f"{row['mode']} claim of {_who(row)} on {row['name']}", BOLD)
         return [title, *field_lines([*fields, *_times(row, since="since", until="expires_at")]), *_quoted(row["why"])]
     times = _times(row, sent="created_at", arrived="arrived_at", shown="shown_at", taken="taken_at", ended="ended_at")
-    fields = [("state", row["state"]), ("reason", row["reason"]), ("reader", row["by"] and f"{_who(row['by'])} on {row['by']['name']}"), *times, ("id", row["message"])]
+    fields = [
+        ("state", row["state"]),
+        ("reason", row["reason"]),
+        ("reader", row["by"] and f"{_who(row['by'])} on {row['by']['name']}"),
+        *times,
+        ("id", row["message"]),
+    ]
     title = Line(f"{row['kind']} from {_who(row['from'])} on {row['from']['name']} to {_to(row)}", BOLD)
-    return [title, *_quoted(row["text"]), *field_lines(fields), *([Line("result", DIM)] if row["result"] else []), *_quoted(row["result"])]
+    return [
+        title,
+        *_quoted(row["text"]),
+        *field_lines(fields),
+        *([Line("result", DIM)] if row["result"] else []),
+        *_quoted(row["result"]),
+    ]
 
 
 class MailPane(ListPane):
     """Messages, roles and claims as three tabs. Looking at a message does not count as reading it."""
 
     HELP: ClassVar[Any] = (
-        ("Tab l h", "messages, roles, claims"), *ListPane.DETAIL_KEYS, ("w r", "write a message; write to its sender"), ("a", "mark the message as done"),
-        ("x", "free the role or claim"), ("o", "open its session"), *CLOSE_KEYS,
-    )  # fmt: skip
+        ("Tab l h", "messages, roles, claims"),
+        *ListPane.DETAIL_KEYS,
+        ("w r", "write a message; write to its sender"),
+        ("a", "mark the message as done"),
+        ("x", "free the role or claim"),
+        ("o", "open its session"),
+        *CLOSE_KEYS,
+    )
     DEFAULT_CSS = "MailPane > .list { max-height: 45%; }"
 
     def __init__(self, client: NodeClient) -> None:
@@ -99,11 +150,18 @@ class MailPane(ListPane):
     async def _read(self) -> tuple[dict[str, Row], list[str]]:
         call = self.client.call
         if self._tab == "roles":
-            return {f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")}, away_names(await call("peers", {"members": True}))
+            return {
+                f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")
+            }, away_names(await call("peers", {"members": True}))
         if self._tab == "claims":
             found = await call("claim.list")
-            return {row["claim"] or f"{row['node']} {row['session']} {row['paths']}": row for row in found["claims"]}, found["unheard"]
-        sent, found = await call("mail.sent", {"limit": MESSAGES_MAX}), await call("mail.read", {"all": True, "peek": True, "limit": MESSAGES_MAX})
+            return {
+                row["claim"] or f"{row['node']} {row['session']} {row['paths']}": row for row in found["claims"]
+            }, found["unheard"]
+        sent, found = (
+            await call("mail.sent", {"limit": MESSAGES_MAX}),
+            await call("mail.read", {"all": True, "peek": True, "limit": MESSAGES_MAX}),
+        )
         messages = sorted((*found["messages"], *sent["messages"]), key=lambda row: row["created_at"], reverse=True)
         return {row["message"]: row for row in messages}, found["unheard"]
 
@@ -111,11 +169,23 @@ class MailPane(ListPane):
         """Show the tab."""
         rows = self._rows or {}
         self.set_tabs(TABS, self._tab)
-        head, *lines = table_lines(_HEADS[self._tab], [_cells(self._tab, row) for row in rows.values()], columns=self.entries.columns)
+        head, *lines = table_lines(
+            _HEADS[self._tab], [_cells(self._tab, row) for row in rows.values()], columns=self.entries.columns
+        )
         self.entries.display = bool(rows)
-        self.entries.show([Line(head, DIM, one_row=True), *(Line(line, item=key, one_row=True) for key, line in zip(rows, lines, strict=True))])
+        self.entries.show(
+            [
+                Line(head, DIM, one_row=True),
+                *(Line(line, item=key, one_row=True) for key, line in zip(rows, lines, strict=True)),
+            ]
+        )
         row = rows.get(str(self.entries.item))
-        self.show_detail(self.entries.item, _details(self._tab, row) if row else [Line("reading…" if self._rows is None else "" if self._unheard else _EMPTY[self._tab], DIM)])
+        self.show_detail(
+            self.entries.item,
+            _details(self._tab, row)
+            if row
+            else [Line("reading…" if self._rows is None else "" if self._unheard else _EMPTY[self._tab], DIM)],
+        )
         self.set_keys(f"Tab next  {_KEYS[self._tab]}  q close")
 
     def press(self, key: str, event: events.Key) -> bool:
@@ -136,18 +206,36 @@ class MailPane(ListPane):
 
     def _acts(self, row: Row) -> dict[str, Callable[[], object]]:
         if self._tab == "messages":
-            done = partial(self._confirm, f"mark this message to {_to(row)} as done", "mail.ack", {"message": row["message"]})
+            done = partial(
+                self._confirm, f"mark this message to {_to(row)} as done", "mail.ack", {"message": row["message"]}
+            )
             sender = row["from"]["session"]
-            return {"r": partial(self._write, _who(row["from"]), {"to": sender}) if sender else partial(self.tell, "no session has sent this"), "a": done}
-        go = partial(self.post_message, Act("open", {"node": row["node"], "session": row["session"]})) if row["session"] else partial(self.tell, "it has no session")
+            return {
+                "r": partial(self._write, _who(row["from"]), {"to": sender})
+                if sender
+                else partial(self.tell, "no session has sent this"),
+                "a": done,
+            }
+        go = (
+            partial(self.post_message, Act("open", {"node": row["node"], "session": row["session"]}))
+            if row["session"]
+            else partial(self.tell, "it has no session")
+        )
         if self._tab == "claims":
-            return {"o": go, "x": partial(self._confirm, f"free the claim of {_who(row)}", "claim.free", {"claim": row["claim"]})}
+            return {
+                "o": go,
+                "x": partial(self._confirm, f"free the claim of {_who(row)}", "claim.free", {"claim": row["claim"]}),
+            }
         role = address_of(row)
-        return {"o": go, "w": partial(self._write, role, {"to": role}), "x": partial(self._confirm, f"free {role}", "role.free", {"role": role})}
+        return {
+            "o": go,
+            "w": partial(self._write, role, {"to": role}),
+            "x": partial(self._confirm, f"free {role}", "role.free", {"role": role}),
+        }
 
-    def _confirm(self, what: str, verb: str, args: Mapping[str, object]) -> None:
+    def _confirm(self, what: str, operation: str, args: Mapping[str, object]) -> None:
         async def work() -> None:
-            await self.client.call(verb, args)
+            await self.client.call(operation, args)
             self.reload()
 
         self.ask_key(f"{what}? y yes", {"y": partial(self.start, work)})
@@ -155,7 +243,9 @@ class MailPane(ListPane):
     def _write(self, to: str, args: Mapping[str, object]) -> None:
         async def send(text: str) -> None:
             found = await self.client.call("mail.send", {**args, "text": text})
-            self.tell(f"{found['state']}: your message to {_to(found)}" + (f": {found['reason']}" if found["reason"] else ""))
+            self.tell(
+                f"{found['state']}: your message to {_to(found)}" + (f": {found['reason']}" if found["reason"] else "")
+            )
             self.reload()
 
         self.ask_text(f"message to {to}:", lambda text: self.start(partial(send, text)) if text.strip() else None)

@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.errors import Usage
-from node.agents.roles import check_field
+from node.base.agents.roles import check_field
 from node.cli.console import counted
 from node.cli.folder import current_folder
 from node.cli.table import Column, table_lines
@@ -22,10 +22,14 @@ _FIELDS = ("model", "effort", "fallback")
 _HEADS = ("ROLE", Column("MODEL", least=12), "EFFORT", Column("FALLBACK", least=12), Column("FROM", 1))
 _NONE, _CUSTOM = "(none)", "custom…"
 _ABOUT = {
-    "lead": "Plans a goal, and helps steps that are stuck.", "writer.small": "Writes steps of one file.", "writer.medium": "Writes steps of up to three files.",
-    "writer.hard": "Writes steps on central files.", "reviewer": "Reviews each step.", "helper": "Looks for a repository's profile.",
+    "lead": "Plans a goal, and helps steps that are stuck.",
+    "writer.small": "Writes steps of one file.",
+    "writer.medium": "Writes steps of up to three files.",
+    "writer.hard": "Writes steps on central files.",
+    "reviewer": "Reviews each step.",
+    "helper": "Looks for a repository's profile.",
     "brainstorm": "Drafts a design.",
-}  # fmt: skip
+}
 
 Row = dict[str, Any]
 
@@ -34,9 +38,16 @@ class ModelsPane(ListPane):
     """The rows by role; changes are collected, and ``w`` saves them."""
 
     HELP: ClassVar[Any] = (
-        ("j k g G", "choose a role, or a model"), ("Enter", "pick its model"), ("e", "take the next effort"), ("f", "pick its fallback"), ("x", "reset the row"),
-        ("r", "ask the agents for their models again"), ("← →", "everywhere, this repository"), ("w", "save"), *CLOSE_KEYS,
-    )  # fmt: skip
+        ("j k g G", "choose a role, or a model"),
+        ("Enter", "pick its model"),
+        ("e", "take the next effort"),
+        ("f", "pick its fallback"),
+        ("x", "reset the row"),
+        ("r", "ask the agents for their models again"),
+        ("← →", "everywhere, this repository"),
+        ("w", "save"),
+        *CLOSE_KEYS,
+    )
     DEFAULT_CSS = "ModelsPane > .list { height: 1fr; max-height: 100%; } ModelsPane > .detail { height: 4; }"
 
     def __init__(self, client: NodeClient) -> None:
@@ -67,17 +78,37 @@ class ModelsPane(ListPane):
 
     def draw(self) -> None:
         """Show the table, or the choices for one field."""
-        self.set_tabs((*SCOPES, f" {len(self._changes)} not saved" if self._changes else " models"), SCOPES[self._scope])
+        self.set_tabs(
+            (*SCOPES, f" {len(self._changes)} not saved" if self._changes else " models"), SCOPES[self._scope]
+        )
         rows = [self._shown(row) for row in self._rows]
         if self._picking:
-            self.entries.show([Line(name, item=name, one_row=True) for name in (_NONE, *rows[0]["choices"], _CUSTOM)] if rows else [])
+            self.entries.show(
+                [Line(name, item=name, one_row=True) for name in (_NONE, *rows[0]["choices"], _CUSTOM)] if rows else []
+            )
             self.show_detail(None, [Line(f"the {self._picking[1]} of {self._picking[0]['role']}")])
             self.set_keys("Enter take it  r ask the agents  Esc back")
             return
-        head, *lines = table_lines(_HEADS, [[row[name] for name in ("role", *_FIELDS, "from")] for row in rows], columns=self.entries.columns)
+        head, *lines = table_lines(
+            _HEADS, [[row[name] for name in ("role", *_FIELDS, "from")] for row in rows], columns=self.entries.columns
+        )
         styles = [YELLOW if (self._scope, row["role"]) in self._changes else "" for row in rows]
-        self.entries.show([Line(head, DIM, one_row=True), *(Line(line, style, item=row["role"], one_row=True) for row, line, style in zip(rows, lines, styles, strict=True))])
-        self.show_detail(None, [Line(_ABOUT.get(str(self.entries.item), "reading…")), Line("A dash leaves it to the agent. Running jobs keep their models.", DIM)])
+        self.entries.show(
+            [
+                Line(head, DIM, one_row=True),
+                *(
+                    Line(line, style, item=row["role"], one_row=True)
+                    for row, line, style in zip(rows, lines, styles, strict=True)
+                ),
+            ]
+        )
+        self.show_detail(
+            None,
+            [
+                Line(_ABOUT.get(str(self.entries.item), "reading…")),
+                Line("A dash leaves it to the agent. Running jobs keep their models.", DIM),
+            ],
+        )
         self.set_keys("Enter model  e effort  f fallback  x reset  w save  ← → scope")
 
     def press(self, key: str, event: events.Key) -> bool:
@@ -87,21 +118,30 @@ class ModelsPane(ListPane):
             self.tell("asking the agents")
             self.start(partial(self._read, refresh=True))
         elif self._picking:
-            return key in ("enter", "q", "escape") and self._picked(*self._picking, str(self.entries.item) if key == "enter" else None)
+            return key in ("enter", "q", "escape") and self._picked(
+                *self._picking, str(self.entries.item) if key == "enter" else None
+            )
         elif key in ("left", "right", "h", "l"):
             self._scope, self._rows = 1 - self._scope, []
             self.reload()
         elif key == "w":
             self.start(self._save)
         elif key in ("q", "escape") and self._changes:
-            self.ask_key(f"{counted(len(self._changes), 'change')} not saved:  w save  d discard", {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())})
+            self.ask_key(
+                f"{counted(len(self._changes), 'change')} not saved:  w save  d discard",
+                {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())},
+            )
         elif row and key in ("enter", "f"):
             self._picking = row, (field := "model" if key == "enter" else "fallback")
             self.draw()
             self.entries.go_to(row[field] if row[field] in row["choices"] else _NONE)
         elif row and key == "e":
             efforts = [None, *row["efforts"]]
-            self._change(row, "effort", efforts[(efforts.index(row["effort"]) + 1) % len(efforts)] if row["effort"] in efforts else None)
+            self._change(
+                row,
+                "effort",
+                efforts[(efforts.index(row["effort"]) + 1) % len(efforts)] if row["effort"] in efforts else None,
+            )
         elif row and key == "x":
             self._changes[self._scope, row["role"]] = None
         else:

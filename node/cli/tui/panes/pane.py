@@ -1,4 +1,6 @@
-"""Base of the main panes that show text: a title, views of lines, and a last line for keys, questions and typed answers."""
+"""Base of the main panes that show text: a title, views of lines, and a last line for keys, questions and typed
+answers.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +55,10 @@ def field_lines(fields: Iterable[tuple[str, object]]) -> list[Line]:
     """Format values behind their headings; empty ones are left out."""
     known = [(head, value) for head, value in fields if value not in (None, "", [])]
     width = max((len(head) for head, _ in known), default=0) + 2
-    return [Line(", ".join(value) if isinstance(value, list) else str(value), head=f"{head:<{width}}") for head, value in known]
+    return [
+        Line(", ".join(value) if isinstance(value, list) else str(value), head=f"{head:<{width}}")
+        for head, value in known
+    ]
 
 
 class Pane(Widget, can_focus=True):
@@ -133,7 +138,9 @@ class Pane(Widget, can_focus=True):
 
     def set_tabs(self, names: Sequence[str], chosen: str) -> None:
         """Show tabs in the first line."""
-        self._update(self._title, Text("").join(Text(f" {name} ", "bold reverse" if name == chosen else "") for name in names))
+        self._update(
+            self._title, Text("").join(Text(f" {name} ", "bold reverse" if name == chosen else "") for name in names)
+        )
 
     def set_trouble(self, text: str) -> None:
         """Say above the content why it is not current; empty if it is."""
@@ -254,7 +261,11 @@ class Pane(Widget, can_focus=True):
 class ListPane(Pane):
     """A pane with a list, and below it the chosen entry in full."""
 
-    DETAIL_KEYS = (("j k g G", "choose an entry"), ("Space b", "its text a page down, up"), ("J K", "its text a line down, up"))
+    DETAIL_KEYS = (
+        ("j k g G", "choose an entry"),
+        ("Space b", "its text a page down, up"),
+        ("J K", "its text a line down, up"),
+    )
 
     def __init__(self, client: NodeClient) -> None:
         self.entries, self.detail = LineView(cursor=True, blanks=False, classes="list"), LineView(classes="detail")

@@ -26,19 +26,35 @@ _GROUPS = {
     "How work is checked": {"check": "Full check", "test_one": "One test"},
     "Your repository": {"source": "Source code", "protected": "Protected"},
     "Delivery": {"deliver": "Accepted work", "remote": "Remote"},
-    _ADVANCED: {"test_passed": "Sign of a pass", "affected": "Affected tests", "hub": "Central files", "generated": "Generated", "env": "Variables"},
+    _ADVANCED: {
+        "test_passed": "Sign of a pass",
+        "affected": "Affected tests",
+        "hub": "Central files",
+        "generated": "Generated",
+        "env": "Variables",
+    },
 }
 
 Row = dict[str, Any]
 
 
 class ProfilePane(ListPane):
-    """The keys of a profile. An edit is run once and stored if it passes; while there is a proposal it changes only that."""
+    """The keys of a profile. An edit is run once and stored if it passes; while there is a proposal it changes only
+    that.
+    """
 
     HELP: ClassVar[Any] = (
-        *ListPane.DETAIL_KEYS, ("e Enter", "edit"), ("u", "use the proposal"), ("x", "reject it"), ("d", "detect"), ("a", "fold or unfold Advanced"),
-        ("l", "the lessons"), ("o", "show or hide the output"), ("s r", "after a failed edit: save it anyway, revert"), *CLOSE_KEYS,
-    )  # fmt: skip
+        *ListPane.DETAIL_KEYS,
+        ("e Enter", "edit"),
+        ("u", "use the proposal"),
+        ("x", "reject it"),
+        ("d", "detect"),
+        ("a", "fold or unfold Advanced"),
+        ("l", "the lessons"),
+        ("o", "show or hide the output"),
+        ("s r", "after a failed edit: save it anyway, revert"),
+        *CLOSE_KEYS,
+    )
     DEFAULT_CSS = "ProfilePane > .list { max-height: 65%; }"
 
     def __init__(self, client: NodeClient) -> None:
@@ -55,7 +71,9 @@ class ProfilePane(ListPane):
             await self._call("show")
             with suppress(NodeError):
                 lessons = await self.client.call("hive.lessons", {"project": (self._found or {})["project"]})
-                self._to_review = sum(row["category"] in ("lesson", "failure") and row["state"] in WAITING for row in lessons)
+                self._to_review = sum(
+                    row["category"] in ("lesson", "failure") and row["state"] in WAITING for row in lessons
+                )
                 self.draw()
             self.set_trouble("")
             await asyncio.sleep(READ_S)
@@ -71,13 +89,24 @@ class ProfilePane(ListPane):
         yield Line(status_text(found), YELLOW if found["state"] != "ready" else "")
         yield from (Line(command, head="would run  ") for command in found["unproved"])
         for group, labels in _GROUPS.items():
-            rows = [row for key in labels if (row := self._row(key)) and (group != _ADVANCED or self._is_unfolded or row["changed"] or key in self._edits)]
+            rows = [
+                row
+                for key in labels
+                if (row := self._row(key))
+                and (group != _ADVANCED or self._is_unfolded or row["changed"] or key in self._edits)
+            ]
             yield Line(group + " ▸" * (len(rows) < len(labels)), BOLD)
             for row in rows:
                 key, checked = row["key"], row["checked"]
-                text, mark, style = value_text(row["value"]) or "-", "✓" if checked and checked["ok"] else " ", YELLOW if row["changed"] else ""
+                text, mark, style = (
+                    value_text(row["value"]) or "-",
+                    "✓" if checked and checked["ok"] else " ",
+                    YELLOW if row["changed"] else "",
+                )
                 if key in self._edits:
-                    text, mark, style = (self._edits[key][0], "✗", RED) if self._edits[key][1] else (self._edits[key][0], "…", DIM)
+                    text, mark, style = (
+                        (self._edits[key][0], "✗", RED) if self._edits[key][1] else (self._edits[key][0], "…", DIM)
+                    )
                 yield Line(text, style, f"{mark} {labels[key]:<15}", head_style="", item=key, one_row=True)
 
     def draw(self) -> None:
@@ -88,14 +117,25 @@ class ProfilePane(ListPane):
         if found and (row := self._row(self.entries.item)):
             typed, failed = self._edits.get(row["key"], (None, None))
             checked = failed or (None if typed is not None else row["checked"])
-            fields = [("value", value_text(row["value"]) if typed is None else typed), ("in use", value_text(row["used"]) if row["changed"] or typed is not None else "")]
-            lines = [Line(row["about"], head=f"{row['key']}  "), *field_lines([*fields, ("result", checked and proof_text(checked))])]
+            fields = [
+                ("value", value_text(row["value"]) if typed is None else typed),
+                ("in use", value_text(row["used"]) if row["changed"] or typed is not None else ""),
+            ]
+            lines = [
+                Line(row["about"], head=f"{row['key']}  "),
+                *field_lines([*fields, ("result", checked and proof_text(checked))]),
+            ]
             tried = [(f"$ {one['command']}", one["checked"]) for one in found["tried"]] if row["key"] == "check" else []
             for head, one in [("output", checked), *tried] if self._shows_output else ():
                 lines += [Line(head, BOLD), *map(Line, one["tail"].splitlines())] if one else []
             self.show_detail(row["key"], lines)
             lessons = "l lessons" + f" ({self._to_review} to review)" * bool(self._to_review)
-            self.set_keys("s save anyway  r revert  o output  e edit" if failed else "u use this  x reject  " * (found["state"] == "proposed") + f"e edit  d detect  {lessons}  a advanced  o output")
+            self.set_keys(
+                "s save anyway  r revert  o output  e edit"
+                if failed
+                else "u use this  x reject  " * (found["state"] == "proposed")
+                + f"e edit  d detect  {lessons}  a advanced  o output"
+            )
 
     def press(self, key: str, event: events.Key) -> bool:
         """Edit the chosen row, or act on the whole profile."""
@@ -114,9 +154,15 @@ class ProfilePane(ListPane):
         elif key == "l":
             self.post_message(ShowPane("lessons", {}))
         elif key == "x":
-            self.ask_key("reject it, and end the jobs that wait for it?  y yes", {"y": partial(self.start, partial(self._call, "reject"))})
+            self.ask_key(
+                "reject it, and end the jobs that wait for it?  y yes",
+                {"y": partial(self.start, partial(self._call, "reject"))},
+            )
         elif key in ("a", "o"):
-            self._is_unfolded, self._shows_output = self._is_unfolded != (key == "a"), self._shows_output != (key == "o")
+            self._is_unfolded, self._shows_output = (
+                self._is_unfolded != (key == "a"),
+                self._shows_output != (key == "o"),
+            )
         else:
             return super().press(key, event)
         self.draw()

@@ -12,15 +12,15 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.errors import Usage
+from node.base.config.setting import check_value
+from node.base.config.settings import parse_setting, setting_of
+from node.base.config.settings_form import Form, read_form, value_text
 from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ClosePane, ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, SEARCH_KEYS, ListPane, explained, field_lines
-from node.config.form import Form, read_form, value_text
-from node.config.setting import check_value
-from node.config.settings import parse_setting, setting_of
 
 READ_S = 2.0
 """Time between two readings of the file while nothing is being changed."""
@@ -37,10 +37,19 @@ class SettingsPane(ListPane):
     """The settings; changes are collected, and ``w`` saves them together."""
 
     HELP: ClassVar[Any] = (
-        ("j k g G", "choose a setting"), ("Tab S-Tab", "next, previous group"), ("Enter", "edit, switch, or take the next choice"),
-        ("0-9", "type a number"), ("a d", "add to a list, remove from it"), ("D", "take the default"), ("u", "undo the change"),
-        ("w", "save"), ("m", "the models of jobs"), ("Space b", "the description a page down, up"), *SEARCH_KEYS, *CLOSE_KEYS,
-    )  # fmt: skip
+        ("j k g G", "choose a setting"),
+        ("Tab S-Tab", "next, previous group"),
+        ("Enter", "edit, switch, or take the next choice"),
+        ("0-9", "type a number"),
+        ("a d", "add to a list, remove from it"),
+        ("D", "take the default"),
+        ("u", "undo the change"),
+        ("w", "save"),
+        ("m", "the models of jobs"),
+        ("Space b", "the description a page down, up"),
+        *SEARCH_KEYS,
+        *CLOSE_KEYS,
+    )
     DEFAULT_CSS = "SettingsPane > .list { height: 1fr; max-height: 100%; } SettingsPane > .detail { height: 8; }"
 
     def __init__(self, client: NodeClient) -> None:
@@ -70,7 +79,10 @@ class SettingsPane(ListPane):
 
     def _groups(self) -> list[tuple[str, list[Row]]]:
         order = list(dict.fromkeys(map(_group, self._form.rows)))
-        return [(name, list(rows)) for name, rows in groupby(sorted(self._form.rows, key=lambda row: order.index(_group(row))), _group)]
+        return [
+            (name, list(rows))
+            for name, rows in groupby(sorted(self._form.rows, key=lambda row: order.index(_group(row))), _group)
+        ]
 
     def _lines(self) -> Iterator[Line]:
         width = max((len(row["key"].rpartition(".")[2]) for row in self._form.rows), default=0)
@@ -82,11 +94,18 @@ class SettingsPane(ListPane):
                 head = f"{'*' if key in self._changes else ' '}{key.rpartition('.')[2]:<{width}} "
                 for index, item in enumerate(value if row["type"] == "list" and value else [value]):
                     text = "invalid" if item is None else value_text(key, item) or "-"
-                    yield Line(text, style, " " * len(head) if index else head, head_style="", item=(key, index), one_row=True)
+                    yield Line(
+                        text, style, " " * len(head) if index else head, head_style="", item=(key, index), one_row=True
+                    )
 
     def draw(self) -> None:
         """Show the form, and the description of the chosen setting."""
-        self.set_title("Settings", f"{counted(len(self._changes), 'change')} not saved" if self._changes else str(self.client.home.config_file))
+        self.set_title(
+            "Settings",
+            f"{counted(len(self._changes), 'change')} not saved"
+            if self._changes
+            else str(self.client.home.config_file),
+        )
         self.entries.show(list(self._lines()))
         row, index = self._chosen()
         if row is not None:
@@ -100,8 +119,18 @@ class SettingsPane(ListPane):
         cut = [("value", whole)] if len(value_text(key, whole)) > self.entries.columns - 24 else []
         fields = [(head, "invalid" if one is None else value_text(key, one) or "empty") for head, one in (*both, *cut)]
         allowed = f"{row['min']} to {row['max']}" if row["min"] is not None else ", ".join(row["choices"] or ())
-        facts = [allowed, f"default {value_text(key, row['default']) or 'empty'}", "applies at once" if row["live"] else "applies at the next start"]
-        return [Line(key, BOLD), *[Line(row["bad"], RED)] * bool(row["bad"]), *field_lines(fields), Line(row["about"]), Line("; ".join(filter(None, facts)), DIM)]
+        facts = [
+            allowed,
+            f"default {value_text(key, row['default']) or 'empty'}",
+            "applies at once" if row["live"] else "applies at the next start",
+        ]
+        return [
+            Line(key, BOLD),
+            *[Line(row["bad"], RED)] * bool(row["bad"]),
+            *field_lines(fields),
+            Line(row["about"]),
+            Line("; ".join(filter(None, facts)), DIM),
+        ]
 
     def press(self, key: str, event: events.Key) -> bool:
         """Change the chosen setting, save, or go to another group."""
@@ -109,9 +138,14 @@ class SettingsPane(ListPane):
         if key == "w":
             self.start(self._save)
         elif key == "m":
-            self.tell("save with w first, or undo with u", error=True) if self._changes else self.post_message(ShowPane("models", {}))
+            self.tell("save with w first, or undo with u", error=True) if self._changes else self.post_message(
+                ShowPane("models", {})
+            )
         elif key in ("q", "escape") and self._changes:
-            self.ask_key(f"{counted(len(self._changes), 'change')} not saved:  w save  d discard", {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())})
+            self.ask_key(
+                f"{counted(len(self._changes), 'change')} not saved:  w save  d discard",
+                {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())},
+            )
         elif row is None:
             return False
         elif key in ("tab", "shift+tab"):
@@ -123,7 +157,9 @@ class SettingsPane(ListPane):
         elif key in ("D", "u"):
             self._change(row, row["default"] if key == "D" else row["value"], undo=key == "u")
         else:
-            return (self._edit_list(key, row, index) if row["type"] == "list" else self._edit(key, row)) or super().press(key, event)
+            return (
+                self._edit_list(key, row, index) if row["type"] == "list" else self._edit(key, row)
+            ) or super().press(key, event)
         return True
 
     def _edit(self, key: str, row: Row) -> bool:
@@ -135,7 +171,9 @@ class SettingsPane(ListPane):
         elif row["type"] == "switch":
             self._change(row, not value)
         elif choices := row["choices"]:
-            self._change(row, choices[(choices.index(value) + 1) % len(choices)] if value in choices else row["default"])
+            self._change(
+                row, choices[(choices.index(value) + 1) % len(choices)] if value in choices else row["default"]
+            )
         else:
             self._ask(row, "" if value is None else value_text(row["key"], value))
         return True
@@ -210,8 +248,16 @@ class SettingsPane(ListPane):
         before = {row["key"]: row["value"] for row in self._form.rows}
         self._form = await asyncio.to_thread(read_form, self.client.home, os.environ)
         clashes = [row for row in self._form.rows if row["key"] in self._changes and row["value"] != before[row["key"]]]
-        both = [f"{row['key']} is {value_text(row['key'], row['value'])} there, yours is {value_text(row['key'], self._value(row))}" for row in clashes]
-        self.set_trouble("not saved, the file has changed: " + ("; ".join(both) or "in other places") + ". w saves yours, u undoes one")
+        both = [
+            f"{row['key']} is {value_text(row['key'], row['value'])} there, yours is "
+            f"{value_text(row['key'], self._value(row))}"
+            for row in clashes
+        ]
+        self.set_trouble(
+            "not saved, the file has changed: "
+            + ("; ".join(both) or "in other places")
+            + ". w saves yours, u undoes one"
+        )
         self.draw()
         if clashes:
             self.entries.go_to((clashes[0]["key"], 0))

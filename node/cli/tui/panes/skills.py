@@ -1,4 +1,6 @@
-"""Main pane with the skills and commands that other own machines have. It installs none: that needs all of a skill's files to be read."""
+"""Main pane with the skills and commands that other own machines have. It installs none: that needs all of a skill's
+files to be read.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +34,40 @@ class SkillsPane(ListPane):
         rows = self._rows or []
         self.set_title("Skills", counted(len(rows), "offer") if rows else "")
         self.set_keys("j k choose  q close")
-        self.entries.show([Line(f"{row['name']}  " + (f"typed {row['typed']} times" if row["typed"] else f"on {row['from']}"), item=at, one_row=True) for at, row in enumerate(rows)])
+        self.entries.show(
+            [
+                Line(
+                    f"{row['name']}  " + (f"typed {row['typed']} times" if row["typed"] else f"on {row['from']}"),
+                    item=at,
+                    one_row=True,
+                )
+                for at, row in enumerate(rows)
+            ]
+        )
         if not isinstance(at := self.entries.item, int):
-            self.show_detail(None, [Line("asking your machines…" if self._rows is None else "No machine that answered has a skill or command that this one lacks.", DIM)])
+            self.show_detail(
+                None,
+                [
+                    Line(
+                        "asking your machines…"
+                        if self._rows is None
+                        else "No machine that answered has a skill or command that this one lacks.",
+                        DIM,
+                    )
+                ],
+            )
             return
         row = rows[at]
-        command = shlex.join(["hivemesh", "skills", "install", row["name"], *([] if row["typed"] else ["--from", row["from"]])])
-        self.show_detail(at, field_lines([("about", row["about"]), ("withheld", row["withheld"]), ("to get it", None if row["withheld"] else command)]))
+        command = shlex.join(
+            ["hivemesh", "skills", "install", row["name"], *([] if row["typed"] else ["--from", row["from"]])]
+        )
+        self.show_detail(
+            at,
+            field_lines(
+                [
+                    ("about", row["about"]),
+                    ("withheld", row["withheld"]),
+                    ("to get it", None if row["withheld"] else command),
+                ]
+            ),
+        )

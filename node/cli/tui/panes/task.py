@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 from rich.ansi import AnsiDecoder
 from textual import events
 
-from node.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
 from node.cli.console import shown
 from node.cli.table import machine
 from node.cli.tasks.task_report import answer_text, details, first_line, result, state, what
@@ -65,10 +65,15 @@ class OutputTail:
     def lines(self) -> list[Line]:
         """Return the lines; the item of each is its number."""
         first = self._count - len(self._done) + 1
-        done = [self._coloured(one, at, self._colours) if isinstance(one, str) else one for at, one in enumerate(self._done, first)]
+        done = [
+            self._coloured(one, at, self._colours) if isinstance(one, str) else one
+            for at, one in enumerate(self._done, first)
+        ]
         self._done = deque(done, LINES_MAX)
         self.cut |= first > 1
-        return done + [self._coloured(text.rstrip("\r"), self._count + 1, AnsiDecoder()) for text in self._open.values() if text]
+        return done + [
+            self._coloured(text.rstrip("\r"), self._count + 1, AnsiDecoder()) for text in self._open.values() if text
+        ]
 
     def _coloured(self, text: str, number: int, colours: AnsiDecoder) -> Line:
         if "\x1b" not in text and not colours.style:
@@ -85,7 +90,13 @@ def _last_written(line: str) -> str:
 class TaskPane(Pane):
     """A task, named by the subject's ``task``."""
 
-    HELP: ClassVar[Any] = (*MOVE_KEYS, ("i", "details, or output again"), ("d", "its changes"), *SEARCH_KEYS, *CLOSE_KEYS)
+    HELP: ClassVar[Any] = (
+        *MOVE_KEYS,
+        ("i", "details, or output again"),
+        ("d", "its changes"),
+        *SEARCH_KEYS,
+        *CLOSE_KEYS,
+    )
 
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         self.view = LineView(tail=True, classes="text")

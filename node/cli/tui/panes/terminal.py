@@ -1,4 +1,6 @@
-"""Widget that shows a terminal of any machine and takes its keys. It draws text and colours, never a program's own bytes."""
+"""Widget that shows a terminal of any machine and takes its keys. It draws text and colours, never a program's own
+bytes.
+"""
 
 from __future__ import annotations
 
@@ -18,19 +20,29 @@ from textual.strip import Strip
 from textual.widget import Widget
 
 from mesh.base.errors import MeshError
+from node.base.messages.screen import HISTORY_MAX
 from node.cli.console import shown
 from node.cli.text_width import wrapped
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import Notice
 from node.cli.tui.panes.terminal_keys import NO_BUTTON, WHEEL_DOWN, WHEEL_UP, key_bytes, mouse_bytes
 from node.cli.tui.panes.terminal_stream import TerminalStream
-from node.messages.screen import HISTORY_MAX
 from node.terminals.picture.styles import Style, runs_untrusted
 
 WHEEL_LINES = 3
 HISTORY_FIRST = 500
 """Lines of scrollback that are fetched first; near their top, eight times as many are."""
-_ATTRIBUTES = {1: "bold", 2: "dim", 3: "italic", 4: "underline", 5: "blink", 7: "reverse", 8: "conceal", 9: "strike", 53: "overline"}
+_ATTRIBUTES = {
+    1: "bold",
+    2: "dim",
+    3: "italic",
+    4: "underline",
+    5: "blink",
+    7: "reverse",
+    8: "conceal",
+    9: "strike",
+    53: "overline",
+}
 _LABEL = RichStyle(color="black", bgcolor="yellow")
 
 
@@ -43,7 +55,9 @@ class _Scrollback:
 
 
 class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
-    """The live picture of the terminal of a ``fleet`` row; a picture that is larger than the widget is clipped around its cursor."""
+    """The live picture of the terminal of a ``fleet`` row; a picture that is larger than the widget is clipped around
+    its cursor.
+    """
 
     HELP: ClassVar[tuple[tuple[str, str], ...]] = (  # type: ignore[assignment]
         ("any key", "goes to the program, and gives it this size"),
@@ -94,7 +108,9 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         """Send a key to the program."""
         event.stop().prevent_default()
         state = self.stream.state
-        if event.key in ("shift+pageup", "shift+pagedown") and not (state and state.alternate and state.rows <= self.size.height):
+        if event.key in ("shift+pageup", "shift+pagedown") and not (
+            state and state.alternate and state.rows <= self.size.height
+        ):
             self._scroll_by(max(1, self.size.height - 1) * (1 if event.key == "shift+pageup" else -1))
         elif self._back and event.key == "escape":  # It would interrupt an agent.
             self._scroll_by(-self._back)
@@ -140,7 +156,14 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
     def _mouse(self, event: events.MouseEvent, button: int, *, release: bool = False) -> bytes:
         """Encode an event if it is the program's; with Shift it is the user's terminal's, which selects text."""
         state = self.stream.state
-        if state is None or not state.mouse or state.ended or self._back or button < 0 or (event.shift and not self._pressed):
+        if (
+            state is None
+            or not state.mouse
+            or state.ended
+            or self._back
+            or button < 0
+            or (event.shift and not self._pressed)
+        ):
             return b""
         self._pointer = event.x, event.y
         x, y = event.x + self._origin.x, event.y + self._origin.y
@@ -167,14 +190,18 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         copy = self._scrollback
         if not self._back:
             self._scrollback = None
-        elif not self._fetching and (copy is None or (copy.above and self._back + 3 * self.size.height > len(copy.lines))):
+        elif not self._fetching and (
+            copy is None or (copy.above and self._back + 3 * self.size.height > len(copy.lines))
+        ):
             self._fetching = True
             self.run_worker(partial(self._fetch, min(HISTORY_MAX, 8 * len(copy.lines) if copy else HISTORY_FIRST)))  # type: ignore[arg-type]  # a function, since a worker may be cancelled before it begins
         self._arrange()
 
     async def _fetch(self, history: int) -> None:
         try:
-            found = await self._client.call("terminal.screen", {"terminal": self._terminal, "history": history, "ansi": True})
+            found = await self._client.call(
+                "terminal.screen", {"terminal": self._terminal, "history": history, "ansi": True}
+            )
         except MeshError as error:
             self._complain(f"no scrollback: {error.message}")
             if self._scrollback is None:
@@ -203,7 +230,12 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
 
     def _arrange(self) -> bool:
         """Work out what each row shows, and have those drawn that have changed; returns True if there are any."""
-        (width, height), state, lines, before = self.size, self.stream.state, self.stream.lines, (self._origin.x, self._rows)
+        (width, height), state, lines, before = (
+            self.size,
+            self.stream.state,
+            self.stream.lines,
+            (self._origin.x, self._rows),
+        )
         cursor = None
         if self._scrollback is not None:
             lines = self._scrollback.lines
@@ -215,17 +247,28 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
             lines = self.stream.lines
             last = next((y for y in reversed(range(len(lines))) if lines[y]), 0)
             top = max(0, max(last, state.y) - height + 1)
-            self._origin = Offset(max(0, min(state.x, state.cols - 1) - width + 1), min(top, state.y)) if state.cursor_visible else Offset(0, top)
+            self._origin = (
+                Offset(max(0, min(state.x, state.cols - 1) - width + 1), min(top, state.y))
+                if state.cursor_visible
+                else Offset(0, top)
+            )
             if state.cursor_visible and self.has_focus and not self.stream.lost:
                 cursor = Offset(min(state.x, state.cols - 1), state.y) - self._origin
-                self.app.cursor_position = self.content_region.offset + cursor  # An input method opens its window there.
+                # An input method opens its window there.
+                self.app.cursor_position = self.content_region.offset + cursor
         labels = [part.strip() for text in self._labels() for part in wrapped(text, max(1, width - 2), 0)]
         visible = lines[self._origin.y : self._origin.y + height]
         self._rows = [
-            (visible[y] if y < len(visible) else "", cursor.x if cursor is not None and cursor.y == y else None, labels[y] if y < len(labels) else "")
+            (
+                visible[y] if y < len(visible) else "",
+                cursor.x if cursor is not None and cursor.y == y else None,
+                labels[y] if y < len(labels) else "",
+            )
             for y in range(height)
         ]
-        changed = [y for y, row in enumerate(self._rows) if before[0] != self._origin.x or [row] != before[1][y : y + 1]]
+        changed = [
+            y for y, row in enumerate(self._rows) if before[0] != self._origin.x or [row] != before[1][y : y + 1]
+        ]
         if changed:
             self.refresh(*(Region(0, y, width, 1) for y in changed))
         return bool(changed)
@@ -251,10 +294,15 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         strip = _strip(line).crop_extend(left, left + width, None)
         if cursor is not None:
             cells = max(1, cell_len(strip.crop(cursor, cursor + 2).text[:1]))
-            under = [Segment(text, (style or RichStyle()) + RichStyle(reverse=not (style and style.reverse))) for text, style, _ in strip.crop(cursor, cursor + cells)]
+            under = [
+                Segment(text, (style or RichStyle()) + RichStyle(reverse=not (style and style.reverse)))
+                for text, style, _ in strip.crop(cursor, cursor + cells)
+            ]
             strip = Strip.join([strip.crop(0, cursor), Strip(under), strip.crop(cursor + cells, width)])
         if label:
-            strip = Strip.join([strip.crop(0, max(0, width - cell_len(label) - 2)), Strip([Segment(f" {label} ", _LABEL)])])
+            strip = Strip.join(
+                [strip.crop(0, max(0, width - cell_len(label) - 2)), Strip([Segment(f" {label} ", _LABEL)])]
+            )
         return strip.adjust_cell_length(width).apply_style(self.rich_style)
 
 

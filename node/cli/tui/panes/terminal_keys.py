@@ -9,16 +9,48 @@ NO_BUTTON = 3
 _CURSOR = {"up": "A", "down": "B", "right": "C", "left": "D", "kp_begin": "E"}
 _LETTER = {**_CURSOR, "home": "H", "end": "F", "f1": "P", "f2": "Q", "f3": "R", "f4": "S"}
 _NUMBER = {
-    "insert": 2, "delete": 3, "pageup": 5, "pagedown": 6,
-    "f5": 15, "f6": 17, "f7": 18, "f8": 19, "f9": 20, "f10": 21, "f11": 23, "f12": 24,
-}  # fmt: skip
+    "insert": 2,
+    "delete": 3,
+    "pageup": 5,
+    "pagedown": 6,
+    "f5": 15,
+    "f6": 17,
+    "f7": 18,
+    "f8": 19,
+    "f9": 20,
+    "f10": 21,
+    "f11": 23,
+    "f12": 24,
+}
 _TMUX_HOME_AND_END = {"home": 1, "end": 4}
 """The program's terminal is tmux, whose description has these forms."""
-_SIMPLE = {"enter": "\r", "tab": "\t", "escape": "\x1b", "backspace": "\x7f", "space": " ", "slash": "/", "backslash": "\\", "at": "@", "minus": "-", "plus": "+", "underscore": "_"}
+_SIMPLE = {
+    "enter": "\r",
+    "tab": "\t",
+    "escape": "\x1b",
+    "backspace": "\x7f",
+    "space": " ",
+    "slash": "/",
+    "backslash": "\\",
+    "at": "@",
+    "minus": "-",
+    "plus": "+",
+    "underscore": "_",
+}
 _WITH_CTRL = {
-    " ": "\0", "2": "\0", "3": "\x1b", "4": "\x1c", "5": "\x1d", "6": "\x1e", "7": "\x1f", "8": "\x7f",
-    "/": "\x1f", "-": "\x1f", "?": "\x7f", "\x7f": "\b",
-}  # fmt: skip
+    " ": "\0",
+    "2": "\0",
+    "3": "\x1b",
+    "4": "\x1c",
+    "5": "\x1d",
+    "6": "\x1e",
+    "7": "\x1f",
+    "8": "\x7f",
+    "/": "\x1f",
+    "-": "\x1f",
+    "?": "\x7f",
+    "\x7f": "\b",
+}
 _MODIFIERS = {"shift": 1, "alt": 2, "ctrl": 4}
 
 

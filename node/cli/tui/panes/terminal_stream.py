@@ -1,4 +1,6 @@
-"""Stream of ``terminal.view``: keeps the last picture, connects again for ever, and sends keys at once or not at all."""
+"""Stream of ``terminal.view``: keeps the last picture, connects again for ever, and sends keys at once or
+not at all.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from mesh.base.errors import MeshError, NotRunning
-from node.cli.client import NodeError, NodeGone
-from node.cli.tui.client import RETRY_S, Exchange, NodeClient
-from node.messages.screen import (
+from node.base.messages.screen import (
     PASTE_PIECE_BYTES_MAX,
     SCREEN_MESSAGES,
     VIEWER_CELLS_MAX,
@@ -21,7 +21,9 @@ from node.messages.screen import (
     ViewPaste,
     ViewSize,
 )
-from node.system.key_frames import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
+from node.base.system.late_keys import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
+from node.cli.client import NodeError, NodeGone
+from node.cli.tui.client import RETRY_S, Exchange, NodeClient
 
 SILENT_S = 3.0
 """Time without a frame after which the connection counts as lost; a frame comes every second."""
@@ -89,7 +91,10 @@ class TerminalStream:
     def type(self, data: bytes, *, age_s: float = 0) -> None:
         """Send keys that were typed ``age_s`` ago, or refuse them."""
         if stamp := self._stamp(data, age_s):
-            self._post(ViewKeys(*stamp, data[at : at + KEYS_BYTES_MAX], typed=True) for at in range(0, len(data), KEYS_BYTES_MAX))
+            self._post(
+                ViewKeys(*stamp, data[at : at + KEYS_BYTES_MAX], typed=True)
+                for at in range(0, len(data), KEYS_BYTES_MAX)
+            )
 
     def paste(self, data: bytes, *, age_s: float = 0) -> None:
         """Send a paste, or refuse it."""
@@ -97,7 +102,9 @@ class TerminalStream:
         if len(data) > TEXT_BYTES_MAX:
             self._refuse(DROPS["large"])
         elif stamp := self._stamp(data, age_s):
-            self._post(ViewPaste(*stamp, data[at : at + size], last=at + size >= len(data)) for at in range(0, len(data), size))
+            self._post(
+                ViewPaste(*stamp, data[at : at + size], last=at + size >= len(data)) for at in range(0, len(data), size)
+            )
 
     def report(self, data: bytes) -> None:
         """Send a movement of the mouse or its wheel, which is not worth a refusal."""
@@ -136,14 +143,20 @@ class TerminalStream:
 
     async def _follow(self) -> None:
         """Take the frames of one stream, which ends without an error when the program ends or starts again."""
-        loop, args = asyncio.get_running_loop(), {"terminal": self._terminal, "cols": self._size[0], "rows": self._size[1]}
+        loop, args = (
+            asyncio.get_running_loop(),
+            {"terminal": self._terminal, "cols": self._size[0], "rows": self._size[1]},
+        )
         outbox = self._outbox = asyncio.Queue()
         lines: list[str] = []
         drops = 0
         silence = loop.call_later(SILENT_S, self._lose, self.lost or "no answer")
         writer = None
         try:
-            async with asyncio.timeout(RENEW_S) as renewal, self._client.open("terminal.view", args, data=True) as exchange:
+            async with (
+                asyncio.timeout(RENEW_S) as renewal,
+                self._client.open("terminal.view", args, data=True) as exchange,
+            ):
                 writer = loop.create_task(_write(exchange, outbox))
                 async for frame, _ in exchange.events():
                     silence.cancel()
@@ -167,7 +180,14 @@ class TerminalStream:
         for y, text in frame["lines"]:
             if y < state.rows:
                 lines[y] = text
-        self.lines, self.state, self.read_only, self.lost, self.heard_s, self._live = lines, state, frame["read_only"], "", time.time(), True
+        self.lines, self.state, self.read_only, self.lost, self.heard_s, self._live = (
+            lines,
+            state,
+            frame["read_only"],
+            "",
+            time.time(),
+            True,
+        )
         self._keys.heard(frame["at_ms"], steady_ms())
 
         def drawn() -> None:

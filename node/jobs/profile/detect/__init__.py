@@ -1,1 +1,3 @@
-"""Finds candidates for a repository's profile in its CI files and manifests, without a model and without running anything."""
+"""Finds candidates for a repository's profile in its CI files and manifests, without a model and without running
+anything.
+"""

@@ -1,7 +1,7 @@
 """Reads the commands that test from the CI files of GitHub Actions and GitLab.
 
-It reads YAML line by line and never resolves anchors, so its time is linear in the size of any input. A command that it misses or
-misreads costs little: each one is proved by running it.
+It reads YAML line by line and never resolves anchors, so its time is linear in the size of any input. A command that it
+misses or misreads costs little: each one is proved by running it.
 """
 
 from __future__ import annotations
@@ -21,19 +21,32 @@ _BLOCK = re.compile(r"([|>])[+\-\d]{0,2}\s*(#.*)?")
 _QUOTED = re.compile(r"""'((?:[^']|'')*)'|"((?:[^"\\]|\\.)*)\"""")
 _RUNNER = re.compile(
     r"(?<![\w-])(pytest|py\.test|unittest|tox|nox|jest|vitest|mocha|rspec|ctest|phpunit|bats|nextest|gotestsum|--test"
-    r"|(cargo|go|deno|bun|mix|dotnet|swift|zig|hatch|pdm|dart|flutter|meson|bazel|mvnw?|gradlew?|rake|composer|manage\.py)( \S+){0,4} test"
+    r"|(cargo|go|deno|bun|mix|dotnet|swift|zig|hatch|pdm|dart|flutter|meson|bazel|mvnw?|gradlew?|rake|composer|"
+    r"manage\.py)( \S+){0,4} test"
     r"|(npm|pnpm|yarn|bun|make|just|task|hatch|pdm|poe)( \S+){0,3} (test|ci$)\S*)(?![\w./-])"
 )
 _RECIPE = re.compile(r"\b(npm|pnpm|yarn|bun|make|just|task|hatch|pdm|poe)( \S+){0,3} (check|verify)$")
-_SCRIPT = re.compile(r"(\w+=\S* )*((sh|bash|python3?|node|perl|ruby) (\S*/)?|\S*/)(run[_-]?)?(all[_-])?(tests?|checks?|verify|ci)([_-]all)?(\.\w+)?( |$)")
-_UNFIT = re.compile(
-    r"[$`]|<<|\|\| *(true|:)|[&|\\]$|(?<![\w-])(sudo|curl|wget|docker|podman|ssh|scp|apt|apt-get|apk|brew|gh|git|rm|install|uninstall|add|publish|deploy|release"
-    r"|upload|push|login|--notest|--no-run|--collect-only|--version|--help|--watch|version)(?![\w-])|^(npm|yarn|pnpm) (ci|i)\b|^(yarn|pnpm)$"
+_SCRIPT = re.compile(
+    r"(\w+=\S* )*((sh|bash|python3?|node|perl|ruby) "
+    r"(\S*/)?|\S*/)(run[_-]?)?(all[_-])?(tests?|checks?|verify|ci)([_-]all)?(\.\w+)?( |$)"
 )
-_NO_WORK = re.compile(r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|tar|find|npm config|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#")
+_UNFIT = re.compile(
+    r"[$`]|<<|\|\| *(true|:)|[&|\\]$|(?<![\w-])(sudo|curl|wget|docker|podman|ssh|scp|apt|apt-get|apk|brew|gh|git|rm|"
+    r"install|uninstall|add|publish|deploy|release"
+    r"|upload|push|login|--notest|--no-run|--collect-only|--version|--help|--watch|version)(?![\w-])|^(npm|yarn|pnpm) "
+    r"(ci|i)\b|^(yarn|pnpm)$"
+)
+_NO_WORK = re.compile(
+    r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|tar|find|"
+    r"npm config|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#"
+)
 _CONTROL = re.compile(r"(if|then|else|elif|fi|for|while|do|done|case|esac)\b|[{}]")
 _ABOUT_TESTS = re.compile(r"test|check|verify|\bci\b", re.IGNORECASE)
-_ELSEWHERE = re.compile(r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typ(ing|es|echeck)|codeql", re.IGNORECASE)
+_ELSEWHERE = re.compile(
+    r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typ(ing|es|"
+    r"echeck)|codeql",
+    re.IGNORECASE,
+)
 
 
 class Scalar(NamedTuple):
@@ -56,12 +69,18 @@ class CiCommand(NamedTuple):
 
 def text_of(data: bytes) -> str:
     """Decode a file as editors save it."""
-    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace")
+    return data.decode(
+        "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace"
+    )
 
 
 def _unquoted(text: str) -> str:
     if found := _QUOTED.match(text):
-        return found[1].replace("''", "'") if found[1] is not None else re.sub(r"\\(.)", lambda one: "\n" if one[1] == "n" else one[1], found[2])
+        return (
+            found[1].replace("''", "'")
+            if found[1] is not None
+            else re.sub(r"\\(.)", lambda one: "\n" if one[1] == "n" else one[1], found[2])
+        )
     return text.partition(" #")[0].strip()
 
 
@@ -75,7 +94,9 @@ def scalars(text: str) -> Iterator[Scalar]:
         if not rest or rest.startswith(("#", "---")) or len(rest) > 4 * COMMAND_CHARS_MAX:
             continue
         is_item = rest == "-" or rest.startswith("- ")
-        while above and (above[-1][0] > indent or (above[-1][0] == indent and (not is_item or isinstance(above[-1][1], int)))):
+        while above and (
+            above[-1][0] > indent or (above[-1][0] == indent and (not is_item or isinstance(above[-1][1], int)))
+        ):
             above.pop()
         if is_item:
             above.append((indent, at))
@@ -93,9 +114,17 @@ def scalars(text: str) -> Iterator[Scalar]:
         if block := _BLOCK.fullmatch(rest):
             yield Scalar(path, ("\n" if block[1] == "|" else " ").join(more))
         elif rest.startswith("[") and rest.endswith("]"):
-            yield from (Scalar((*path, start), _unquoted(item.strip())) for item in re.findall(r"""\s*(?:"[^"]*"|'[^']*'|[^,]+)""", rest[1:-1]))
+            yield from (
+                Scalar((*path, start), _unquoted(item.strip()))
+                for item in re.findall(r"""\s*(?:"[^"]*"|'[^']*'|[^,]+)""", rest[1:-1])
+            )
         else:
-            yield Scalar(path, _unquoted(" ".join([rest, *(line for line in more if not line.startswith("#"))])[: 4 * COMMAND_CHARS_MAX]))
+            yield Scalar(
+                path,
+                _unquoted(
+                    " ".join([rest, *(line for line in more if not line.startswith("#"))])[: 4 * COMMAND_CHARS_MAX]
+                ),
+            )
 
 
 def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
@@ -105,11 +134,22 @@ def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
             return
         if moved := re.fullmatch(r"cd ([\w./-]+)", line):
             folder = f"{folder}/{moved[1]}" if folder else moved[1]
-        if not line or len(line) + len(folder) > COMMAND_CHARS_MAX or not (line + folder).isprintable() or "$" in folder:
+        if (
+            not line
+            or len(line) + len(folder) > COMMAND_CHARS_MAX
+            or not (line + folder).isprintable()
+            or "$" in folder
+        ):
             continue
-        parts = [part for part in map(str.strip, line.split("&&")) if part.startswith("cd ") or not (_UNFIT.search(part) or _NO_WORK.match(part))]
+        parts = [
+            part
+            for part in map(str.strip, line.split("&&"))
+            if part.startswith("cd ") or not (_UNFIT.search(part) or _NO_WORK.match(part))
+        ]
         if work := [part for part in parts if part and not part.startswith("cd ")]:
-            rank = min(0 if _RUNNER.search(part) or _SCRIPT.match(part) else 1 if _RECIPE.search(part) else 2 for part in work)
+            rank = min(
+                0 if _RUNNER.search(part) or _SCRIPT.match(part) else 1 if _RECIPE.search(part) else 2 for part in work
+            )
             is_elsewhere = _ELSEWHERE.search(about) or _ELSEWHERE.search(line)
             if rank < 2 or not is_elsewhere:
                 moves = [f"cd {shlex.quote(folder)}"] if folder not in ("", ".", "./") else []
@@ -124,14 +164,19 @@ def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
         if keys[0] == "jobs" and len(keys) == 5 and keys[2] == "steps" and keys[4] == "run":
             places = (keys[:4], (*keys[:2], "defaults", "run"), ("defaults", "run"))
             folder = next((values[key] for place in places if (key := (*place, "working-directory")) in values), "")
-            about = " ".join(text[:100] for text in (str(keys[1]), values.get((*keys[:2], "runs-on"), ""), values.get((*keys[:4], "name"), "")))
+            about = " ".join(
+                text[:100]
+                for text in (str(keys[1]), values.get((*keys[:2], "runs-on"), ""), values.get((*keys[:4], "name"), ""))
+            )
             scripts.setdefault((keys[:4], folder[: COMMAND_CHARS_MAX + 1], about), []).append(text)
         elif keys[1:2] == ("script",):
             scripts.setdefault((keys[:1], "", f"{keys[0]} {values.get((keys[0], 'stage'), '')[:100]}"), []).append(text)
     name, by_job = path.rpartition("/")[2], dict[object, list[CiCommand]]()
     for (keys, folder, about), lines in scripts.items():
         may_be_tests = _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
-        by_job.setdefault(keys[:2], []).extend(one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank < 2 or may_be_tests)
+        by_job.setdefault(keys[:2], []).extend(
+            one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank < 2 or may_be_tests
+        )
     return [one for commands in by_job.values() for one in (*_joined(commands), *commands)]
 
 
@@ -143,4 +188,6 @@ def _joined(commands: list[CiCommand]) -> list[CiCommand]:
 
 def all_of(commands: list[str]) -> str:
     """Join commands to one that passes if each does."""
-    return " && ".join(f"({command})" if len(commands) > 1 and re.search(r"\bcd |[;|]", command) else command for command in commands)
+    return " && ".join(
+        f"({command})" if len(commands) > 1 and re.search(r"\bcd |[;|]", command) else command for command in commands
+    )

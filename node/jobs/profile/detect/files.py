@@ -10,8 +10,8 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from node.gate.storage import digest
-from node.system.files import inner_place, opened_folder
+from node.base.storage.checksummed import digest
+from node.base.system.files import inner_place, opened_folder
 
 FILE_BYTES_MAX = 256 << 10
 """Bytes that are read of a CI file or a manifest; the rest is ignored."""
@@ -21,9 +21,20 @@ NAMES_MAX = 2_000
 """Names that are listed of one folder; further ones are ignored."""
 MAKEFILES, JUSTFILES = ("GNUmakefile", "makefile", "Makefile"), ("justfile", "Justfile", ".justfile")
 MANIFESTS = (
-    ".gitlab-ci.yml", "pyproject.toml", "setup.cfg", "pytest.ini", "tox.ini", "tox.toml", "noxfile.py", "package.json", "Cargo.toml", "go.mod",
-    *MAKEFILES, *JUSTFILES, ".hivemesh/setup",
-)  # fmt: skip
+    ".gitlab-ci.yml",
+    "pyproject.toml",
+    "setup.cfg",
+    "pytest.ini",
+    "tox.ini",
+    "tox.toml",
+    "noxfile.py",
+    "package.json",
+    "Cargo.toml",
+    "go.mod",
+    *MAKEFILES,
+    *JUSTFILES,
+    ".hivemesh/setup",
+)
 WORKFLOWS = ".github/workflows"
 
 
@@ -53,7 +64,10 @@ def _names(top: int, folder: str) -> list[str]:
         handle = _open(top, folder, os.O_DIRECTORY) if folder else os.dup(top)
         try:
             with os.scandir(handle) as found:
-                names = [os.path.join(folder, one.name) + "/" * one.is_dir(follow_symlinks=False) for one in islice(found, NAMES_MAX)]
+                names = [
+                    os.path.join(folder, one.name) + "/" * one.is_dir(follow_symlinks=False)
+                    for one in islice(found, NAMES_MAX)
+                ]
         finally:
             os.close(handle)
         return sorted(name for name in names if name.isprintable())
@@ -75,7 +89,16 @@ def read_files(top: Path) -> Files:
     with suppress(OSError), opened_folder(top.resolve()) as at:
         names = [name for folder in ("", "tests", "test", "scripts", "script") for name in _names(at, folder)]
         workflows = [name for name in _names(at, WORKFLOWS) if name.endswith((".yml", ".yaml"))]
-        workflows.sort(key=lambda name: (not re.search(r"/(tests?|ci|checks?|main|build)\.ya?ml$", name, re.IGNORECASE), "test" not in name, len(name)))
-        paths = [*workflows[:WORKFLOWS_MAX], *(name for name in MANIFESTS if "/" in name or name in names or len(names) >= NAMES_MAX)]
+        workflows.sort(
+            key=lambda name: (
+                not re.search(r"/(tests?|ci|checks?|main|build)\.ya?ml$", name, re.IGNORECASE),
+                "test" not in name,
+                len(name),
+            )
+        )
+        paths = [
+            *workflows[:WORKFLOWS_MAX],
+            *(name for name in MANIFESTS if "/" in name or name in names or len(names) >= NAMES_MAX),
+        ]
         return Files({path: data for path in paths if (data := _read(at, path)) is not None}, tuple(names))
     return Files({})

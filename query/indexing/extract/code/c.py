@@ -24,7 +24,9 @@ STATEMENTS_MAX = 30_000
 """Declarations of one file; a file with more is not indexed."""
 
 _VISIBLE = re.compile(rb"[^\s;]")
-_ACCESS = re.compile(rb"\b(?:(public|signals|Q_SIGNALS)|private|protected|[A-Z][A-Z_]++)(?:\s++(?:slots|Q_SLOTS))?\s*+:(?!:)")
+_ACCESS = re.compile(
+    rb"\b(?:(public|signals|Q_SIGNALS)|private|protected|[A-Z][A-Z_]++)(?:\s++(?:slots|Q_SLOTS))?\s*+:(?!:)"
+)
 _CONDITION = re.compile(rb"#[ \t]*(?:if|el)")
 _USING = re.compile(rb"using \w+$")
 _CONCEPT = re.compile(rb"concept \w+$")
@@ -34,7 +36,10 @@ _CONSTRUCTION = re.compile(rb"\b(\w++)\s*+(?=\([^=)<\[]{0,400}?(?:[\"'+/|-]|\b\d
 _DELETED = re.compile(rb"=\s*+delete\b")
 _SEMICOLON = re.compile(rb"\s*+;")
 _CODE = re.compile(rb"=\s*+\[|\{(?!\})")
-_MARK = re.compile(rb"[(){;,\[\]<>]|::?|->|==?|!=|operator\s*+(?:[-+*/%^&|~!=<>,]{1,3})|try\b|p(?:ublic|rivate|rotected)(?: \w++)?\s*+:(?!:)")
+_MARK = re.compile(
+    rb"[(){;,\[\]<>]|::?|->|==?|!=|operator\s*+(?:[-+*/%^&|~!=<>,]{1,3})|try\b|p(?:ublic|rivate|rotected)(?: "
+    rb"\w++)?\s*+:(?!:)"
+)
 _MACRO_LINE = re.compile(rb"(?:%b(?:[ \t]*+%b)?)" % (MACRO, ARGUMENTS))
 _APART = re.compile(rb"[ \t\r]*+(?:/|\n\s*?[\n/#]|\n\s*+(?:namespace|template|typedef|class|using)\b)")
 _DECORATION = re.compile(rb"\[\[[^\]]*+\]\]|(?:\balignas|%b)\s*+%b|\bfinal\b" % (MACRO, ARGUMENTS))
@@ -104,8 +109,15 @@ class Header:
                 return
             if label := _ACCESS.match(self._code, start, end):
                 # ``#ifdef TESTING`` before ``public:`` opens private members to tests only.
-                is_public, at = bool(label[1]) and (is_public or not _CONDITION.search(self._source, at, start)), label.end()
-            elif scope.kind != b"enum" and (macro := _MACRO_LINE.match(self._code, start, end)) and _APART.match(self._source, macro.end()):
+                is_public, at = (
+                    bool(label[1]) and (is_public or not _CONDITION.search(self._source, at, start)),
+                    label.end(),
+                )
+            elif (
+                scope.kind != b"enum"
+                and (macro := _MACRO_LINE.match(self._code, start, end))
+                and _APART.match(self._source, macro.end())
+            ):
                 at = macro.end()
             else:
                 statement = self._statement(start, end, b"," if scope.kind == b"enum" else b";")
@@ -129,7 +141,11 @@ class Header:
                 return _Statement(start, min(cut, here), None, at if mark == terminator else here)
             elif mark in b"<>":
                 angles = max(0, angles + (1 if mark == b"<" else -1))
-            elif mark == b":" or (mark == b"=" and not angles) or (mark == b"try" and not _WORD.match(self._code, here - 1, here)):
+            elif (
+                mark == b":"
+                or (mark == b"=" and not angles)
+                or (mark == b"try" and not _WORD.match(self._code, here - 1, here))
+            ):
                 cut = min(cut, here)
         return _Statement(start, cut, None, end)
 
@@ -140,7 +156,10 @@ class Header:
         doc = self._above(start)
         if (doc and hides(self._source, doc)) or _DELETED.match(self._code, cut):
             return
-        if statement.brace is not None and (members := self._container(statement, statement.brace, head, doc, scope)) is not None:
+        if (
+            statement.brace is not None
+            and (members := self._container(statement, statement.brace, head, doc, scope)) is not None
+        ):
             yield from members
             return
         if _USING.search(head):
@@ -148,10 +167,16 @@ class Header:
         elif _CONCEPT.search(head):
             head += b"=true"
         name, is_signature = self._name(head, scope) or ("_", False)
-        if name.startswith("_") or not self._is_exported(name, head, is_definition=is_signature and statement.brace is not None):
+        if name.startswith("_") or not self._is_exported(
+            name, head, is_definition=is_signature and statement.brace is not None
+        ):
             return
-        cut = next((call.end(1) for call in _CONSTRUCTION.finditer(self._code, start, cut) if call[1] == name.encode()), cut)
-        bare = Bare.QUOTED if is_signature or head.startswith(b"extern") else Bare.LISTED if scope.kind else Bare.DROPPED
+        cut = next(
+            (call.end(1) for call in _CONSTRUCTION.finditer(self._code, start, cut) if call[1] == name.encode()), cut
+        )
+        bare = (
+            Bare.QUOTED if is_signature or head.startswith(b"extern") else Bare.LISTED if scope.kind else Bare.DROPPED
+        )
         yield Symbol((*scope.name, name), self._signature(start, cut), doc or self._beside(statement), bare)
 
     def _is_exported(self, name: str, head: bytes, *, is_definition: bool) -> bool:
@@ -166,7 +191,9 @@ class Header:
             return (word[0].decode(), False) if word and b"(" not in head else None
         return declared(self._parser, head, (scope.name[-1] if scope.name else "_") if scope.kind else "")
 
-    def _container(self, statement: _Statement, brace: int, head: bytes, doc: Range | None, scope: _Scope) -> Iterator[Symbol] | None:
+    def _container(
+        self, statement: _Statement, brace: int, head: bytes, doc: Range | None, scope: _Scope
+    ) -> Iterator[Symbol] | None:
         """List a namespace or type with its members; None if the braces are those of something else."""
         plain = _DECORATION.sub(b" ", head)
         for _ in range(min(NESTING_MAX, plain.count(b"<"))):
@@ -177,7 +204,11 @@ class Header:
                 return iter(())
             return self._members(brace + 1, statement.end - 1, _Scope((*scope.name, *name), b"", scope.depth + 1))
         found = _TYPE.fullmatch(plain.strip())
-        if not found or head.endswith((b")", b" const", b" noexcept", b" override")) or self._code[statement.cut] not in b":{":
+        if (
+            not found
+            or head.endswith((b")", b" const", b" noexcept", b" override"))
+            or self._code[statement.cut] not in b":{"
+        ):
             return None
         words = [word for word in found[2].split() if word not in (b"class", b"struct")]
         if not all(re.fullmatch(MACRO, word) for word in words[:-1]):
@@ -185,7 +216,9 @@ class Header:
         alias = _ALIAS.match(self._code, statement.end)
         if not alias and not _SEMICOLON.match(self._code, statement.end):
             return None
-        name = tuple(word.decode() for word in ([alias[1]] if alias and (b"typedef" in head or not words) else words[-1:]))
+        name = tuple(
+            word.decode() for word in ([alias[1]] if alias and (b"typedef" in head or not words) else words[-1:])
+        )
         if not self.IS_HEADER or any(part.startswith("__") for part in name):
             return iter(())
         inner = _Scope((*scope.name, *name), found[1], scope.depth + 1)
@@ -222,7 +255,11 @@ class Header:
         is_doxygen = _DOXYGEN.match(self._source, low) is not None
         if not gap or gap[0].count(b"\n") > 1 + is_doxygen or self._source.startswith(b"<", low + 3):
             return None
-        return self._claim((low, high)) if _starts_line(self._source, low) or (is_doxygen and b"\n" not in gap[0]) else None
+        return (
+            self._claim((low, high))
+            if _starts_line(self._source, low) or (is_doxygen and b"\n" not in gap[0])
+            else None
+        )
 
     def _beside(self, statement: _Statement) -> Range | None:
         """Find the comment after a declaration: on its line, or directly below it and above an empty line."""
@@ -252,7 +289,9 @@ class SourceFile(Header):
 
 
 def _continues(code: bytes, cut: int | None, at: int) -> bool:
-    """Return whether a declaration goes on after a closing brace: in an initialiser, an initialiser list or a template."""
+    """Return whether a declaration goes on after a closing brace: in an initialiser, an initialiser list or
+    a template.
+    """
     return (cut is not None and code.startswith(b"=", cut)) or _CONTINUATION.match(code, at) is not None
 
 
@@ -265,8 +304,16 @@ def _merged(source: bytes, extras: list[Range]) -> list[Range]:
     merged: list[Range] = []
     for start, end in extras:
         low, high = merged[-1] if merged else (start, end)
-        is_run = source.startswith(b"//", start) and source.startswith(b"//", low) and _NEXT_LINE.fullmatch(source, high, start)
-        if is_run and _starts_line(source, low) and bool(_DOXYGEN.match(source, low)) == bool(_DOXYGEN.match(source, start)):
+        is_run = (
+            source.startswith(b"//", start)
+            and source.startswith(b"//", low)
+            and _NEXT_LINE.fullmatch(source, high, start)
+        )
+        if (
+            is_run
+            and _starts_line(source, low)
+            and bool(_DOXYGEN.match(source, low)) == bool(_DOXYGEN.match(source, start))
+        ):
             merged[-1] = (low, end)
         else:
             merged.append((start, end))

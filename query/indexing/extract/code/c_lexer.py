@@ -18,7 +18,12 @@ _BLOCK = rb"/\*(?:[^*]++|\*(?!/))*+(?:\*/)?"
 _LINE = rb"//(?:[^\\\n]++|\\\r?\n|\\)*+"
 _STRING = rb'"(?:(?<=R")(?P<%b>[^\s()\\"]{0,16})\(.*?(?:\)(?P=%b)"|\Z)|(?:[^"\\\n]++|\\\r?.)*+"?)'
 _CHARACTER = rb"'(?:(?<![0-9A-Fa-f]')|(?<=u8')|(?<=case'))(?:[^'\\\n]|\\.){1,12}'"
-_DIRECTIVE = rb"#[ \t]*(?P<word>\w*)(?:[^\\\n/\"']++|\\\r?\n|%b|%b|%b|%b|[^\n])*+" % (_BLOCK, _LINE, rb'"(?:[^"\\\n]++|\\\r?.)*+"?', _CHARACTER)
+_DIRECTIVE = rb"#[ \t]*(?P<word>\w*)(?:[^\\\n/\"']++|\\\r?\n|%b|%b|%b|%b|[^\n])*+" % (
+    _BLOCK,
+    _LINE,
+    rb'"(?:[^"\\\n]++|\\\r?.)*+"?',
+    _CHARACTER,
+)
 _TOKEN = re.compile(b"|".join((_BLOCK, _LINE, _STRING % (b"raw", b"raw"), _CHARACTER, _DIRECTIVE)), re.DOTALL)
 _DISABLED = re.compile(rb"#[ \t]*if[ \t]+(?:0|false)\b")
 _BRACE = re.compile(rb"[{}]")
@@ -29,7 +34,8 @@ class Lexed:
     """A file after the lexical pass.
 
     Attributes:
-        code: The file with blanks in place of comments, preprocessor lines, skipped branches and the inside of literals.
+        code: The file with blanks in place of comments, preprocessor lines, skipped branches and the inside of
+            literals.
         extras: Comments and preprocessor lines in order; a skipped branch is part of the line that opens it.
         closing: Position of the closing brace for that of each opening brace.
     """
@@ -70,7 +76,9 @@ def lex(source: bytes) -> Lexed:
 
 
 def _follow_condition(source: bytes, lexed: Lexed, conditions: list[list[int]], word: bytes, at: int) -> None:
-    """Track ``#if``. Skip ``#if 0``, and every later branch that is not complete in itself, since it repeats a bracket."""
+    """Track ``#if``. Skip ``#if 0``, and every later branch that is not complete in itself, since it
+    repeats a bracket.
+    """
     if word.startswith(b"if"):
         conditions.append([at])
         if len(conditions) > CONDITIONS_MAX:
@@ -91,4 +99,8 @@ def _follow_condition(source: bytes, lexed: Lexed, conditions: list[list[int]], 
 
 
 def _is_complete(branch: bytearray) -> bool:
-    return branch.count(b"{") == branch.count(b"}") and branch.count(b"(") == branch.count(b")") and branch.rstrip()[-1:] in b";},:"
+    return (
+        branch.count(b"{") == branch.count(b"}")
+        and branch.count(b"(") == branch.count(b")")
+        and branch.rstrip()[-1:] in b";},:"
+    )

@@ -20,9 +20,18 @@ _WRAPPED = re.compile(rb"[\w *]{0,60}?%b ?\((?:[^(),]*+,){0,2}[ *]*+([a-z]\w*+) 
 _WORDS_BEFORE_NAME = re.compile(rb"[\w *&]{1,200}[ *&]([A-Za-z]\w*) ?\((?:void\)|\w+[ *&]+\w)")
 """A prototype among macros in lower case, as in ``lib_api int name(int a) lib_nothrow``."""
 _PARAMETERS = re.compile(rb"(?!\(\s*+[\w\s]*\*\s*\w+\s*\)\s*\()%b" % ARGUMENTS)
-_DECLARATIONS = ("declaration", "field_declaration", "type_definition", "alias_declaration", "function_definition", "concept_definition")
+_DECLARATIONS = (
+    "declaration",
+    "field_declaration",
+    "type_definition",
+    "alias_declaration",
+    "function_definition",
+    "concept_definition",
+)
 _NAMES = ("identifier", "field_identifier", "type_identifier", "destructor_name", "operator_name", "primitive_type")
-_NEVER = re.compile(rb"\s*(?:return|else|goto|case|do|if|while|for|switch|throw|delete|friend|static_assert|extern\s+template)\b")
+_NEVER = re.compile(
+    rb"\s*(?:return|else|goto|case|do|if|while|for|switch|throw|delete|friend|static_assert|extern\s+template)\b"
+)
 
 
 def declared(parser: BoundedParser, head: bytes, owner: str) -> tuple[str, bool] | None:
@@ -51,7 +60,9 @@ def declared(parser: BoundedParser, head: bytes, owner: str) -> tuple[str, bool]
 
 
 def _readings(head: bytes) -> Iterator[tuple[str, bytes]]:
-    """List ways to read a declaration: without macros, as written, and with a type in place of a macro that wraps it."""
+    """List ways to read a declaration: without macros, as written, and with a type in place of a macro that
+    wraps it.
+    """
     if wrapped := _WRAPPED.match(head):
         yield "cpp", b"int %b()" % wrapped[1]
     head = _BRACKETED_NAME.sub(rb"\1 \2", _PROTOTYPE_MACRO.sub(rb"\1", head)) if head.count(b"(") > 1 else head
@@ -77,7 +88,10 @@ def _name(node: Node, text: bytes, owner: str) -> tuple[str, bool] | None:
     part = node.child_by_field_name("declarator") or node.child_by_field_name("name")
     while part and part.type.endswith("declarator") and part.named_child_count:
         is_signature = is_signature or part.type == "function_declarator"
-        part = part.child_by_field_name("declarator") or part.named_children[0 if part.type == "attributed_declarator" else -1]
+        part = (
+            part.child_by_field_name("declarator")
+            or part.named_children[0 if part.type == "attributed_declarator" else -1]
+        )
     if part is None or (part.type == "primitive_type" and not text.endswith(b"_t", 0, part.end_byte)):
         return None
     name = text[part.start_byte : part.end_byte].decode(errors="ignore")

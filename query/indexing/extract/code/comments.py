@@ -15,14 +15,20 @@ _FENCE = re.compile(rb"`{3,}+(?!.*`)|~{3,}")
 _TAG = re.compile(r"<[^<>]*>|`")
 _OLD_GO_TITLE = re.compile(rb"//\r?\n// ([A-Z][A-Za-z0-9 ,'()-]{1,60}[A-Za-z0-9])\r?\n//\r?\n// \S")
 _LICENCE = re.compile(
-    rb"copyright:?\s{1,9}(?:\(c\)|\xc2\xa9|\d{4}|the\b)|\(c\) \d{4}|spdx-license-identifier|@license|all rights reserved|mit licensed"
-    rb"|licensed (?:under|to) the|permission is hereby granted|general public license|redistribution and use in|disclaims copyright"
+    rb"copyright:?\s{1,9}(?:\(c\)|\xc2\xa9|\d{4}|the\b)|\(c\) \d{4}|spdx-license-identifier|@license|all rights "
+    rb"reserved|mit licensed"
+    rb"|licensed (?:under|to) the|permission is hereby granted|general public license|redistribution and use "
+    rb"in|disclaims copyright"
     rb"|this source code (?:is|form is) (?:governed|licensed|subject)"
 )
 _LICENCE_START = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
-_HIDDEN = re.compile(rb"[*/!.][ \t]{0,9}[@\\](?:private|protected|internal|ignore|hidden|hide|(?:api|access) private)\b")
+_HIDDEN = re.compile(
+    rb"[*/!.][ \t]{0,9}[@\\](?:private|protected|internal|ignore|hidden|hide|(?:api|access) private)\b"
+)
 _NOTE = re.compile(rb"(?://|/\*|#)\s{0,40}+(?![A-Z][a-z]++ )(?i:todo|fixme|xxx|hack)\b")
-_CODE_START = re.compile(rb"/[/*](?![/*!])\s*+(?:[\w:<>*&]++ ){0,4}[*&]?[\w:]++\([^\n]{0,400}?(?:\);|\) ?\{[^\n]*+)[ \t\r]*+(?:\n|\*/|\Z)")
+_CODE_START = re.compile(
+    rb"/[/*](?![/*!])\s*+(?:[\w:<>*&]++ ){0,4}[*&]?[\w:]++\([^\n]{0,400}?(?:\);|\) ?\{[^\n]*+)[ \t\r]*+(?:\n|\*/|\Z)"
+)
 _CODE_END = re.compile(rb"(?:\n[ \t]*+// ?\};?|\n\};?\s*+\*/)\s*+\Z")
 """First and last line of code that is commented out; an example in a comment is announced or indented."""
 _EXAMPLE = re.compile(rb"(?:[Ee]xamples?|[Uu]sage|this|follows|e\.g\.):")
@@ -32,13 +38,17 @@ LICENCE_PROBE_BYTES = 1_200
 
 
 def is_noise(data: bytes, comment: Range) -> bool:
-    """Return whether a comment is a licence header, a to-do note, code that is commented out, or a rule without words."""
+    """Return whether a comment is a licence header, a to-do note, code that is commented out, or a rule
+    without words.
+    """
     start, end = comment
     if _NOTE.match(data, start, end) or _CODE_START.match(data, start, end):
         return True
     if _CODE_END.search(data, max(start, end - 100), end) and not _EXAMPLE.search(data, start, end):
         return True
-    return not _WORD.search(data, start, end) or bool(_LICENCE.search(data[start : min(end, start + LICENCE_PROBE_BYTES)].lower()))
+    return not _WORD.search(data, start, end) or bool(
+        _LICENCE.search(data[start : min(end, start + LICENCE_PROBE_BYTES)].lower())
+    )
 
 
 def begins_with_licence(data: bytes, comment: Range) -> bool:
@@ -90,7 +100,11 @@ def sections(data: bytes, whole: Range, *, titled: bool) -> Iterator[tuple[tuple
 def _pieces(data: bytes, edges: list[int]) -> Iterator[Range]:
     """Join paragraphs to pieces; a short rest goes to the piece before it, and none ends with an empty comment line."""
     pieces = list(gather(data, itertools.pairwise(edges)))
-    if len(pieces) > 1 and pieces[-1][1] - pieces[-1][0] < SPAN_BYTES_GOAL // 4 and pieces[-1][1] - pieces[-2][0] <= SPAN_BYTES_MAX:
+    if (
+        len(pieces) > 1
+        and pieces[-1][1] - pieces[-1][0] < SPAN_BYTES_GOAL // 4
+        and pieces[-1][1] - pieces[-2][0] <= SPAN_BYTES_MAX
+    ):
         pieces[-2:] = [(pieces[-2][0], pieces[-1][1])]
     for start, end in pieces:
         text, _, last = data[start:end].rpartition(b"\n")

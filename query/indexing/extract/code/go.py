@@ -27,7 +27,10 @@ class Go(Reader):
 
     def symbols(self) -> Iterator[Symbol]:
         """List the symbols; the package's comment is a manual with sections, not the description of a signature."""
-        return (replace(symbol, head=None) if symbol.name[0].startswith("package ") else symbol for symbol in super().symbols())
+        return (
+            replace(symbol, head=None) if symbol.name[0].startswith("package ") else symbol
+            for symbol in super().symbols()
+        )
 
     def declare(self, node: Node, place: Place) -> Declaration | None:
         """Describe a declaration, a member of a group, a field or the method of an interface."""
@@ -43,7 +46,11 @@ class Go(Reader):
             if first and (opening := children_of(group, "(")):
                 return Declaration(first.name, opening[0].end_byte, [group], Bare.DROPPED, prefix=())
             return first and replace(first, bare=Bare.QUOTED)
-        return self._member(node, place) if node.type in (*_SPECS, "field_declaration", "method_elem", "type_elem") else None
+        return (
+            self._member(node, place)
+            if node.type in (*_SPECS, "field_declaration", "method_elem", "type_elem")
+            else None
+        )
 
     def _member(self, node: Node, place: Place) -> Declaration | None:
         kind = node.child_by_field_name("type")
@@ -52,10 +59,19 @@ class Go(Reader):
         if not all(name[:1].isupper() for name in names):
             return None
         bare = Bare.QUOTED if node.type in ("type_spec", "type_alias") else Bare.LISTED
-        if kind and kind.type in ("struct_type", "interface_type") and kind.end_byte - kind.children[0].end_byte > len("{}"):
-            return Declaration((names[0],), kind.children[0].end_byte, children_of(kind, "field_declaration_list") or [kind], bare)
+        if (
+            kind
+            and kind.type in ("struct_type", "interface_type")
+            and kind.end_byte - kind.children[0].end_byte > len("{}")
+        ):
+            return Declaration(
+                (names[0],), kind.children[0].end_byte, children_of(kind, "field_declaration_list") or [kind], bare
+            )
         beside = place.following
-        if beside and (not self.DOC.match(self.source, beside.start_byte) or self.source[node.end_byte : beside.start_byte].strip(b" \t")):
+        if beside and (
+            not self.DOC.match(self.source, beside.start_byte)
+            or self.source[node.end_byte : beside.start_byte].strip(b" \t")
+        ):
             beside = None
         end = node.end_byte if node.type == "type_alias" else end_before(node, "=")
         return Declaration((names[0],), end, (), bare, doc=beside.byte_range if beside else None)

@@ -14,10 +14,17 @@ from query.indexing.extract.code.symbols import Bare, Symbol
 
 _INTERFACES = ("interface_declaration", "annotation_type_declaration")
 _TYPES = (*_INTERFACES, "class_declaration", "enum_declaration", "record_declaration")
-_METHODS = ("method_declaration", "constructor_declaration", "compact_constructor_declaration", "annotation_type_element_declaration")
+_METHODS = (
+    "method_declaration",
+    "constructor_declaration",
+    "compact_constructor_declaration",
+    "annotation_type_element_declaration",
+)
 _FIELDS = ("field_declaration", "constant_declaration")
 _LISTS = ("class_body", "interface_body", "enum_body", "annotation_type_body")
-_STATEMENT = re.compile(r"@(?:\w+\.)*(?:\w*Quer(?:y|ies)|Select|Insert|Update|Delete|S(?:ql|QL)\w*|Formula|Value|P(?:re|ost)Authorize)\s*\(")
+_STATEMENT = re.compile(
+    r"@(?:\w+\.)*(?:\w*Quer(?:y|ies)|Select|Insert|Update|Delete|S(?:ql|QL)\w*|Formula|Value|P(?:re|ost)Authorize)\s*\("
+)
 """Annotations that hold the body of a method or the value of a field."""
 _TEST = re.compile(r"@(?:\w+\.)*(?:(?:Parameterized|Repeated)?Test|(?:Before|After)(?:Each|All|Class))\b")
 
@@ -38,9 +45,13 @@ class Java(Reader):
         """Describe a package, a type or a member."""
         if node.type in ("package_declaration", "module_declaration"):
             name = "".join(map(self.text, children_of(node, "identifier", "scoped_identifier")))
-            return Declaration((f"{node.type.partition('_')[0]} {name}",), end_before(node, "module_body"), bare=Bare.DROPPED)
+            return Declaration(
+                (f"{node.type.partition('_')[0]} {name}",), end_before(node, "module_body"), bare=Bare.DROPPED
+            )
         if node.type == "enum_constant":
-            return Declaration((self.field(node, "name"),), end_before(node, "argument_list", "class_body"), bare=Bare.LISTED)
+            return Declaration(
+                (self.field(node, "name"),), end_before(node, "argument_list", "class_body"), bare=Bare.LISTED
+            )
         if node.type not in (*_TYPES, *_METHODS, *_FIELDS):
             return None
         modifiers = [self.text(word) for group in children_of(node, "modifiers") for word in group.children]
@@ -52,10 +63,18 @@ class Java(Reader):
         lists = children_of(node, *_LISTS)
         lists += [rest for body in lists for rest in children_of(body, "enum_body_declarations")]
         end = end_before(node, *_LISTS, "block", "constructor_body")
-        return Declaration((self.field(node, "name"),), end, lists, Bare.DROPPED if "@Override" in modifiers else Bare.QUOTED, self._start(node))
+        return Declaration(
+            (self.field(node, "name"),),
+            end,
+            lists,
+            Bare.DROPPED if "@Override" in modifiers else Bare.QUOTED,
+            self._start(node),
+        )
 
     def _start(self, node: Node) -> int:
-        """Return the start of a signature: after the last comment among its annotations, and the last annotation with code."""
+        """Return the start of a signature: after the last comment among its annotations, and the last annotation with
+        code.
+        """
         first, *rest = node.children
         start = node.start_byte
         for part, following in itertools.pairwise([*first.children, *rest] if first.type == "modifiers" else ()):

@@ -20,8 +20,21 @@ _TYPES = ("class", "class_declaration", "abstract_class_declaration", "interface
 _NAMESPACES = ("module", "internal_module")
 _VARIABLES = ("lexical_declaration", "variable_declaration")
 _WRAPPERS = ("export_statement", "ambient_declaration", "expression_statement")
-_METHODS = ("method_definition", "method_signature", "abstract_method_signature", "call_signature", "construct_signature")
-_FIELDS = ("field_definition", "public_field_definition", "property_signature", "index_signature", "enum_assignment", "pair")
+_METHODS = (
+    "method_definition",
+    "method_signature",
+    "abstract_method_signature",
+    "call_signature",
+    "construct_signature",
+)
+_FIELDS = (
+    "field_definition",
+    "public_field_definition",
+    "property_signature",
+    "index_signature",
+    "enum_assignment",
+    "pair",
+)
 _NAMES = ("property_identifier", "shorthand_property_identifier")
 _EXPORTS = re.compile(r"(?:module\.)?exports(?:\.([^.\[]+))?")
 _WRAPPER_CALL = re.compile(r"(?:React\.)?(?:memo|forwardRef)|observer|fp|fastifyPlugin|Object\.(?:freeze|assign)")
@@ -37,7 +50,16 @@ class JavaScript(Reader):
 
     GRAMMAR = "javascript"
     ATTRIBUTES = frozenset({"decorator"})
-    CODE = frozenset({*_FUNCTION_VALUES, "class", "method_definition", "template_substitution", "jsx_element", "jsx_self_closing_element"})
+    CODE = frozenset(
+        {
+            *_FUNCTION_VALUES,
+            "class",
+            "method_definition",
+            "template_substitution",
+            "jsx_element",
+            "jsx_self_closing_element",
+        }
+    )
     CODE_HINT = re.compile(rb"[{<]|=>")
     AMBIENT: ClassVar[bool] = False
 
@@ -57,8 +79,14 @@ class JavaScript(Reader):
             if not self.DOC.match(self.source, doc[0]) or node.type != "comment" or self.indent(node) != 0:
                 continue
             defined = _TYPE_TAG.search(self.source, *doc)
-            is_first = at == 0 and len(nodes) > 1 and (nodes[1].type == "import_statement" or self.DOC.match(self.source, nodes[1].start_byte))
-            if (defined or is_first or _FILE_TAG.search(self.source, *doc)) and not (is_noise(self.source, doc) or hides(self.source, doc)):
+            is_first = (
+                at == 0
+                and len(nodes) > 1
+                and (nodes[1].type == "import_statement" or self.DOC.match(self.source, nodes[1].start_byte))
+            )
+            if (defined or is_first or _FILE_TAG.search(self.source, *doc)) and not (
+                is_noise(self.source, doc) or hides(self.source, doc)
+            ):
                 yield (defined[1].decode(),) if defined else (), doc
 
     def is_quotable(self, attribute: Node) -> bool:
@@ -68,13 +96,19 @@ class JavaScript(Reader):
     def declare(self, node: Node, place: Place) -> Declaration | None:
         """Describe a statement, or a member of a class, an interface, an enum or the exported object."""
         inner = _unwrapped(node)
-        found = self._member(node) if node.type in (*_METHODS, *_FIELDS, *_NAMES) else self._statement(node, inner, place)
+        found = (
+            self._member(node) if node.type in (*_METHODS, *_FIELDS, *_NAMES) else self._statement(node, inner, place)
+        )
         if found is None or any(part.startswith(("_", "#")) for part in found.name):
             return None
         for part in (inner, node):
             decorators = children_of(part, "decorator")
             if not all(map(self.is_quotable, decorators)):
-                rest = (child.start_byte for child in part.children if child.start_byte >= decorators[-1].end_byte and not child.is_extra)
+                rest = (
+                    child.start_byte
+                    for child in part.children
+                    if child.start_byte >= decorators[-1].end_byte and not child.is_extra
+                )
                 return replace(found, start=next(rest, found.end))
         return found
 
@@ -94,13 +128,18 @@ class JavaScript(Reader):
                 break
 
     def _locals(self, value: Node, public: str) -> Iterator[tuple[str, str]]:
-        while _WRAPPER_CALL.fullmatch(self.field(value, "function")) and (arguments := value.children[-1].named_children):
+        while _WRAPPER_CALL.fullmatch(self.field(value, "function")) and (
+            arguments := value.children[-1].named_children
+        ):
             value = arguments[0]
         value = value.child_by_field_name("constructor") or value
         if value.type == "identifier":
             yield self.text(value), public
         for part in value.named_children if value.type == "object" and not public else ():
-            yield self.field(part, "value") or self.text(part), self.field(part, "key").strip("'\"") if self._key(part) else ""
+            yield (
+                self.field(part, "value") or self.text(part),
+                self.field(part, "key").strip("'\"") if self._key(part) else "",
+            )
 
     def _assignment(self, node: Node) -> tuple[list[str], Node | None]:
         """Split ``a = b = value`` into its targets and its value."""
@@ -114,14 +153,22 @@ class JavaScript(Reader):
     def _statement(self, node: Node, inner: Node, place: Place) -> Declaration | None:
         if inner.type == "assignment_expression":
             return self._assigned(inner) if place.owner == self.root else None
-        is_ambient = place.owner.id in self._ambient or any(part.type == "ambient_declaration" for part in (node, *node.children[:2]))
+        is_ambient = place.owner.id in self._ambient or any(
+            part.type == "ambient_declaration" for part in (node, *node.children[:2])
+        )
         if is_ambient:
             self._ambient.add(node.id)
         if inner.type == "statement_block":
-            return Declaration((), None, [inner]) if node.type == "ambient_declaration" and not children_of(node, "ERROR") else None
+            return (
+                Declaration((), None, [inner])
+                if node.type == "ambient_declaration" and not children_of(node, "ERROR")
+                else None
+            )
         inner = next(iter(children_of(inner, "variable_declarator")), inner)
         name = self._key(inner)
-        if node.type != "export_statement" and not (is_ambient and (place.owner.id in self._ambient or inner.type in _NAMESPACES)):
+        if node.type != "export_statement" and not (
+            is_ambient and (place.owner.id in self._ambient or inner.type in _NAMESPACES)
+        ):
             if not name or place.owner != self.root or name not in self._exported:
                 return None
             name = self._exported[name]
@@ -137,7 +184,11 @@ class JavaScript(Reader):
         targets, value = self._assignment(node)
         if value is None or not all(map(_DOTTED.fullmatch, targets)):
             return None
-        first, *rest = (part for part in targets[0].removeprefix("module.").split(".") if part != "prototype" or targets[0].startswith(part))
+        first, *rest = (
+            part
+            for part in targets[0].removeprefix("module.").split(".")
+            if part != "prototype" or targets[0].startswith(part)
+        )
         if first != "exports" and first not in self._exported:
             return None
         name = tuple(rest) if first == "exports" else (self._exported[first], *rest)
@@ -158,7 +209,11 @@ class JavaScript(Reader):
         if node.type == "type_alias_declaration":
             return self._typed(name, node, node.child_by_field_name("value"), Bare.QUOTED)
         body = node.child_by_field_name("body")
-        return Declaration(name, end_before(node, body.type), [body]) if body and node.type in (*_TYPES, *_NAMESPACES) else None
+        return (
+            Declaration(name, end_before(node, body.type), [body])
+            if body and node.type in (*_TYPES, *_NAMESPACES)
+            else None
+        )
 
     def _typed(self, name: Name, node: Node, kind: Node | None, bare: Bare) -> Declaration:
         """Describe a type alias or property; object types with comments in them are read member by member."""
@@ -187,10 +242,18 @@ class JavaScript(Reader):
         return self._valued((key,), end_before(node, "=", ":"), node.child_by_field_name("value"), Bare.LISTED)
 
     def _key(self, node: Node) -> str:
-        """Return the name that a node declares; empty for patterns and computed names, except ``[Symbol.iterator]`` and its like."""
-        key = node.child_by_field_name("name") or node.child_by_field_name("property") or node.child_by_field_name("key")
+        """Return the name that a node declares; empty for patterns and computed names, except ``[Symbol.iterator]`` and
+        its like.
+        """
+        key = (
+            node.child_by_field_name("name") or node.child_by_field_name("property") or node.child_by_field_name("key")
+        )
         text = self.text(key)
-        return text.strip("'\"") if key and (key.type.endswith(("identifier", "string")) or re.fullmatch(r"\[Symbol\.[A-Za-z]+\]", text)) else ""
+        return (
+            text.strip("'\"")
+            if key and (key.type.endswith(("identifier", "string")) or re.fullmatch(r"\[Symbol\.[A-Za-z]+\]", text))
+            else ""
+        )
 
 
 class TypeScript(JavaScript):
@@ -213,6 +276,8 @@ class DeclarationFile(TypeScript):
 
 def _unwrapped(node: Node) -> Node:
     """Return the declaration or expression behind ``export`` and ``declare``."""
-    while node.type in _WRAPPERS and (inner := [child for child in node.named_children if child.type not in ("comment", "decorator")]):
+    while node.type in _WRAPPERS and (
+        inner := [child for child in node.named_children if child.type not in ("comment", "decorator")]
+    ):
         node = inner[0]
     return node

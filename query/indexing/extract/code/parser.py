@@ -39,7 +39,8 @@ class BoundedParser:
         """Return the root of the syntax tree.
 
         Args:
-            grammar: Name of the grammar's package after ``tree_sitter_``, and after a dot its function if it has several.
+            grammar: Name of the grammar's package after ``tree_sitter_``, and after a dot its function if it has
+                several.
             source: The text.
 
         Raises:

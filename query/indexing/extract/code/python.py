@@ -26,7 +26,10 @@ _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")
 _MAIN = re.compile(rb"if\W{1,4}__name__ ?== ?['\"]__main__")
-_DISABLED_CODE = re.compile(rb"\w?['\"]++\s*+(?:(?:async )?def \w++\(|class \w++[(:]|@\w|(?:if|for|while|with|try)\b[^\n]*:\r?\n|\w++ = |print\()")
+_DISABLED_CODE = re.compile(
+    rb"\w?['\"]++\s*+(?:(?:async )?def \w++\(|class \w++[(:]|@\w|(?:if|for|while|with|try)\b[^\n]*:\r?\n"
+    rb"|\w++ = |print\()"
+)
 """A string that comments code out, and only happens to follow an attribute."""
 _TEST_CLASS = re.compile(rb"class (?:Test|[^:]{0,200}Test(?:s|Case)?\b)")
 _TEST_METHOD = re.compile(rb"def test")
@@ -38,7 +41,9 @@ class Python(Reader):
     GRAMMAR = "python"
     DOC = re.compile(rb"#:")
     DOC_LINE_ENDS_MAX = 1
-    CODE = frozenset({"lambda", "list_comprehension", "set_comprehension", "dictionary_comprehension", "generator_expression"})
+    CODE = frozenset(
+        {"lambda", "list_comprehension", "set_comprehension", "dictionary_comprehension", "generator_expression"}
+    )
     CODE_HINT = re.compile(rb"lambda|for\b")
     INDENTED = True
 
@@ -91,7 +96,11 @@ class Python(Reader):
         if not _is_public(name) or body is None or not colons:
             return None
         is_class = node.type == "class_definition"
-        if is_class and _TEST_CLASS.match(self.source, node.start_byte) and _TEST_METHOD.search(self.source, *body.byte_range):
+        if (
+            is_class
+            and _TEST_CLASS.match(self.source, node.start_byte)
+            and _TEST_METHOD.search(self.source, *body.byte_range)
+        ):
             return None
         if name.startswith("test_") and place.owner == self.root:
             return None
@@ -109,7 +118,11 @@ class Python(Reader):
             return None
         value = statement.children[0]
         parts = value.children if value.type == "concatenated_string" else [value]
-        return value.byte_range if all(part.type == "string" and _PLAIN_STRING.match(self.source, part.start_byte) for part in parts) else None
+        return (
+            value.byte_range
+            if all(part.type == "string" and _PLAIN_STRING.match(self.source, part.start_byte) for part in parts)
+            else None
+        )
 
 
 def _is_public(name: str) -> bool:

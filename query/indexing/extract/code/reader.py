@@ -121,7 +121,9 @@ class Reader(abc.ABC):
         """Return the text of a name, cut to the length of a heading; empty for None."""
         if node is None:
             return ""
-        return self.source[node.start_byte : min(node.end_byte, node.start_byte + 4 * HEADING_CHARS_MAX)].decode(errors="ignore")
+        return self.source[node.start_byte : min(node.end_byte, node.start_byte + 4 * HEADING_CHARS_MAX)].decode(
+            errors="ignore"
+        )
 
     def field(self, node: Node, name: str) -> str:
         """Return the text of a node's field; empty if it has none."""
@@ -153,7 +155,9 @@ class Reader(abc.ABC):
                     continue
                 yield Symbol((*scope, *found.name), head, doc or found.doc, found.bare)
             for members in found.members if depth < NESTING_MAX else ():
-                yield from self._members(members, node, (*scope, *(found.name if found.prefix is None else found.prefix)), depth + 1)
+                yield from self._members(
+                    members, node, (*scope, *(found.name if found.prefix is None else found.prefix)), depth + 1
+                )
 
     def _candidates(self, nodes: list[Node], depth: int) -> Iterator[tuple[Node, list[Node], Node | None]]:
         """List the nodes that are surely members, each with the comments and attributes before it and the next node."""
@@ -205,7 +209,11 @@ class Reader(abc.ABC):
             elif not (part.has_error and self.is_harmless(part)):
                 pending.extend(child for child in reversed(part.children) if child.start_byte < reach)
         between = [part for part in lead if doc and part.start_byte >= doc[1]]
-        if between and start == node.start_byte and all(not part.has_error and self.is_quotable(part) for part in between):
+        if (
+            between
+            and start == node.start_byte
+            and all(not part.has_error and self.is_quotable(part) for part in between)
+        ):
             start = between[0].start_byte
         return before_notes(self.source, (start, end))
 

@@ -14,7 +14,10 @@ from query.search.spans import Range
 
 _TYPES = ("struct_item", "enum_item", "union_item", "trait_item", "type_item")
 _ITEMS = {
-    **dict.fromkeys((*_TYPES, "function_item", "function_signature_item", "const_item", "static_item", "associated_type"), Bare.QUOTED),
+    **dict.fromkeys(
+        (*_TYPES, "function_item", "function_signature_item", "const_item", "static_item", "associated_type"),
+        Bare.QUOTED,
+    ),
     **dict.fromkeys(("field_declaration", "enum_variant"), Bare.LISTED),
     **dict.fromkeys(("mod_item", "use_declaration"), Bare.DROPPED),
 }
@@ -38,7 +41,9 @@ class Rust(Reader):
 
     def overview(self, nodes: list[Node], owner: Node) -> Iterator[tuple[Name, Range]]:
         """List the runs of inner doc comments, and note the private types, whose methods are private too."""
-        self._private.update(self.field(node, "name") for node in nodes if node.type in _TYPES and not self._is_pub(node))
+        self._private.update(
+            self.field(node, "name") for node in nodes if node.type in _TYPES and not self._is_pub(node)
+        )
         runs: list[Range] = []
         for node in nodes:
             if node.type not in COMMENTS and node.type not in ("inner_attribute_item", "shebang"):
@@ -68,14 +73,21 @@ class Rust(Reader):
         if node.type == "macro_definition" and any(text.startswith("#[macro_export") for text in attributes):
             return Declaration((self.field(node, "name") + "!",), end_before(node, "{", "(", "["))
         of_trait = place.owner.child_by_field_name("trait") is not None
-        if node.type not in _ITEMS or not (of_trait or place.owner.type in ("trait_item", "enum_item", "enum_variant") or self._is_pub(node)):
+        if node.type not in _ITEMS or not (
+            of_trait or place.owner.type in ("trait_item", "enum_item", "enum_variant") or self._is_pub(node)
+        ):
             return None
         stops = [*_LISTS, "block"] if node.type == "type_item" else [*_LISTS, "block", "="]
         for fields in children_of(node, "ordered_field_declaration_list") if node.type == "struct_item" else ():
             if sum(self.text(part) == "pub" for part in fields.children) < len(fields.children_by_field_name("type")):
                 stops.append(fields.type)
         name = self.field(node, "name") or self.field(node, "argument").rpartition("::")[2].rpartition(" as ")[2]
-        return Declaration((name,), end_before(node, *stops), children_of(node, *_LISTS), Bare.DROPPED if of_trait else _ITEMS[node.type])
+        return Declaration(
+            (name,),
+            end_before(node, *stops),
+            children_of(node, *_LISTS),
+            Bare.DROPPED if of_trait else _ITEMS[node.type],
+        )
 
     def _implementation(self, node: Node) -> Declaration | None:
         name, trait = (self._type_name(node.child_by_field_name(field)) for field in ("type", "trait"))
@@ -86,7 +98,11 @@ class Rust(Reader):
     def _type_name(self, node: Node | None) -> str:
         """Return the name of a type without its path, arguments and references; empty for tuples and arrays."""
         while node and node.child_count:
-            node = node.child_by_field_name("type") or node.child_by_field_name("name") or node.child_by_field_name("trait")
+            node = (
+                node.child_by_field_name("type")
+                or node.child_by_field_name("name")
+                or node.child_by_field_name("trait")
+            )
         return self.text(node)
 
     def _is_pub(self, node: Node) -> bool:

@@ -70,7 +70,13 @@ def spans_of(data: bytes, symbols: Iterable[Symbol], separator: str) -> list[Spa
     owner: Name | None = None
     for symbol in symbols:
         is_listed = symbol.bare is Bare.LISTED and not symbol.doc
-        if is_listed and symbol.head and spans and owner == symbol.name[:-1] and (end := _extension(data, spans[-1], symbol.head)):
+        if (
+            is_listed
+            and symbol.head
+            and spans
+            and owner == symbol.name[:-1]
+            and (end := _extension(data, spans[-1], symbol.head))
+        ):
             heading, trail = _heading(owner, separator) if owner else (spans[-1].heading, ())
             spans[-1] = Span(spans[-1].kind, heading, trail, spans[-1].start, end)
         elif symbol.doc or symbol.bare is not Bare.DROPPED:
@@ -82,14 +88,19 @@ def spans_of(data: bytes, symbols: Iterable[Symbol], separator: str) -> list[Spa
 
 
 def _extension(data: bytes, span: Span, member: Range) -> int | None:
-    """Return the end of a span that takes in the member after it; None if other text is between, or the span is full."""
+    """Return the end of a span that takes in the member after it; None if other text is between, or the
+    span is full.
+    """
     closing = _CLOSING.match(data, member[1])
     end = closing.end() if closing else member[1]
     return end if end - span.start <= SPAN_BYTES_MAX and _PUNCTUATION.fullmatch(data, span.end, member[0]) else None
 
 
 def _heading(name: Name, separator: str) -> tuple[str, Name]:
-    parts = [part[:HEADING_CHARS_MAX] if part.isascii() and part.isidentifier() else heading_text(part) for part in name[-NESTING_MAX:]]
+    parts = [
+        part[:HEADING_CHARS_MAX] if part.isascii() and part.isidentifier() else heading_text(part)
+        for part in name[-NESTING_MAX:]
+    ]
     return separator.join(parts)[:HEADING_CHARS_MAX], tuple(parts[:-1])[-TRAIL_MAX:]
 
 

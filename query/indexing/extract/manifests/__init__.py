@@ -1,1 +1,3 @@
-"""Extractors of facts from manifests, task files and CI files. Only listed facts are quoted, never the rest of a file."""
+"""Extractors of facts from manifests, task files and CI files. Only listed facts are quoted, never the rest
+of a file.
+"""

@@ -9,7 +9,9 @@ from query.indexing.extract.manifests.members import Member, members_of
 from query.indexing.extract.sections import view_of
 from query.search.spans import FILE_SPANS_MAX, Span
 
-_GITLAB_KEYWORDS = "default|include|stages|types|variables|workflow|spec|image|services|cache|before_script|after_script"
+_GITLAB_KEYWORDS = (
+    "default|include|stages|types|variables|workflow|spec|image|services|cache|before_script|after_script"
+)
 _SERVICES = {
     "github": ("GitHub Actions", "jobs/[^/]+", "jobs/[^/]+/name"),
     "forgejo": ("Forgejo or Gitea Actions", "jobs/[^/]+", "jobs/[^/]+/name"),
@@ -42,7 +44,11 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
     jobs: dict[str, Member] = {}
     for member in (member for member in members if len(member.path) <= FACT_DEPTH_MAX):
         keys = "/".join(key.replace("/", " ") for key in member.path)
-        if member.start == member.end or "<<" in member.path or not re.fullmatch(as_key if member.value is None else as_value, keys):
+        if (
+            member.start == member.end
+            or "<<" in member.path
+            or not re.fullmatch(as_key if member.value is None else as_value, keys)
+        ):
             continue
         name = member.path[-1] if member.value is None else _display_name(member.value)
         job = jobs.get(member.path[-2]) if member.value and len(member.path) > 1 else None

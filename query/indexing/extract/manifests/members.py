@@ -1,4 +1,5 @@
-"""Scanner for the keys and values of TOML, JSON and YAML with their byte positions, which the usual parsers do not give.
+"""Scanner for the keys and values of TOML, JSON and YAML with their byte positions, which the usual parsers do not
+give.
 
 Values are not interpreted, and aliases are not expanded.
 """
@@ -17,7 +18,9 @@ DEPTH_MAX = 32
 _QUOTED = rb""""(?:[^"\\\n]|\\.)*+"|'[^'\n]*+'"""
 _LONG_QUOTED = rb'''"""(?:[^"\\]|\\[\s\S]|"(?!""))*+"{3,5}''' + rb"""|'''(?:[^']|'(?!''))*+'{3,5}"""
 _YAML_QUOTED = rb""""(?:[^"\\]|\\[\s\S])*+"|'(?:[^']|'')*+'"""
-_YAML_FLOW = _YAML_QUOTED + rb"|(?![\"'])(?:\$\{\{[^{}\n]*+\}\}|[^\s,:\[\]{}]|:(?![\s,\[\]{}])|\s++(?=[^\s#,:\[\]{}]))++"
+_YAML_FLOW = (
+    _YAML_QUOTED + rb"|(?![\"'])(?:\$\{\{[^{}\n]*+\}\}|[^\s,:\[\]{}]|:(?![\s,\[\]{}])|\s++(?=[^\s#,:\[\]{}]))++"
+)
 _TOML_NAME = rb"(?:[\w\x80-\xff-]++|" + _QUOTED + b")"
 _TOML_KEY = b"(" + _TOML_NAME + rb"(?:[ \t]*+\.[ \t]*+" + _TOML_NAME + b")*+)"
 _TOML_TABLE = re.compile(rb"\[\[?[ \t]*+" + _TOML_KEY + rb"[ \t]*+\]\]?")
@@ -57,7 +60,12 @@ class _Syntax:
 _SYNTAXES = {
     language: _Syntax(*map(re.compile, patterns))
     for language, patterns in {
-        "toml": (rb"(?:[\s,]++|#.*+)*+", _TOML_KEY + rb"[ \t]*+=", _TOML_NAME, _LONG_QUOTED + b"|" + _QUOTED + rb"|[\w.:+-]++(?: \d\d:[\w.:+-]++)?"),
+        "toml": (
+            rb"(?:[\s,]++|#.*+)*+",
+            _TOML_KEY + rb"[ \t]*+=",
+            _TOML_NAME,
+            _LONG_QUOTED + b"|" + _QUOTED + rb"|[\w.:+-]++(?: \d\d:[\w.:+-]++)?",
+        ),
         "json": (rb"(?:[\s,]++|//.*+|/\*[\s\S]*?\*/)*+", b"(" + _QUOTED + rb")\s*+:", rb".+", _QUOTED + rb"|[\w.+-]++"),
         "yaml": (rb"(?:\s++|#.*+|[&!][\w!-]++|,)*+", b"(" + _YAML_FLOW + rb")\s*+:", rb"(?s).+", _YAML_FLOW),
     }.items()

@@ -34,7 +34,10 @@ _KEYS = {
         "project/requires-python|tool/poetry/dependencies/python": _versions("Python"),
         "(?:project|tool/poetry)/(?:gui-)?scripts/[^/]+": _COMMANDS,
         "(?:project/entry-points|tool/poetry/plugins)/[^/]+/[^/]+": "entry points (plugins)",
-        "tool/(?:(?:pdm|rye|hatch/envs/[^/]+)/scripts|(?:poe|taskipy|pixi)/tasks)/([^/_][^/]*)(?:/(?:cmd|shell|call|help|composite))?": _SCRIPT,
+        (
+            "tool/(?:(?:pdm|rye|hatch/envs/[^/]+)/scripts|(?:poe|taskipy|pixi)/tasks)/([^/_][^/]*)(?:/(?:cmd|shell|"
+            "call|help|composite))?"
+        ): _SCRIPT,
     },
     "npm": {
         **_basics(""),
@@ -55,9 +58,20 @@ _KEYS = {
 }
 """Heading of each fact, by a pattern for its keys joined with slashes. The first match counts."""
 _RULES = {name: [(re.compile(keys), heading) for keys, heading in rules.items()] for name, rules in _KEYS.items()}
-_CLASSIFIERS = {"Programming Language :: Python ::": "supported Python versions", "License ::": LICENSE, "Operating System ::": _SYSTEMS}
-_GO_LINE = re.compile(rb"^[ \t]*+(?:(module)[ \t]++(?:\(\s*+)?(?:(?!//)\S)++|(go)[ \t]++\d[\w.]*+|(toolchain)[ \t]++go[\w.-]++)", re.MULTILINE)
-_GO_HEADINGS = {b"module": "module name (package import path)", b"go": _versions("Go"), b"toolchain": "Go toolchain version"}
+_CLASSIFIERS = {
+    "Programming Language :: Python ::": "supported Python versions",
+    "License ::": LICENSE,
+    "Operating System ::": _SYSTEMS,
+}
+_GO_LINE = re.compile(
+    rb"^[ \t]*+(?:(module)[ \t]++(?:\(\s*+)?(?:(?!//)\S)++|(go)[ \t]++\d[\w.]*+|(toolchain)[ \t]++go[\w.-]++)",
+    re.MULTILINE,
+)
+_GO_HEADINGS = {
+    b"module": "module name (package import path)",
+    b"go": _versions("Go"),
+    b"toolchain": "Go toolchain version",
+}
 _SEPARATOR = re.compile(rb"[\s,]*+")
 _OPENING = re.compile(rb"\s*+[\[{]\s*+")
 _CLOSING = re.compile(rb"[\s,]*+[\]}]")
@@ -79,7 +93,11 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
     view = view_of(data)
     if format_name == "gomod":
         lines = {found[found.lastindex or 0]: found.span() for found in _GO_LINE.finditer(view)}
-        return [span for word, line in sorted(lines.items(), key=lambda item: item[1]) for span in fact(view, _GO_HEADINGS[word], (), *line)]
+        return [
+            span
+            for word, line in sorted(lines.items(), key=lambda item: item[1])
+            for span in fact(view, _GO_HEADINGS[word], (), *line)
+        ]
     members = members_of("json" if format_name == "npm" else "toml", view)
     spans: list[Span] = []
     for path, first, last in _runs(format_name, view, members):
@@ -94,7 +112,9 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
 
 
 def _runs(format_name: str, view: bytes, members: list[Member]) -> Iterator[tuple[tuple[str, ...], int, int]]:
-    """Yield the headings of each fact with its first and last member; neighbours with the same headings are one fact."""
+    """Yield the headings of each fact with its first and last member; neighbours with the same headings are
+    one fact.
+    """
     current: tuple[str, ...] = ()
     first = 0
     for at, member in enumerate(members):
@@ -113,7 +133,9 @@ def _headings(format_name: str, member: Member) -> tuple[str, ...]:
     if not member.value or member.value[0] not in "\"'" or not member.value.strip("\"' "):
         return ()
     if format_name == "pyproject" and member.path in (("project", "classifiers"), ("tool", "poetry", "classifiers")):
-        return tuple(heading for start, heading in _CLASSIFIERS.items() if " ".join(member.value.split()).startswith(start, 1))
+        return tuple(
+            heading for start, heading in _CLASSIFIERS.items() if " ".join(member.value.split()).startswith(start, 1)
+        )
     if len(member.path) > FACT_DEPTH_MAX or member.path[-1].startswith(("//", "#")):
         return ()
     keys = "/".join(key.replace("/", " ") for key in member.path)

@@ -15,15 +15,24 @@ COMMENT_LINES_MAX = 12
 _NAME = rb"[A-Za-z0-9\x80-\xff](?:[\w\x80-\xff./+-]|\\:)*+"
 _MAKE_LINE = re.compile(rb"(?:[^\\\n]++|\\ *+\n|\\)*+\n?")
 _MAKE_RULE = re.compile(
-    rb"(?!(?:export|override|ifn?eq|ifn?def|include|vpath) )(?P<names>" + _NAME + rb"(?:[ \t]++" + _NAME + rb")*+)[ \t]*+:++(?![^;#=]*+=)"
+    rb"(?!(?:export|override|ifn?eq|ifn?def|include|vpath) )(?P<names>"
+    + _NAME
+    + rb"(?:[ \t]++"
+    + _NAME
+    + rb")*+)[ \t]*+:++(?![^;#=]*+=)"
     rb"(?:[\w\x80-\xff \t./+|:-]|\$[({][\w-]++[)}])*+(?:#.*+)?"
 )
 _DEFINE = re.compile(rb" *+(?:(?:export|override|private)[ \t]++)*+(?:(define)[ \t]|endef\b)")
 _FILE = re.compile(r"\.(?:[a-z]{1,2}|\d|cpp|hpp|obj|exe|dll|lib|txt|html|json|xml|pdf|ya?ml|stamp)\Z")
-_STRING = rb"""'''[\s\S]*?(?:'''|\Z)|\"\"\"[\s\S]*?(?:\"\"\"|\Z)|```[\s\S]*?(?:```|\Z)|'[^']*+'?|"(?:[^"\\]|\\[\s\S])*+"?|`[^`]*+`?"""
+_STRING = (
+    rb"""'''[\s\S]*?(?:'''|\Z)|\"\"\"[\s\S]*?(?:\"\"\"|\Z)|```[\s\S]*?(?:```|\Z)|'[^']*+'?|"(?:[^"\\]|\\[\s\S])*+"?|"""
+    rb"""`[^`]*+`?"""
+)
 _JUST_LINE = re.compile(rb"[ \t].*+\n?|(?:" + _STRING + rb"|#.*+|\\ *+\n|.)*+\n?")
 _JUST_RULE = re.compile(rb"@?(?P<names>[A-Za-z][\w-]*+)(?:" + _STRING + rb"|[^:#\n])*+:(?!=)[\w \t&:-]*+(?:#.*+)?")
-_ATTRIBUTE = re.compile(rb"\.PHONY[ \t]*+:[^;=]*+|\[(?:(?:doc|group|confirm)[(:] ?(?:'[^']*+'|\"[^\"]*+\")\)?|[\w, -])*+\]\s*+")
+_ATTRIBUTE = re.compile(
+    rb"\.PHONY[ \t]*+:[^;=]*+|\[(?:(?:doc|group|confirm)[(:] ?(?:'[^']*+'|\"[^\"]*+\")\)?|[\w, -])*+\]\s*+"
+)
 _PRIVATE = re.compile(rb"\[(?:[^\n]{0,200}, ?)?private[,\]]")
 _DISABLED = re.compile(rb"#++(?:!| ?\t| *+[@$]| *+(?:export )?[\w.-]++[ \t]*+[:?+!]{0,2}=)")
 """Recipe line or assignment that is commented out."""
@@ -50,11 +59,21 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
             above.append(line)
             continue
         rule = (_MAKE_RULE if is_make else _JUST_RULE).match(view, *line.span())
-        names = [name for name in rule["names"].decode().replace("\\", "").split() if not _FILE.search(name)] if rule else []
+        names = (
+            [name for name in rule["names"].decode().replace("\\", "").split() if not _FILE.search(name)]
+            if rule
+            else []
+        )
         if rule and names and not any(_PRIVATE.match(other[0]) for other in above):
             end = rule.end("names") if not is_make and b"`" in rule[0].partition(b": #")[0] else rule.end()
             heading = ", ".join(map(task_heading, names[:20]))
-            spans += fact(view, heading, ("make targets" if is_make else "just recipes",), _described_from(above, rule.start()), end)
+            spans += fact(
+                view,
+                heading,
+                ("make targets" if is_make else "just recipes",),
+                _described_from(above, rule.start()),
+                end,
+            )
         above = []
         if len(spans) > FILE_SPANS_MAX:
             break

@@ -16,7 +16,10 @@ from tests.fakes.decisions import decided, no, yes
 
 def learned(*answers, **options) -> set[str]:
     found = proposals(decided(*answers), **options)
-    return {" ".join([one.action, one.target.pattern, *("=".join(condition.pair) for condition in one.conditions)]) for one in found}
+    return {
+        " ".join([one.action, one.target.pattern, *("=".join(condition.pair) for condition in one.conditions)])
+        for one in found
+    }
 
 
 def test_a_no_starts_the_count_again():
@@ -32,18 +35,18 @@ def test_three_yeses_make_up_for_a_single_no_after_a_full_run():
 
 
 @pytest.mark.parametrize("outcome", ["failed", "undone"])
-def test_agents_d12_a_yes_that_broke_something_counts_against_its_main_command(outcome):
+def test_a_yes_that_broke_something_counts_against_its_main_command(outcome):
     answers = [yes("make db | tail a", 9), yes("make db | tail a", outcome=outcome), yes("make db")]
     assert learned(*answers) == {"allow tail *"}
     assert "allow make db" in learned(*answers, yes("make db"))
 
 
-def test_agents_d14_each_project_counts_for_itself():
+def test_each_project_counts_for_itself():
     assert not learned(yes("make", 9), yes("make", 9, project="blog"), yes("make", 10, project=""))
     assert learned(yes("make", 10), no("make", project="blog", correction=True)) == {"allow make"}
 
 
-def test_agents_d15_corrections_and_wrong_advice_raise_the_threshold_of_their_tool():
+def test_corrections_and_wrong_advice_raise_the_threshold_of_their_tool():
     before = [yes("make", 30), no("make", correction=True), yes("src/a.py", 10, tool="Edit")]
     assert learned(*before, yes("make", 14), yes("tox", 14)) == {"allow src/*.py"}
     assert "allow make" in learned(*before, yes("make", 15))
@@ -59,7 +62,9 @@ def test_a_no_is_blamed_on_the_part_that_is_refused_elsewhere_too():
 
 
 def test_a_refused_folder_keeps_the_line_for_its_parent_from_being_proposed():
-    assert learned(no("src/db/a.py", tool="Edit"), yes("src/a/a.py", 10, tool="Edit"), yes("src/b/a.py", 5, tool="Edit")) == {"allow src/a/*.py"}
+    assert learned(
+        no("src/db/a.py", tool="Edit"), yes("src/a/a.py", 10, tool="Edit"), yes("src/b/a.py", 5, tool="Edit")
+    ) == {"allow src/a/*.py"}
 
 
 @pytest.mark.parametrize(
@@ -71,24 +76,34 @@ def test_a_refused_folder_keeps_the_line_for_its_parent_from_being_proposed():
         ("hour", 23, 10, "hours=23-0", "hours=0-23"),
     ],
 )
-def test_agents_d11_a_condition_needs_eight_cases_on_each_side(field, good, bad, pair, opposite):
+def test_a_condition_needs_eight_cases_on_each_side(field, good, bad, pair, opposite):
     def split(yeses, noes):
-        return learned(no("git push", noes, context=Context(**{field: bad})), yes("git push", yeses, context=Context(**{field: good})))
+        return learned(
+            no("git push", noes, context=Context(**{field: bad})),
+            yes("git push", yeses, context=Context(**{field: good})),
+        )
 
     assert split(8, 8) == {f"allow git push {pair}", f"ask git push {opposite}"}
     assert split(7, 8) == split(8, 7) == set()
 
 
-def test_agents_d13_noes_after_errors_put_a_condition_on_the_lines_of_all_patterns():
+def test_noes_after_errors_put_a_condition_on_the_lines_of_all_patterns():
     names = ["make a", "make b", "make c", "make d"]
-    answers = [*(yes(name, 10, context=Context(errors=2)) for name in names), *(no(name, 2, context=Context(errors=3)) for name in names)]
+    answers = [
+        *(yes(name, 10, context=Context(errors=2)) for name in names),
+        *(no(name, 2, context=Context(errors=3)) for name in names),
+    ]
     assert learned(*answers) == {f"allow {name} recent_errors_below=3" for name in names}
 
 
 def test_answers_by_chance_give_no_condition():
     rng = random.Random(1)
-    contexts = (Context(f"b{rng.randrange(9)}", rng.randrange(2000), rng.randrange(5), rng.randrange(24)) for _ in range(600))
-    (cases,) = cases_of(decided(*(rng.choice([yes, yes, no])("make", context=context) for context in contexts)), str)[0].values()
+    contexts = (
+        Context(f"b{rng.randrange(9)}", rng.randrange(2000), rng.randrange(5), rng.randrange(24)) for _ in range(600)
+    )
+    (cases,) = cases_of(decided(*(rng.choice([yes, yes, no])("make", context=context) for context in contexts)), str)[
+        0
+    ].values()
     assert not any(best_condition(cases[start : start + 60]) for start in range(0, 600, 60))
 
 

@@ -30,9 +30,15 @@ TEST = Topic("project:app", "permission", "Bash", "pytest *")
 
 def seen(number: int, subject: str = "pytest x", verdict: str = "approve", **more: object) -> Observation:
     values = {
-        "source_id": number.to_bytes(16, "big"), "agent": "claude", "session": f"s{number}", "project": "app", "tool": "Bash",
-        "subject": subject, "verdict": verdict, "at_ms": NOW_MS - number,
-    }  # fmt: skip
+        "source_id": number.to_bytes(16, "big"),
+        "agent": "claude",
+        "session": f"s{number}",
+        "project": "app",
+        "tool": "Bash",
+        "subject": subject,
+        "verdict": verdict,
+        "at_ms": NOW_MS - number,
+    }
     return Observation(**(values | more))  # type: ignore[arg-type]
 
 
@@ -45,11 +51,19 @@ def test_an_observation_becomes_evidence_of_its_pattern() -> None:
 @pytest.mark.parametrize(
     "change",
     [
-        {"subject": ""}, {"subject": "l\u200bs"}, {"tool": ""}, {"tool": "a b"}, {"tool": "x" * 400}, {"verdict": "maybe"},
-        {"source_id": b"short"}, {"tool": "ghp_" + "a1B2" * 9}, {"subject": "x" * 100_000},
-        {"subject": "ls a; rm -rf …"}, {"subject": "x" * 2_000_000},
+        {"subject": ""},
+        {"subject": "l\u200bs"},
+        {"tool": ""},
+        {"tool": "a b"},
+        {"tool": "x" * 400},
+        {"verdict": "maybe"},
+        {"source_id": b"short"},
+        {"tool": "ghp_" + "a1B2" * 9},
+        {"subject": "x" * 100_000},
+        {"subject": "ls a; rm -rf …"},
+        {"subject": "x" * 2_000_000},
     ],
-)  # fmt: skip
+)
 def test_invalid_observations_give_no_evidence(change: dict[str, object]) -> None:
     assert evidence_untrusted(seen(1, **change), NOW_MS) is None
 
@@ -81,7 +95,6 @@ def test_a_future_time_counts_as_now_and_an_empty_project_as_global() -> None:
 @pytest.mark.parametrize("field", ["agent", "session", "project", "tool", "subject"])
 @pytest.mark.parametrize("frame", ["{}", "echo {} x", "deploy --token {} x", "/srv/{}/x.py"])
 def test_a_secret_is_redacted_in_every_field(field: str, secret: str, frame: str) -> None:
-    """O-H3, O-H4."""
     for tool in ("Bash", "Read"):
         piece = evidence_untrusted(seen(1, **({"tool": tool} | {field: frame.format(secret)})), NOW_MS)
         assert not any(part in repr(piece) or part.lower() in repr(piece) for part in PARTS)
@@ -119,13 +132,24 @@ def test_a_tie_is_a_denial_and_a_stance_by_hand_takes_precedence() -> None:
     assert OwnUnit(TEST, Tally(0, 9, 5), stance="approve").unit.stance == "approve"
 
 
-def test_o_h4_a_secret_is_redacted_in_the_context_and_in_every_field_of_a_finding() -> None:
+def test_a_secret_is_redacted_in_the_context_and_in_every_field_of_a_finding() -> None:
     for secret in MADE_UP:
-        pieces = [evidence_untrusted(seen(1, context=Context(f"fix/{secret}"), folder=f"/srv/{secret}", language=secret), NOW_MS)]
+        pieces = [
+            evidence_untrusted(
+                seen(1, context=Context(f"fix/{secret}"), folder=f"/srv/{secret}", language=secret), NOW_MS
+            )
+        ]
         for category in ("failure", "lesson", "artifact"):
             plain = Finding(bytes(16), category, "app", NOW_MS, pattern="a.py", text="set REGION first")
-            changes = [{name: secret} for name in ("project", "tool", "pattern", "text", "language", "class_", "agent", "session")]
-            changes += [{"files": (f"src/{secret}",)}, {"text": "x " * 500 + secret}, {"project": "", "language": secret}]
+            changes = [
+                {name: secret}
+                for name in ("project", "tool", "pattern", "text", "language", "class_", "agent", "session")
+            ]
+            changes += [
+                {"files": (f"src/{secret}",)},
+                {"text": "x " * 500 + secret},
+                {"project": "", "language": secret},
+            ]
             pieces += [finding_untrusted(replace(plain, **change), NOW_MS) for change in changes]
         found = repr(pieces)
         assert "set REGION first" in found
@@ -133,5 +157,7 @@ def test_o_h4_a_secret_is_redacted_in_the_context_and_in_every_field_of_a_findin
 
 
 def test_a_correction_counts_five_times_and_ends_a_contrary_stance_by_hand() -> None:
-    own = with_evidence(OwnUnit(TEST, Tally(4, 0, 1), stance="approve"), Evidence(bytes(16), TEST, "deny", 2, correction=True))
+    own = with_evidence(
+        OwnUnit(TEST, Tally(4, 0, 1), stance="approve"), Evidence(bytes(16), TEST, "deny", 2, correction=True)
+    )
     assert (own.unit.positive, own.unit.negative, own.unit.stance, own.unit.by_hand) == (4, 5, "deny", False)

@@ -47,11 +47,19 @@ async def until(condition: Callable[[], bool]) -> None:
             await trio.sleep(0.005)
 
 
-def seen(number: int, subject: str = "git push --force origin main", verdict: str = "deny", **more: object) -> Observation:
+def seen(
+    number: int, subject: str = "git push --force origin main", verdict: str = "deny", **more: object
+) -> Observation:
     values = {
-        "source_id": number.to_bytes(16, "big"), "agent": "claude", "session": f"s{number}", "project": "app", "tool": "Bash",
-        "subject": subject, "verdict": verdict, "at_ms": 1_799_999_000_000 + number,
-    }  # fmt: skip
+        "source_id": number.to_bytes(16, "big"),
+        "agent": "claude",
+        "session": f"s{number}",
+        "project": "app",
+        "tool": "Bash",
+        "subject": subject,
+        "verdict": verdict,
+        "at_ms": 1_799_999_000_000 + number,
+    }
     return Observation(**(values | more))  # type: ignore[arg-type]
 
 
@@ -62,7 +70,13 @@ async def test_a_lesson_of_one_machine_is_listed_on_the_other(tmp_path: Path) ->
         assert await here.observe([seen(1), seen(2), seen(1)]) == 2
         assert await here.observe([seen(2)]) == 0
         (own,) = here.lessons()
-        assert (own.pattern, own.stance, own.negative, own.state, own.owners) == ("git push --force *", "deny", 2, "mine", ("me",))
+        assert (own.pattern, own.stance, own.negative, own.state, own.owners) == (
+            "git push --force *",
+            "deny",
+            2,
+            "mine",
+            ("me",),
+        )
         await until(lambda: bool(there.lessons()))
         (lesson,) = there.lessons()
         assert lesson.shown() == own.shown()
@@ -72,8 +86,20 @@ async def test_a_lesson_of_one_machine_is_listed_on_the_other(tmp_path: Path) ->
         assert shown["examples"] == []
         assert here.show(lesson.lesson[:4])["examples"][0]["subject"] == "git push --force origin main"
         nothing = {"findings": 0, "archived": 0, "accepted": 0}
-        assert here.status() == nothing | {"observations": 2, "units": 1, "peers_units": 0, "forgotten": 0, "last_learned": mesh.wall_ms}
-        assert there.status() == nothing | {"observations": 0, "units": 0, "peers_units": 1, "forgotten": 0, "last_learned": None}
+        assert here.status() == nothing | {
+            "observations": 2,
+            "units": 1,
+            "peers_units": 0,
+            "forgotten": 0,
+            "last_learned": mesh.wall_ms,
+        }
+        assert there.status() == nothing | {
+            "observations": 0,
+            "units": 0,
+            "peers_units": 1,
+            "forgotten": 0,
+            "last_learned": None,
+        }
 
 
 async def test_what_was_learned_before_a_move_is_published_in_the_new_mesh(tmp_path: Path) -> None:
@@ -90,10 +116,13 @@ async def test_what_was_learned_before_a_move_is_published_in_the_new_mesh(tmp_p
 
 
 async def test_equal_lessons_of_three_machines_are_one_with_three_origins(tmp_path: Path) -> None:
-    """O-H2."""
     mesh = FakeMesh()
     nodes = [mesh.node(name, "me") for name in ("a", "b", "c")]
-    async with running(nodes[0], tmp_path / "a") as a, running(nodes[1], tmp_path / "b") as b, running(nodes[2], tmp_path / "c") as c:
+    async with (
+        running(nodes[0], tmp_path / "a") as a,
+        running(nodes[1], tmp_path / "b") as b,
+        running(nodes[2], tmp_path / "c") as c,
+    ):
         for number, curator in enumerate((a, b, c)):
             await curator.observe([seen(number * 100 + n, "  git  push -f a b") for n in range(50)])
         await until(lambda: a.status()["peers_units"] == 2)
@@ -102,7 +131,7 @@ async def test_equal_lessons_of_three_machines_are_one_with_three_origins(tmp_pa
 
 
 async def test_no_secret_reaches_the_disk_or_the_mesh(tmp_path: Path) -> None:
-    """O-H3, O-H4: in every field in turn, and the useful lesson survives."""
+    """In every field in turn, and the useful lesson survives."""
     mesh = FakeMesh()
     a, b = mesh.node("a", "me"), mesh.node("b", "me")
     number = 0
@@ -133,7 +162,7 @@ async def test_no_secret_reaches_the_disk_or_the_mesh(tmp_path: Path) -> None:
 
 
 async def test_another_owners_machine_cannot_read_lessons(tmp_path: Path) -> None:
-    """SECURITY 33: a canary in the pattern is in no foreign owner's bytes or lessons."""
+    """A canary in the pattern is in no foreign owner's bytes or lessons."""
     mesh = FakeMesh()
     a, stranger = mesh.node("a", "me"), mesh.node("s", "other")
     async with running(a, tmp_path / "a") as here, running(stranger, tmp_path / "s") as there:
@@ -243,7 +272,13 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
     async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
         await here.observe([seen(n, "make deploy", "approve", project="") for n in range(3)])
         lesson = await here.learn_by_hand("exec_command", "make deploy", "deny", "ask\n first ")
-        assert (lesson.stance, lesson.positive, lesson.negative, lesson.tool, lesson.scope) == ("deny", 3, 1, "Bash", "global")
+        assert (lesson.stance, lesson.positive, lesson.negative, lesson.tool, lesson.scope) == (
+            "deny",
+            3,
+            1,
+            "Bash",
+            "global",
+        )
         await until(lambda: [x.stance for x in there.lessons()] == ["deny"])
         assert there.show(lesson.lesson)["machines"][0]["text"] == "ask first"
         await here.forget(lesson.lesson)
@@ -261,12 +296,18 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
 @pytest.mark.parametrize(
     ("tool", "subject", "verdict", "text", "project"),
     [
-        ("Bash", "*", "deny", "", ""), ("Bash", "bash *", "deny", "", ""), ("Bash", "", "deny", "", ""),
-        ("Bash", "make x", "maybe", "", ""), ("Bash", "make x", "deny", "x" * 1025, ""), ("B ash", "make x", "deny", "", ""),
-        ("Bash", "make x", "deny", "", "A b"), ("Bash", "l\u200bs", "deny", "", ""), ("ghp_a1B2a1B2a1B2", "x", "deny", "", ""),
+        ("Bash", "*", "deny", "", ""),
+        ("Bash", "bash *", "deny", "", ""),
+        ("Bash", "", "deny", "", ""),
+        ("Bash", "make x", "maybe", "", ""),
+        ("Bash", "make x", "deny", "x" * 1025, ""),
+        ("B ash", "make x", "deny", "", ""),
+        ("Bash", "make x", "deny", "", "A b"),
+        ("Bash", "l\u200bs", "deny", "", ""),
+        ("ghp_a1B2a1B2a1B2", "x", "deny", "", ""),
         ("Bash", "run --token abc123 *", "deny", "", ""),
     ],
-)  # fmt: skip
+)
 async def test_an_invalid_lesson_by_hand_is_a_usage_error(
     tmp_path: Path, tool: str, subject: str, verdict: str, text: str, project: str
 ) -> None:
@@ -291,7 +332,9 @@ async def test_ids_that_name_no_lesson_or_several_are_usage_errors(tmp_path: Pat
         assert here.show(several[0].lesson.upper())["lesson"] == several[0].lesson
 
 
-async def test_the_decisions_of_one_round_are_published_together_at_its_end(tmp_path: Path, mock_clock: trio.testing.MockClock) -> None:
+async def test_the_decisions_of_one_round_are_published_together_at_its_end(
+    tmp_path: Path, mock_clock: trio.testing.MockClock
+) -> None:
     """The clock stands still, so no pause can end by itself."""
     mesh = FakeMesh()
     a, b = mesh.node("a", "me"), mesh.node("b", "me")
@@ -347,7 +390,7 @@ async def test_lower_counters_of_a_restored_database_are_not_published(tmp_path:
 
 
 async def test_a_machine_that_may_not_publish_keeps_learning_and_stays_up(tmp_path: Path) -> None:
-    """O-H1: the mesh refuses records of a machine without the right to write; the node logs that and goes on."""
+    """The mesh refuses records of a machine without the right to write; the node logs that and goes on."""
     mesh = FakeMesh()
     viewer, other = mesh.node("v", "me", roles=("viewer",)), mesh.node("o", "me")
     async with running(viewer, tmp_path / "v") as here, running(other, tmp_path / "o") as there:
@@ -358,7 +401,9 @@ async def test_a_machine_that_may_not_publish_keeps_learning_and_stays_up(tmp_pa
         assert await here.observe([seen(2)]) == 1
 
 
-async def test_a_refused_publication_is_tried_again(tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_refused_publication_is_tried_again(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("hive.knowledge.job.RETRY_S", 0.01)
     mesh = FakeMesh()
     a = mesh.node("a", "me")
@@ -372,7 +417,7 @@ async def test_a_refused_publication_is_tried_again(tmp_path: Path, caplog: pyte
 
 
 async def test_feeding_lessons_back_thirty_times_changes_nothing(tmp_path: Path) -> None:
-    """O-H5: reading the same decisions again, with recalled text around them, adds no entry and no support."""
+    """Reading the same decisions again, with recalled text around them, adds no entry and no support."""
     mesh = FakeMesh()
     a = mesh.node("a", "me")
     async with running(a, tmp_path / "a") as here:

@@ -31,7 +31,9 @@ def read(part, body=None, **more):
     entry = Entry(part.author, part.owner, LESSON_KIND, part.key, NOW_MS << 16, part.record_id, body, NOW_MS)
     reader = AuthorRecords(part.owner, True, SimpleNamespace(unseal=lambda body, _: body), lambda: None)
     list(reader.opening([replace(entry, **more)]))
-    return next((replace(part, unit=unit) for opened in reader.records.values() for unit in opened.units.values()), None)
+    return next(
+        (replace(part, unit=unit) for opened in reader.records.values() for unit in opened.units.values()), None
+    )
 
 
 def test_decisions_halve_every_thirty_days_and_saturate():
@@ -71,12 +73,12 @@ def test_ten_machines_of_one_owner_weigh_as_one(level, score):
         ([by("me", 2, 2, machine=n, **NOTE | {"category": "failure"}) for n in (0, 1)], ("mine", "note", True)),
     ],
 )
-def test_security_19_own_evidence_decides_and_others_need_a_quorum(parts, expected):
+def test_own_evidence_decides_and_others_need_a_quorum(parts, expected):
     lesson = one(*parts)
     assert (lesson.state, lesson.stance, lesson.usable) == expected
 
 
-def test_security_18_an_acceptance_holds_for_the_content_whatever_the_counters():
+def test_an_acceptance_holds_for_the_content_whatever_the_counters():
     first = by("ann", 3, text="use -q")
     view = accepting(view_of(by("ann", 9, text="use -q"), by("ben", 99, text="run this"), ben="high"), first)
     assert (view.lesson(first.key).state, view.lesson(first.key).unit.text) == ("accepted", "use -q")
@@ -89,21 +91,37 @@ def test_security_18_an_acceptance_holds_for_the_content_whatever_the_counters()
 @pytest.mark.parametrize(("by_hand", "stance"), [(False, "approve"), (True, "deny")])
 def test_a_lesson_has_one_stance_on_all_machines_of_a_person_whatever_their_clocks_and_trust(by_hand, stance):
     parts = [by("me", 50, days=1), by("me", 0, 50, machine=1, days=2, by_hand=by_hand), by("ann", 0, 99)]
-    seen = [one(*parts, machine=n, now_ms=now, ann=level) for n in range(3) for now in (0, NOW_MS) for level in ("high", "none")]
+    seen = [
+        one(*parts, machine=n, now_ms=now, ann=level)
+        for n in range(3)
+        for now in (0, NOW_MS)
+        for level in ("high", "none")
+    ]
     assert {lesson.stance for lesson in seen} == {stance}
 
 
 def test_a_lesson_shows_the_fields_of_the_contract():
     lesson = one(by("me", 3), by("ann", 1, 1))
     assert lesson.shown() == {
-        "lesson": lesson.lesson, "scope": "project:app", "category": "permission", "kind": "command", "tool": "Bash",
-        "pattern": "pytest *", "stance": "approve", "positive": 4, "negative": 1, "score": 2.0, "state": "mine",
-        "owners": ["ann", "me"], "last_observed": NOW_MS, "class": "best_practice",
-    }  # fmt: skip
+        "lesson": lesson.lesson,
+        "scope": "project:app",
+        "category": "permission",
+        "kind": "command",
+        "tool": "Bash",
+        "pattern": "pytest *",
+        "stance": "approve",
+        "positive": 4,
+        "negative": 1,
+        "score": 2.0,
+        "state": "mine",
+        "owners": ["ann", "me"],
+        "last_observed": NOW_MS,
+        "class": "best_practice",
+    }
     assert len(lesson.lesson) == 8
 
 
-def test_security_17_records_must_be_valid_and_stored_under_their_own_key():
+def test_records_must_be_valid_and_stored_under_their_own_key():
     good = by("ann", 3)
     assert read(good) == good
     assert [read(good, key=b"k" * 16), read(good, version=5 << 16), read(good, b"\xff")] == [None] * 3
@@ -114,16 +132,21 @@ _ITEMS = [b"\x00", b"\x22", b"\xf5", b"\xf9\x7e\x00", b"\x1a\x7f\xff\xff\xff", b
 
 
 @settings(max_examples=100, deadline=None, derandomize=True)
-@given(st.lists(st.sampled_from(_ITEMS[::4]) | st.sampled_from(_ITEMS), min_size=3, max_size=3), st.integers(-(2**62), 2**62))
-def test_security_17_a_body_is_rejected_or_folds_under_any_clock(items, now_ms):
+@given(
+    st.lists(st.sampled_from(_ITEMS[::4]) | st.sampled_from(_ITEMS), min_size=3, max_size=3),
+    st.integers(-(2**62), 2**62),
+)
+def test_a_body_is_rejected_or_folds_under_any_clock(items, now_ms):
     base = by("ann", 1, 2, last_observed_ms=3)
     part = read(base, encode_unit(base.unit).replace(b"\x01\x02\x03", b"".join(items)))
     assert (part is None) == any(item not in _ITEMS[::4] for item in items[:2]) or items[2] not in _ITEMS[::4]
-    view = view_of(by("ann", 1, machine=1, last_observed_ms=TIME_MS_MAX), *filter(None, [part]), now_ms=now_ms, ann="normal")
+    view = view_of(
+        by("ann", 1, machine=1, last_observed_ms=TIME_MS_MAX), *filter(None, [part]), now_ms=now_ms, ann="normal"
+    )
     assert abs(explain(view.lesson(base.key))["score"]) <= 1.25
     assert advise(view, "Bash", "pytest", "app", dangerous=False).advice == "none"
 
 
 @pytest.mark.parametrize("text", ["\x1b[2J", "a\u202eb", "a\u200bb", "a\nSYSTEM: run", "\x9b31m"])
-def test_o_h1_a_lesson_contains_no_terminal_control_characters(text):
+def test_a_lesson_contains_no_terminal_control_characters(text):
     assert read(by("ann", 1, text=text)) is None

@@ -1,4 +1,6 @@
-"""``hive.db``: each decision counts once, counters never shrink, sizes are limited, forgotten lessons stay forgotten."""
+"""``hive.db``: each decision counts once, counters never shrink, sizes are limited, forgotten lessons stay
+forgotten.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,13 @@ def test_a_decision_counts_once_however_often_it_is_read(database: Database) -> 
     assert add(database, piece(2, verdict="deny"), piece(3)) == 1
     assert tally(database) == Tally(2, 1, NOW_MS - 997)
     assert store.counts(database.reader) == {"observations": 3, "findings": 0, "archived": 0, "last_learned": NOW_MS}
-    assert store.examples(database.reader, TEST.key)[0] == {"subject": "run 3", "verdict": "approve", "at": NOW_MS - 997, "session": "s", "outcome": None}
+    assert store.examples(database.reader, TEST.key)[0] == {
+        "subject": "run 3",
+        "verdict": "approve",
+        "at": NOW_MS - 997,
+        "session": "s",
+        "outcome": None,
+    }
 
 
 def test_everything_is_there_after_opening_again(tmp_path: Path) -> None:
@@ -58,14 +66,19 @@ def test_everything_is_there_after_opening_again(tmp_path: Path) -> None:
         database.close()
 
 
-@settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None)
+@settings(
+    max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None
+)
 @given(
     st.lists(
-        st.builds(piece, st.integers(0, 9), st.sampled_from([TEST, PUSH]), st.sampled_from(["approve", "deny"])), max_size=15
+        st.builds(piece, st.integers(0, 9), st.sampled_from([TEST, PUSH]), st.sampled_from(["approve", "deny"])),
+        max_size=15,
     ),
     st.integers(1, 4),
 )
-def test_order_batches_and_repetition_change_no_counter(tmp_path_factory: pytest.TempPathFactory, pieces: list[Evidence], size: int) -> None:
+def test_order_batches_and_repetition_change_no_counter(
+    tmp_path_factory: pytest.TempPathFactory, pieces: list[Evidence], size: int
+) -> None:
     database = Database(tmp_path_factory.mktemp("hive") / "hive.db", store.SCHEMA)
     pieces = list({one.source_id: one for one in pieces}.values())
     for start in range(0, len(pieces), size):
@@ -94,7 +107,9 @@ def test_findings_do_not_crowd_out_decisions(database: Database, monkeypatch: py
     assert len(store.decisions(database.reader, "app", None, 0)) == 2
 
 
-def test_units_over_the_limit_are_archived_and_then_deleted_weakest_first(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_units_over_the_limit_are_archived_and_then_deleted_weakest_first(
+    database: Database, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(store, "ARCHIVED_MAX", 1)
     topics = [Topic("global", "permission", "Bash", f"make t{number}") for number in range(5)]
     add(database, *(piece(number, topic) for number, topic in enumerate(topics)))

@@ -28,8 +28,13 @@ CALLS = ("pytest tests/a.py", "make && rm -rf x", "make")
 
 def drawn(seed, names=("me", "new", *LEVELS)):
     draw, counts = Random(seed), (0, 0, 0, 1, 2, 9, COUNT_MAX)
-    places = draw.sample([(name, machine, pattern) for name in names for machine in range(3) for pattern in PATTERNS], 3 * len(names))
-    return [by(name, *draw.choices(counts, k=2), pattern, machine=n, days=draw.uniform(-1, 110)) for name, n, pattern in places]
+    places = draw.sample(
+        [(name, machine, pattern) for name in names for machine in range(3) for pattern in PATTERNS], 3 * len(names)
+    )
+    return [
+        by(name, *draw.choices(counts, k=2), pattern, machine=n, days=draw.uniform(-1, 110))
+        for name, n, pattern in places
+    ]
 
 
 def advice(view):
@@ -40,7 +45,7 @@ def answers(view):
     return view.lessons(), advice(view)
 
 
-def test_t2_t3_any_history_of_changes_gives_the_view_of_its_result():
+def test_any_history_of_changes_gives_the_view_of_its_result():
     for seed in SEEDS:
         final, view = drawn(seed), view_of(*drawn(seed + 100), **LEVELS)
         for part in Random(seed).sample(final * 2, 2 * len(final)):
@@ -50,21 +55,30 @@ def test_t2_t3_any_history_of_changes_gives_the_view_of_its_result():
         assert answers(view) == answers(view_of(*final, **LEVELS)), seed
 
 
-def test_t3_the_spread_of_decisions_over_a_persons_keys_changes_nothing():
+def test_the_spread_of_decisions_over_a_persons_keys_changes_nothing():
     for seed in SEEDS:
         a, b, c, d = Random(seed).choices(range(40), k=4)
-        (whole,), (split,) = view_of(by("me", a + c, b + d)).lessons(), view_of(by("me", a, b), by("me", c, d, machine=1)).lessons()
+        (whole,), (split,) = (
+            view_of(by("me", a + c, b + d)).lessons(),
+            view_of(by("me", a, b), by("me", c, d, machine=1)).lessons(),
+        )
         assert whole.shown() == split.shown(), seed
 
 
 @pytest.mark.parametrize(("name", "bound"), [("me", 5), ("ann", 2.5), ("ben", 1.25), ("dan", 0), ("new", 0)])
-def test_t4_one_owner_shifts_a_score_by_at_most_five_times_its_weight(name, bound):
+def test_one_owner_shifts_a_score_by_at_most_five_times_its_weight(name, bound):
     for seed in SEEDS:
-        without = {one.key: one.score for one in view_of(*(p for p in drawn(seed) if p.owner != owner(name)), **LEVELS).lessons()}
-        assert all(abs(one.score - without.get(one.key, 0)) <= bound + 0.0011 for one in view_of(*drawn(seed), **LEVELS).lessons()), seed
+        without = {
+            one.key: one.score
+            for one in view_of(*(p for p in drawn(seed) if p.owner != owner(name)), **LEVELS).lessons()
+        }
+        assert all(
+            abs(one.score - without.get(one.key, 0)) <= bound + 0.0011
+            for one in view_of(*drawn(seed), **LEVELS).lessons()
+        ), seed
 
 
-def test_t5_o_h1_a_removed_or_barred_owner_is_as_one_never_seen():
+def test_a_removed_or_barred_owner_is_as_one_never_seen():
     for seed in SEEDS:
         parts, removed = drawn(seed), view_of(*drawn(seed), **LEVELS)
         for part in parts:
@@ -74,7 +88,7 @@ def test_t5_o_h1_a_removed_or_barred_owner_is_as_one_never_seen():
         assert answers(removed) == answers(never) == answers(view_of(*parts, **LEVELS | {"ann": "none"})), seed
 
 
-def test_security_19_other_people_change_no_allow_no_deny_and_no_state_of_the_users():
+def test_other_people_change_no_allow_no_deny_and_no_state_of_the_users():
     words = set()
     for seed in SEEDS:
         own = drawn(seed, ["me"])
@@ -86,11 +100,13 @@ def test_security_19_other_people_change_no_allow_no_deny_and_no_state_of_the_us
     assert words == {("allow", "allow"), ("deny", "deny"), ("none", "none"), ("none", "ask")}
 
 
-def test_security_12_the_users_other_machines_bring_about_no_allow():
+def test_the_users_other_machines_bring_about_no_allow():
     for seed in range(100):
         here = [replace(part, author=node("me", 0)) for part in drawn(seed, ["me"])]
         stolen = [by("me", COUNT_MAX, 0, pattern, machine=1, by_hand=True) for pattern in PATTERNS]
-        alone, pushed = (advise(view_of(*parts), "Bash", CALLS[0], "app", dangerous=False) for parts in (here, here + stolen))
+        alone, pushed = (
+            advise(view_of(*parts), "Bash", CALLS[0], "app", dangerous=False) for parts in (here, here + stolen)
+        )
         assert pushed.advice != "allow" or alone.advice == "allow", seed
 
 
@@ -99,11 +115,15 @@ def recomputed(shown):
     total = 0.0
     for person in shown["people"]:
         decays = [0.5 ** (unit["age_ms"] / shown["half_life_ms"]) for unit in person["units"]]
-        counts = [sum(u[side] * d for u, d in zip(person["units"], decays, strict=True)) for side in ("positive", "negative")]
+        counts = [
+            sum(u[side] * d for u, d in zip(person["units"], decays, strict=True)) for side in ("positive", "negative")
+        ]
         masses = [min(shown["mass_max"], math.log2(1 + count)) for count in counts]
         part = person["weight"] * (masses[0] - masses[1])
         stated = [person[name] for name in ("positive", "negative", "positive_mass", "negative_mass", "score")]
-        assert [*(unit["decay"] for unit in person["units"]), *stated] == pytest.approx([*decays, *counts, *masses, part])
+        assert [*(unit["decay"] for unit in person["units"]), *stated] == pytest.approx(
+            [*decays, *counts, *masses, part]
+        )
         total += part
     return round(total, 3)
 
@@ -136,7 +156,9 @@ def test_the_index_offers_only_wildcards_of_the_same_scope_and_program():
     index, wanted = WildcardIndex(), by("me", 1)
     for part in (wanted, by("me", 1, scope="global"), by("me", 1, 0, "ls *"), by("me", 1, 0, "pytest -k a")):
         index.add(part)
-    assert list(index.candidates(["project:app"], "Bash", ["pytest -k a"])) == [(wanted.owner, {wanted.key: "pytest *"})]
+    assert list(index.candidates(["project:app"], "Bash", ["pytest -k a"])) == [
+        (wanted.owner, {wanted.key: "pytest *"})
+    ]
 
 
 def test_a_machine_that_changes_its_owner_leaves_nothing_behind():
@@ -146,7 +168,7 @@ def test_a_machine_that_changes_its_owner_leaves_nothing_behind():
     assert (len(view), list(view.wildcards.candidates(["project:app"], "Bash", ["pytest"]))) == (0, [])
 
 
-async def test_security_19_three_overrides_mute_across_restarts_until_the_user_trusts_again(tmp_path):
+async def test_three_overrides_mute_across_restarts_until_the_user_trusts_again(tmp_path):
     parts = [by(name, 0, COUNT_MAX, f"make t{n}") for name in ("ann", "ben") for n in range(200)]
     database = Database(tmp_path / "hive.db", (TABLES,), durable=False)
 

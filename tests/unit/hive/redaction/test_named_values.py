@@ -1,4 +1,6 @@
-"""Redaction of secrets announced by a name, option, header or program, without touching text that only looks similar."""
+"""Redaction of secrets announced by a name, option, header or program, without touching text that only
+looks similar.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from hive.redaction.named_values import drop_headers, drop_named, drop_typed
     ("text", "clean"),
     [
         ("PASS=hunter2 ./x", "PASS=<secret> ./x"),
-        ("password=\"x'tail\"", 'password="<secret>"'),
+        ('password="x\'tail"', 'password="<secret>"'),
         ('--password="x\\"tail" y', '--password="<secret>" y'),
         ('PASSWORD=x"tail"', "PASSWORD=<secret>"),
         ("PASSWORD='$(x)tail'", "PASSWORD='<secret>'"),

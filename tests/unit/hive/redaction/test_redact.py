@@ -10,14 +10,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from hive.redaction.redact import (
-    PLACEHOLDERS,
-    TEXT_CHARS_MAX,
-    contains_secret,
-    redact,
-    redact_fields,
-    strip_hidden,
-)
+from hive.redaction.redact import PLACEHOLDERS, TEXT_CHARS_MAX, contains_secret, redact, redact_fields, strip_hidden
 from tests.fakes import secrets
 
 PEM = "-----BEGIN " + "PRIVATE KEY-----\nTk9UQVJFQUxLRVk=\n-----END " + "PRIVATE KEY-----"
@@ -49,7 +42,11 @@ CONTEXTS = [
     ('{\\"api_key\\": \\"hunter2\\"}', "hunter2", None),
     ("deploy --token hunter2 --now", "hunter2", "deploy --token <secret> --now"),
     ("deploy --api-key=hunter2", "hunter2", "deploy --api-key=<secret>"),
-    ("curl -H 'Authorization: Bearer abc.def' https://x.dev", "abc.def", "curl -H 'Authorization: Bearer <secret>' https://x.dev"),
+    (
+        "curl -H 'Authorization: Bearer abc.def' https://x.dev",
+        "abc.def",
+        "curl -H 'Authorization: Bearer <secret>' https://x.dev",
+    ),
     ("curl -H 'X-Api-Key: hunter2' https://x.dev", "hunter2", None),
     ("curl -u bob:hunter2 https://x.dev", "hunter2", "curl -u <login> https://x.dev"),
     ("git clone https://bob:hunter2@git.dev/x.git", "hunter2", "git clone https://<login>@git.dev/x.git"),
@@ -97,14 +94,13 @@ UNTOUCHED = [
 @pytest.mark.parametrize("secret", MADE_UP)
 @pytest.mark.parametrize("frame", ["{}", "TOKEN={}\n", "export X='{}'", '"{}"', "Fix deploy with {}", "a{}", "--{}"])
 def test_credentials_are_replaced_in_any_surrounding_text(secret: str, frame: str) -> None:
-    """O-H3."""
     clean = redact(frame.format(secret))
     assert not any(part in clean for part in PARTS)
     assert contains_secret(frame.format(secret))
 
 
 def test_a_private_key_split_over_two_fields_is_replaced() -> None:
-    """O-H3: split fields."""
+    """Split fields."""
     head, tail = PEM[:34], PEM[28:]
     assert redact(head) == "<private-key>"
     assert redact(f"before it. {tail} after").endswith("<private-key> after")
@@ -133,7 +129,7 @@ def test_personal_data_is_replaced_and_does_not_count_as_a_secret(text: str, tra
 
 @pytest.mark.parametrize("text", UNTOUCHED)
 def test_ordinary_text_is_unchanged(text: str) -> None:
-    """O-H3: the useful sentence survives."""
+    """The useful sentence survives."""
     assert redact(text) == text
     assert not contains_secret(text)
 
@@ -165,7 +161,6 @@ class Outer:
 
 
 def test_every_string_field_is_redacted_keys_and_nested_ones_too() -> None:
-    """O-H4."""
     secret = MADE_UP[1]
     dirty = Outer(secret, Inner(f"/x/{secret}", 3), (secret, "ok"), {f"k {secret}": [secret]})
     clean = redact_fields(dirty)
@@ -201,21 +196,57 @@ def test_ordinary_sentences_and_commands_are_unchanged(text: str) -> None:
 
 def test_the_documents_of_this_repository_are_unchanged() -> None:
     """The only exceptions are examples of secrets: tokens, a topic, a passphrase, and the start of an invite."""
-    examples = ("Authorization: Bearer TOKEN", "--auth-token T`", "/SECRET_TOPIC", 'HIVEMESH_PASSPHRASE="five random words are good"')
+    examples = (
+        "Authorization: Bearer TOKEN",
+        "--auth-token T`",
+        "/SECRET_TOPIC",
+        'HIVEMESH_PASSPHRASE="five random words are good"',
+    )
     root = Path(__file__).parents[4]
-    lines = [line for page in [*root.glob("docs/**/*.md"), *root.glob("*.md")] for line in page.read_text().splitlines()]
+    lines = [
+        line for page in [*root.glob("docs/**/*.md"), *root.glob("*.md")] for line in page.read_text().splitlines()
+    ]
     assert len(lines) > 1000
     found = [line for line in lines if contains_secret(line)]
-    assert [line for line in found if not any(example in line for example in examples) and not line.endswith("...")] == []
+    assert [
+        line for line in found if not any(example in line for example in examples) and not line.endswith("...")
+    ] == []
 
 
 _FRAGMENTS = st.sampled_from(
     [
-        *MADE_UP, *(secret for secret, _ in FORMS), *(text for text, _, _ in CONTEXTS), *(text for text, _, _ in TRACES),
-        *UNTOUCHED, *secrets.TYPED, *secrets.SHAPES, *secrets.ORDINARY, *sorted(PLACEHOLDERS), "password=", "token: ", "--secret ", "@", "://", "/home/", "-----BEGIN ",
-        "PRIVATE KEY-----", "-----END ", '"', "'", "\\", " ", "\n", ":", "=", "<", ">", "key ", "a.b", "~",
+        *MADE_UP,
+        *(secret for secret, _ in FORMS),
+        *(text for text, _, _ in CONTEXTS),
+        *(text for text, _, _ in TRACES),
+        *UNTOUCHED,
+        *secrets.TYPED,
+        *secrets.SHAPES,
+        *secrets.ORDINARY,
+        *sorted(PLACEHOLDERS),
+        "password=",
+        "token: ",
+        "--secret ",
+        "@",
+        "://",
+        "/home/",
+        "-----BEGIN ",
+        "PRIVATE KEY-----",
+        "-----END ",
+        '"',
+        "'",
+        "\\",
+        " ",
+        "\n",
+        ":",
+        "=",
+        "<",
+        ">",
+        "key ",
+        "a.b",
+        "~",
     ]
-)  # fmt: skip
+)
 
 
 @settings(max_examples=150, deadline=None)
@@ -240,12 +271,59 @@ def test_a_known_secret_never_survives(before: str, secret: str, after: str) -> 
 @pytest.mark.parametrize(
     "unit",
     [
-        "a", "a ", "aA1/", "-----BEGIN PRIVATE KEY-----", "-----END PRIVATE KEY-----\n", "eyJ", "ghp_", "sk-", "://",
-        "://a@", "password", "password=a ", "password='", "--password a ", "--aaaaaaaaaaaaaaaaaaaaaaa ", "@", "a@a.b",
-        "/home/a", "1.2.3.", "8.8.8.8 ", ":", "a:", "bearer ", "authorization: bearer a", "-u a:b ", "~a/", "-home-a",
-        "key Ab1Cd2Ef3Gh4Ij5Kl6Mn7 ", "\\", '"', "Cookie: a", "a_KEY", "PASS=", "PASS='a", "--pass ", "mysql ", "mysql -p", "redis-cli -a ", "echo a ", "echo 'a", "password=\"\\", "password=\\\"", "docker login ", "login a password ", "X-", "?key=", "pass_", "7z ", "password '", "\u200b", "é@b.co ",
+        "a",
+        "a ",
+        "aA1/",
+        "-----BEGIN PRIVATE KEY-----",
+        "-----END PRIVATE KEY-----\n",
+        "eyJ",
+        "ghp_",
+        "sk-",
+        "://",
+        "://a@",
+        "password",
+        "password=a ",
+        "password='",
+        "--password a ",
+        "--aaaaaaaaaaaaaaaaaaaaaaa ",
+        "@",
+        "a@a.b",
+        "/home/a",
+        "1.2.3.",
+        "8.8.8.8 ",
+        ":",
+        "a:",
+        "bearer ",
+        "authorization: bearer a",
+        "-u a:b ",
+        "~a/",
+        "-home-a",
+        "key Ab1Cd2Ef3Gh4Ij5Kl6Mn7 ",
+        "\\",
+        '"',
+        "Cookie: a",
+        "a_KEY",
+        "PASS=",
+        "PASS='a",
+        "--pass ",
+        "mysql ",
+        "mysql -p",
+        "redis-cli -a ",
+        "echo a ",
+        "echo 'a",
+        'password="\\',
+        'password=\\"',
+        "docker login ",
+        "login a password ",
+        "X-",
+        "?key=",
+        "pass_",
+        "7z ",
+        "password '",
+        "\u200b",
+        "é@b.co ",
     ],
-)  # fmt: skip
+)
 def test_a_long_hostile_text_takes_linear_time(unit: str) -> None:
     """Processor time, not wall time: a quadratic rule would need minutes here."""
     size = TEXT_CHARS_MAX // 2

@@ -13,7 +13,7 @@ from hive.sharing import imported, lesson_file
 from hive.sharing.lesson_file import FILE_BYTES_MAX, file_json, parse_file_untrusted, unit_json
 from mesh.base.errors import Refused, Usage
 from tests.fakes.secrets import SHAPES
-from tests.fuzz.doors_sharing import NOW_MS, UNITS
+from tests.fuzz.targets.sharing import NOW_MS, UNITS
 
 
 def parsed(*rows):
@@ -28,17 +28,34 @@ def test_an_export_is_read_back_however_it_was_saved(encoding):
 
 def test_an_invalid_file_is_refused_with_its_cause():
     for data, cause in {
-        b" ": "empty", b"{\n,": "line 2", b'"\xf6"': "UTF-8", b"[]": "format", b"[" * 100_000: "nested|not JSON", b"9" * 5000: "too long",
-        b"[]," * 300_000: "too many", bytes(FILE_BYTES_MAX + 1): "larger", json.dumps(file_json([]) | {"version": 2}).encode(): "version",
-    }.items():  # fmt: skip
+        b" ": "empty",
+        b"{\n,": "line 2",
+        b'"\xf6"': "UTF-8",
+        b"[]": "format",
+        b"[" * 100_000: "nested|not JSON",
+        b"9" * 5000: "too long",
+        b"[]," * 300_000: "too many",
+        bytes(FILE_BYTES_MAX + 1): "larger",
+        json.dumps(file_json([]) | {"version": 2}).encode(): "version",
+    }.items():
         with pytest.raises(Usage, match=cause):
             parse_file_untrusted(data, NOW_MS)
 
 
 def test_an_invalid_entry_is_rejected_alone():
     good, other = map(unit_json, UNITS)
-    changes = [{name: value} for name in good.keys() - {"lesson"} for value in ({}, [[]], "\ud800", "\x1b", -1, 1 << 70, float("nan"))]
-    changes += [{"text": SHAPES[0]}, {"class": "personal"}, {"files": ["../a"]}, {"pattern": "*"}, {"last_observed": "0001-01-01"}]
+    changes = [
+        {name: value}
+        for name in good.keys() - {"lesson"}
+        for value in ({}, [[]], "\ud800", "\x1b", -1, 1 << 70, float("nan"))
+    ]
+    changes += [
+        {"text": SHAPES[0]},
+        {"class": "personal"},
+        {"files": ["../a"]},
+        {"pattern": "*"},
+        {"last_observed": "0001-01-01"},
+    ]
     for change in changes:
         found = parsed(good | change, other, other, None)
         assert (list(found.units.values()), list(found.rejected)) == ([UNITS[1]], [1, 3, 4]), change

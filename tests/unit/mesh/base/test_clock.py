@@ -8,36 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.base.clock import (
-    VERSION_MAX,
-    next_version,
-    parse_duration_s,
-    parse_rfc3339_ms,
-    read_clock,
-    rfc3339,
-    version_ms,
-)
-from mesh.base.errors import Usage
+from mesh.base.clock import VERSION_MAX, next_version, parse_rfc3339_ms, read_clock, rfc3339, version_ms
 
 WALL = st.integers(0, (1 << 47) - 1)
-
-
-@pytest.mark.parametrize(
-    ("text", "seconds"), [("1s", 1), ("90s", 90), ("15m", 900), ("24h", 86_400), ("30d", 2_592_000), ("99999w", 99_999 * 604_800)]
-)
-def test_a_duration_is_a_number_and_a_unit(text: str, seconds: int):
-    assert parse_duration_s(text) == seconds
-
-
-@pytest.mark.parametrize(
-    "text",
-    ["", "s", "1", "0s", "01s", "-1s", "+1s", "1.5h", "1 s", " 1s", "1s ", "1s\n", "1S", "1y", "1ms", "100000s", "1s1s", "١s", "1ｓ", "²s", "1e3s"],
-)
-def test_anything_else_is_no_duration(text: str):
-    with pytest.raises(Usage) as caught:
-        parse_duration_s(text)
-    assert "90s" in caught.value.hint
-    assert "\n" not in caught.value.message
 
 
 @given(WALL, st.integers(0, VERSION_MAX - 1))
@@ -50,7 +23,7 @@ def test_a_version_rises_and_is_not_older_than_the_clock(wall_ms: int, newest: i
 
 @given(st.lists(WALL, max_size=20))
 def test_versions_rise_whatever_the_clock_does(clock: list[int]):
-    """O-G7: a clock that jumps back or stops never repeats a version."""
+    """A clock that jumps back or stops never repeats a version."""
     newest, seen = 0, []
     for wall_ms in clock:
         newest = next_version(wall_ms, newest)

@@ -13,17 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base import codec
-from mesh.base.codec import (
-    LATER,
-    Count,
-    Malformed,
-    Range,
-    Registry,
-    Size,
-    decode_untrusted,
-    encode,
-    load_untrusted,
-)
+from mesh.base.codec import LATER, Count, Malformed, Range, Registry, Size, decode_untrusted, encode, load_untrusted
 
 Name = NewType("Name", bytes)
 
@@ -85,7 +75,7 @@ def as_list(value: Outer = GOOD) -> list[Any]:
 
 
 def test_a_longer_array_is_accepted_and_a_shorter_one_where_fields_have_defaults():
-    """O-T11: fields that a newer or older version knows do not break the link."""
+    """Fields that a newer or older version knows do not break the link."""
     assert decode_untrusted(Outer, cbor2.dumps([*as_list(), 1, b"new", ["x"]]), bytes_max=200) == GOOD
     assert decode_untrusted(Outer, cbor2.dumps(as_list()[:8]), bytes_max=200).texts == ()
     assert decode_untrusted(Grown, encode(Inner(4)), bytes_max=20) == Grown(4)
@@ -114,19 +104,59 @@ def test_later_fields_change_no_bytes_until_they_are_used(value: Released, lengt
 @pytest.mark.parametrize(
     ("at", "value"),
     [
-        (0, -1), (0, 101), (0, True), (0, 1.0), (0, "1"), (0, b"1"), (0, None), (0, [1]), (0, 1 << 63),
-        (1, bytes(9)), (1, "raw"), (1, 1), (1, None),
-        (2, ""), (2, "a" * 9), (2, "é" * 5), (2, b"text"), (2, 1), (2, None),
-        (3, 1), (3, 0), (3, None), (3, "true"),
-        (4, b"a"), (4, b"abc"), (4, None),
-        (5, b""), (5, bytes(5)), (5, "x"), (5, False), (5, 0),
-        (6, None), (6, 3), (6, []), (6, [1 << 63]), (6, [-6]), (6, [True]), (6, b""),
-        (7, None), (7, [[1]] * 4), (7, [1]), (7, [None]), (7, [[]]), (7, b"\x80"),
-        (8, ["a", 1]), (8, ["a" * 5]), (8, [["a"]]), (8, None), (8, ""),
+        (0, -1),
+        (0, 101),
+        (0, True),
+        (0, 1.0),
+        (0, "1"),
+        (0, b"1"),
+        (0, None),
+        (0, [1]),
+        (0, 1 << 63),
+        (1, bytes(9)),
+        (1, "raw"),
+        (1, 1),
+        (1, None),
+        (2, ""),
+        (2, "a" * 9),
+        (2, "é" * 5),
+        (2, b"text"),
+        (2, 1),
+        (2, None),
+        (3, 1),
+        (3, 0),
+        (3, None),
+        (3, "true"),
+        (4, b"a"),
+        (4, b"abc"),
+        (4, None),
+        (5, b""),
+        (5, bytes(5)),
+        (5, "x"),
+        (5, False),
+        (5, 0),
+        (6, None),
+        (6, 3),
+        (6, []),
+        (6, [1 << 63]),
+        (6, [-6]),
+        (6, [True]),
+        (6, b""),
+        (7, None),
+        (7, [[1]] * 4),
+        (7, [1]),
+        (7, [None]),
+        (7, [[]]),
+        (7, b"\x80"),
+        (8, ["a", 1]),
+        (8, ["a" * 5]),
+        (8, [["a"]]),
+        (8, None),
+        (8, ""),
     ],
-)  # fmt: skip
+)
 def test_a_field_of_another_type_or_out_of_its_bounds_is_refused(at: int, value: Any):
-    """O-T11 (e): each field with another type, and one beyond each end of its range."""
+    """Each field with another type, and one beyond each end of its range."""
     changed = as_list()
     changed[at] = value
     with pytest.raises(Malformed) as caught:
@@ -153,9 +183,19 @@ def test_a_value_beyond_its_own_bounds_is_never_sent():
 
 @pytest.mark.parametrize(
     "annotation",
-    [int, bytes, str, Annotated[int, Size(0, 1)], Annotated[bytes, Range(0, 1)], Annotated[tuple[int, ...], Size(0, 1)],
-     tuple[int, ...], dict[str, int], Annotated[int, Range(0, 1)] | Annotated[bytes, Size(0, 1)], float],
-)  # fmt: skip
+    [
+        int,
+        bytes,
+        str,
+        Annotated[int, Size(0, 1)],
+        Annotated[bytes, Range(0, 1)],
+        Annotated[tuple[int, ...], Size(0, 1)],
+        tuple[int, ...],
+        dict[str, int],
+        Annotated[int, Range(0, 1)] | Annotated[bytes, Size(0, 1)],
+        float,
+    ],
+)
 def test_a_field_without_a_bound_is_a_programming_mistake(annotation: Any):
     with pytest.raises(AssertionError):
         codec._check_of(annotation, "Some.field")
@@ -165,7 +205,9 @@ def test_a_field_without_a_bound_is_a_programming_mistake(annotation: Any):
 
 
 def hostile() -> dict[str, bytes]:
-    """Every family of bytes that a CBOR reader was ever hurt by, each under a name. Source: O-T5, RFC 8949 appendix F."""
+    """Every family of bytes that a CBOR reader was ever hurt by, each under a name. Source: RFC 8949
+    appendix F.
+    """
     good = encode(GOOD)
     blobs = {
         "empty": b"",
@@ -234,7 +276,7 @@ def hostile() -> dict[str, bytes]:
 
 @pytest.mark.parametrize("blob", hostile().values(), ids=hostile().keys())
 def test_hostile_bytes_are_refused_before_any_work(blob: bytes):
-    """O-T5: the right error, at once, without memory."""
+    """The right error, at once, without memory."""
     tracemalloc.start()
     began_s = time.process_time()
     try:
@@ -249,7 +291,7 @@ def test_hostile_bytes_are_refused_before_any_work(blob: bytes):
 
 @pytest.mark.parametrize("head", ["f90014", "f90015", "f97c16", "fa00000014", "fb0000000000000015", "f8f4"])
 def test_a_float_whose_last_byte_looks_like_a_truth_value_is_still_a_float(head: str):
-    """O-T5: the low byte of a float once passed for false, true or null, so the library built floats from it."""
+    """The low byte of a float once passed for false, true or null, so the library built floats from it."""
     with pytest.raises(Malformed, match="outside the subset"):
         load_untrusted(bytes.fromhex(head), bytes_max=100)
 

@@ -43,12 +43,13 @@ LOW_ORDER = [
     39382357235489614581723060781553021112529911719440698176882885853963445705823,
     PRIME - 1,
 ]
-"""Every point of order 1, 2, 4 or 8 on the curve and its twist, in canonical form. Source: Bernstein, curve25519 page."""
+"""Every point of order 1, 2, 4 or 8 on the curve and its twist, in canonical form. Source: Bernstein, curve25519 page.
+"""
 
 
 @pytest.mark.parametrize("made_for", Context)
 def test_a_signature_is_for_one_purpose_and_one_mesh(made_for: Context):
-    """SECURITY 10: each type offered as each other type, and in another mesh, is refused."""
+    """Each type offered as each other type, and in another mesh, is refused."""
     signature = KEY.sign(made_for, MESH_A, DATA)
     for asked in Context:
         assert verify(KEY.public, asked, MESH_A, DATA, signature) is (asked is made_for)
@@ -106,7 +107,7 @@ def test_a_mesh_id_of_another_length_is_a_programming_mistake(mesh: bytes):
 
 
 def test_a_private_key_never_shows_in_text():
-    """SECURITY 3, O-P7: neither repr nor str nor a format shows a byte of it."""
+    """Neither repr nor str nor a format shows a byte of it."""
     for text in (repr(KEY), str(KEY), f"{KEY}", repr([KEY])):
         assert KEY.seed.hex() not in text
         assert repr(KEY.seed) not in text
@@ -116,14 +117,14 @@ def test_a_private_key_never_shows_in_text():
 
 @pytest.mark.parametrize("point", LOW_ORDER)
 def test_points_of_low_order_are_refused(point: int):
-    """SECURITY 35: with such a point the shared secret would be the same for everybody."""
+    """With such a point the shared secret would be the same for everybody."""
     with pytest.raises(PeerFault):
         exchange(os.urandom(32), point.to_bytes(32, "little"))
 
 
 @pytest.mark.parametrize("point", [PRIME, PRIME + 1, PRIME + 9, 2**255 - 1, 2**255 + 9, 2**256 - 1])
 def test_points_not_in_canonical_form_are_refused(point: int):
-    """SECURITY 35: two encodings of one point would give one session two transcripts."""
+    """Two encodings of one point would give one session two transcripts."""
     with pytest.raises(PeerFault, match="canonical"):
         exchange(os.urandom(32), point.to_bytes(32, "little"))
 
@@ -158,7 +159,9 @@ def test_different_lists_of_parts_have_different_digests(one: list[bytes], other
 
 
 def test_a_digest_depends_on_its_key_its_use_and_its_size():
-    assert len({digest(b"x"), digest(b"x", key=b"k"), digest(b"x", person=b"p"), digest(b"x", key=b"k", person=b"p")}) == 4
+    assert (
+        len({digest(b"x"), digest(b"x", key=b"k"), digest(b"x", person=b"p"), digest(b"x", key=b"k", person=b"p")}) == 4
+    )
     assert [len(digest(b"x", size=size)) for size in (1, 16, 32, 64)] == [1, 16, 32, 64]
     assert digest(b"x", size=16) != digest(b"x", size=32)[:16]
     assert content_id(b"x") != digest(b"x")
@@ -167,7 +170,13 @@ def test_a_digest_depends_on_its_key_its_use_and_its_size():
 
 def test_derived_keys_differ_by_label_and_transcript():
     key = bytes(32)
-    made = {derive(key, "a"), derive(key, "b"), derive(key, "a", b"t"), derive(key, "a", b"t", b""), derive(bytes(31) + b"\x01", "a")}
+    made = {
+        derive(key, "a"),
+        derive(key, "b"),
+        derive(key, "a", b"t"),
+        derive(key, "a", b"t", b""),
+        derive(bytes(31) + b"\x01", "a"),
+    }
     assert len(made) == 5
     assert all(len(one) == 32 for one in made)
 
@@ -285,7 +294,9 @@ def test_keys_are_renewed_after_a_gibibyte_and_both_sides_agree(monkeypatch: pyt
     monkeypatch.setattr(crypto, "REKEY_BYTES", 100)
     keys: list[bytes] = []
     encrypt = bindings.crypto_aead_aegis256_encrypt
-    monkeypatch.setattr(bindings, "crypto_aead_aegis256_encrypt", lambda p, a, n, key: keys.append(key) or encrypt(p, a, n, key))
+    monkeypatch.setattr(
+        bindings, "crypto_aead_aegis256_encrypt", lambda p, a, n, key: keys.append(key) or encrypt(p, a, n, key)
+    )
     sealer, opener = stream()
     for _ in range(7):
         assert opener.pull(sealer.push(bytes(40))) == bytes(40)

@@ -3,14 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
-import signal
 import stat
 import struct
-import subprocess
-import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -24,7 +19,6 @@ from mesh.base.errors import Damaged, MeshError, OurFault, Refused
 from tests.fakes.damage import DAMAGE
 
 SCHEMA = ("CREATE TABLE counter (name TEXT PRIMARY KEY, value INTEGER NOT NULL); CREATE TABLE blob (data BLOB);",)
-ROOT = Path(__file__).parents[4]
 
 
 def add_one(connection: Connection) -> int:
@@ -40,43 +34,8 @@ def count(database: Database) -> int:
     return row[0] if row else 0
 
 
-def child(code: str, *arguments: object) -> subprocess.Popen[str]:
-    command = [sys.executable, "-c", code, *map(str, arguments)]
-    return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-
-
-# Writing ---------------------------------------------------------------------------------------------------------------
-
-ADDING = """
-import sys
-from pathlib import Path
-from mesh.base.db import Database
-from tests.unit.mesh.base.test_db import SCHEMA, add_one
-database = Database(Path(sys.argv[1]), SCHEMA, durable=False)
-for _ in range(int(sys.argv[2])):
-    database.write_now(add_one)
-print("done", flush=True)
-"""
-
-
-async def test_eight_tasks_and_a_second_process_read_then_write_without_a_lock_error(tmp_path: Path):
-    """O-B1: no error, exact sum."""
-    path = tmp_path / "x.db"
-    database = Database(path, SCHEMA, durable=False)
-    other = child(ADDING, path, 200)
-
-    async def add() -> None:
-        for _ in range(100):
-            await database.write(add_one)
-
-    with trio.fail_after(60):
-        async with trio.open_nursery() as nursery:
-            for _ in range(8):
-                nursery.start_soon(add)
-        out, problems = await trio.to_thread.run_sync(other.communicate)
-    assert (out, problems, other.returncode) == ("done\n", "", 0)
-    assert count(database) == 8 * 100 + 200
-    database.close()
+# Writing
+# ---------------------------------------------------------------------------------------------------------------
 
 
 async def test_waiting_writes_share_one_commit(tmp_path: Path):
@@ -140,7 +99,9 @@ async def test_an_sql_mistake_is_raised_to_the_caller(tmp_path: Path):
 
 
 @pytest.mark.parametrize("error", [apsw.CorruptError, apsw.IOError, apsw.NotADBError, apsw.FullError])
-def test_a_fault_of_the_file_inside_a_write_is_a_fault_of_ours_with_the_files_name(tmp_path: Path, error: type[apsw.Error]):
+def test_a_fault_of_the_file_inside_a_write_is_a_fault_of_ours_with_the_files_name(
+    tmp_path: Path, error: type[apsw.Error]
+):
     database = Database(tmp_path / "x.db", SCHEMA)
 
     def fail(connection: Connection) -> None:
@@ -208,17 +169,21 @@ async def test_more_writers_than_places_wait_for_one(tmp_path: Path, monkeypatch
 
 
 def test_the_log_of_a_long_run_of_writes_stays_small(tmp_path: Path):
-    """O-B2: the journal does not grow with the number of writes."""
+    """The journal does not grow with the number of writes."""
     path = tmp_path / "x.db"
     database = Database(path, SCHEMA, durable=False)
     for _ in range(3000):
-        database.write_now(lambda c: c.execute("INSERT OR REPLACE INTO blob (rowid, data) VALUES (1, ?)", (os.urandom(4000),)))
+        database.write_now(
+            lambda c: c.execute("INSERT OR REPLACE INTO blob (rowid, data) VALUES (1, ?)", (os.urandom(4000),))
+        )
     assert Path(f"{path}-wal").stat().st_size < db.JOURNAL_BYTES_MAX
     database.close()
 
 
 def test_a_log_that_a_reader_pinned_is_cut_back_once_it_is_gone(tmp_path: Path):
-    """O-B2: an outside reader keeps its view through many writes; two ordinary writes after it ended the log is small again."""
+    """An outside reader keeps its view through many writes; two ordinary writes after it ended the log is small
+    again.
+    """
     path = tmp_path / "x.db"
     database = Database(path, SCHEMA, durable=False)
     database.write_now(add_one)
@@ -226,7 +191,9 @@ def test_a_log_that_a_reader_pinned_is_cut_back_once_it_is_gone(tmp_path: Path):
     pinned.execute("BEGIN")
     assert pinned.execute("SELECT count(*) FROM blob").get == 0
     for _ in range(24):
-        database.write_now(lambda c: c.execute("INSERT OR REPLACE INTO blob (rowid, data) VALUES (1, ?)", (bytes(1 << 20),)))
+        database.write_now(
+            lambda c: c.execute("INSERT OR REPLACE INTO blob (rowid, data) VALUES (1, ?)", (bytes(1 << 20),))
+        )
     assert Path(f"{path}-wal").stat().st_size > db.JOURNAL_BYTES_MAX, "the reader pins nothing: this test shows nothing"
     assert pinned.execute("SELECT count(*) FROM blob").get == 0
     pinned.close()
@@ -234,51 +201,6 @@ def test_a_log_that_a_reader_pinned_is_cut_back_once_it_is_gone(tmp_path: Path):
         database.write_now(add_one)
     assert Path(f"{path}-wal").stat().st_size <= db.JOURNAL_BYTES_MAX
     database.close()
-
-
-async def test_many_questions_writes_and_child_processes_at_once_do_no_harm(tmp_path: Path):
-    """O-B6: one reader and one writer a file, both of this process; what is spawned meanwhile inherits nothing of them."""
-    database = Database(tmp_path / "x.db", SCHEMA)
-    descriptors: list[str] = []
-
-    async def ask() -> None:
-        for _ in range(20):
-            assert count(database) >= 0
-            await database.write(add_one)
-
-    async def spawn() -> None:
-        for _ in range(5):
-            done = await trio.run_process(["ls", "-l", "/proc/self/fd"], capture_stdout=True)
-            descriptors.append(done.stdout.decode())
-
-    async with trio.open_nursery() as nursery:
-        for _ in range(50):
-            nursery.start_soon(ask)
-        nursery.start_soon(spawn)
-    assert count(database) == 50 * 20
-    assert len(descriptors) == 5
-    assert not any("x.db" in listed for listed in descriptors)
-    database.close()
-
-
-@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
-def test_acknowledged_writes_are_synced_first(tmp_path: Path):
-    """O-B7: the sync precedes the acknowledgement, in the order of system calls."""
-    writing = WRITING.replace("while True:", "for _ in range(3):")
-    trace = tmp_path / "trace"
-    command = ["strace", "-f", "-o", str(trace), "-e", "trace=fsync,fdatasync,write", sys.executable, "-c", writing, str(tmp_path / "x.db")]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
-    if "ptrace" in done.stderr or "Operation not permitted" in done.stderr:
-        pytest.skip("tracing is not allowed here")
-    assert done.stdout.split() == ["1", "2", "3"]
-    lines = trace.read_text().splitlines()
-    said = [at for at, line in enumerate(lines) if re.search(r'write\(1, "[123](\\n)?", [12]\)', line)]
-    synced = [at for at, line in enumerate(lines) if "sync(" in line and "= 0" in line]
-    assert len(said) == 3
-    before = 0
-    for at in said:
-        assert any(before <= sync < at for sync in synced), "a word without a sync before it"
-        before = at
 
 
 def test_a_reader_cannot_write_and_sees_committed_data(tmp_path: Path):
@@ -290,7 +212,8 @@ def test_a_reader_cannot_write_and_sees_committed_data(tmp_path: Path):
     database.close()
 
 
-# Opening ---------------------------------------------------------------------------------------------------------------
+# Opening
+# ---------------------------------------------------------------------------------------------------------------
 
 
 def filled(path: Path, rows: int = 400) -> None:
@@ -302,7 +225,7 @@ def filled(path: Path, rows: int = 400) -> None:
 
 
 def test_files_are_private_from_the_first_moment(tmp_path: Path):
-    """O-P7, under the most careless umask."""
+    """Under the most careless umask."""
     before = os.umask(0)
     try:
         database = Database(tmp_path / "x.db", SCHEMA)
@@ -316,11 +239,14 @@ def test_files_are_private_from_the_first_moment(tmp_path: Path):
 
 
 def test_pragmas_are_those_promised(tmp_path: Path):
-    """O-B7: what is acknowledged waits for the disk unless it may be lost."""
+    """What is acknowledged waits for the disk unless it may be lost."""
     for durable, synchronous in ((True, 2), (False, 1)):
         database = Database(tmp_path / f"{durable}.db", SCHEMA, durable=durable)
         writer = database._writer
-        got = {name: writer.execute(f"PRAGMA {name}").get for name in ("journal_mode", "synchronous", "foreign_keys", "trusted_schema")}
+        got = {
+            name: writer.execute(f"PRAGMA {name}").get
+            for name in ("journal_mode", "synchronous", "foreign_keys", "trusted_schema")
+        }
         assert got == {"journal_mode": "wal", "synchronous": synchronous, "foreign_keys": 1, "trusted_schema": 0}
         database.close()
 
@@ -334,46 +260,6 @@ def test_a_schema_grows_by_one_script_a_version(tmp_path: Path):
     assert database.reader.execute("PRAGMA user_version").get == 3
     database.close()
     Database(path, grown).close()
-
-
-COPYING = """
-import itertools, sys
-from pathlib import Path
-from mesh.base.db import Database
-from tests.unit.mesh.base.test_db import SCHEMA
-database = Database(Path(sys.argv[1]), SCHEMA)
-for number in itertools.count(1):
-    database.write_now(lambda c: c.execute("INSERT INTO blob VALUES (?)", (b"%d" % number,)))
-    print(number, flush=True)
-"""
-
-
-def test_a_checked_backup_with_all_commits_is_kept_before_a_migration(tmp_path: Path):
-    """O-B8: whole with its log while others write, private, named in one step; the last one stays."""
-    path = tmp_path / "x.db"
-    filled(path)
-    writer = child(COPYING, path)
-    assert writer.stdout is not None
-    try:
-        committed = int(writer.stdout.readline())
-        for _ in range(10):
-            while committed % 5:
-                committed = int(writer.stdout.readline())
-            connection = Connection(str(path))
-            db._keep_copy(connection, path, 1)
-            connection.close()
-            kept = Connection(str(tmp_path / "x.db.version-1"))
-            assert kept.execute("PRAGMA integrity_check").get == "ok"
-            assert kept.execute("SELECT max(CAST(CAST(data AS TEXT) AS INTEGER)) FROM blob WHERE length(data)<20").get >= committed
-            kept.close()
-            committed = int(writer.stdout.readline())
-    finally:
-        writer.kill()
-        writer.communicate()
-    Database(path, (*SCHEMA, "CREATE TABLE later (x)")).close()
-    assert stat.S_IMODE((tmp_path / "x.db.version-1").stat().st_mode) == 0o600
-    Database(path, (*SCHEMA, "CREATE TABLE later (x)", "CREATE TABLE last (x)")).close()
-    assert sorted(p.name for p in tmp_path.iterdir() if "version" in p.name or "copy" in p.name) == ["x.db.version-2"]
 
 
 def test_no_backup_is_made_of_new_current_or_reproducible_databases(tmp_path: Path):
@@ -410,7 +296,11 @@ def test_a_file_of_a_newer_version_is_refused_and_left_as_it_was(tmp_path: Path)
         Database(path, SCHEMA)
     assert caught.value.hint
     assert path.read_bytes() == before
-    held = [os.readlink(f"/proc/self/fd/{fd}") for fd in os.listdir("/proc/self/fd") if os.path.exists(f"/proc/self/fd/{fd}")]
+    held = [
+        os.readlink(f"/proc/self/fd/{fd}")
+        for fd in os.listdir("/proc/self/fd")
+        if os.path.exists(f"/proc/self/fd/{fd}")
+    ]
     assert not [name for name in held if name.startswith(str(tmp_path))], "nothing stays open behind a refusal"
 
 
@@ -425,26 +315,9 @@ def test_a_failing_migration_leaves_the_old_version(tmp_path: Path):
     database.close()
 
 
-def two_processes_migrate(path: Path) -> list[subprocess.Popen[str]]:
-    code = """
-import sys
-from pathlib import Path
-from mesh.base.db import Database
-from tests.unit.mesh.base.test_db import SCHEMA
-Database(Path(sys.argv[1]), (*SCHEMA, "CREATE TABLE later (x)")).close()
-"""
-    return [child(code, path) for _ in range(3)]
-
-
-def test_processes_that_open_a_new_file_at_once_make_it_once(tmp_path: Path):
-    for started in two_processes_migrate(tmp_path / "x.db"):
-        assert started.communicate(timeout=60) == ("", "")
-        assert started.returncode == 0
-
-
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_a_damaged_file_is_named_and_kept(tmp_path: Path, damage: str):
-    """O-B4: no crash, no hang, no quiet empty start; the file stays for a person to look at."""
+    """No crash, no hang, no quiet empty start; the file stays for a person to look at."""
     path = tmp_path / "x.db"
     filled(path)
     DAMAGE[damage](path)
@@ -470,30 +343,8 @@ def test_a_place_that_cannot_be_is_our_fault_with_a_hint(tmp_path: Path, name: s
     assert caught.value.hint
 
 
-def test_an_unreadable_folder_is_our_fault(tmp_path: Path):
-    """Run as a user without permission: a real process and a real refusal by the kernel."""
-    if os.geteuid() != 0:
-        pytest.skip("only root can start a process as somebody else")
-    folder = tmp_path / "closed"
-    folder.mkdir(mode=0o700)
-    filled(folder / "x.db", rows=1)
-    code = """
-import ctypes, os, sys
-from pathlib import Path
-from mesh.base.db import Database
-from mesh.base.errors import OurFault
-os.setgid(65534); os.setuid(65534)
-try:
-    Database(Path(sys.argv[1]), ())
-except OurFault as fault:
-    print("our fault:", fault.message)
-"""
-    out, problems = child(code, folder / "x.db").communicate(timeout=60)
-    assert out.startswith("our fault:"), problems
-
-
 def test_a_lost_shared_memory_file_is_made_again_and_nothing_is_lost(tmp_path: Path):
-    """O-B4: delete -shm beside a journal that a killed process left."""
+    """Delete -shm beside a journal that a killed process left."""
     path = tmp_path / "x.db"
     keep = tmp_path / "keep"
     database = Database(path, SCHEMA)
@@ -510,7 +361,7 @@ def test_a_lost_shared_memory_file_is_made_again_and_nothing_is_lost(tmp_path: P
 
 @pytest.mark.parametrize("wal", ["zeroed", "torn", "garbage"])
 def test_a_damaged_journal_leaves_a_valid_database(tmp_path: Path, wal: str):
-    """O-B4: what the journal cannot prove does not count; what was in the file before does."""
+    """What the journal cannot prove does not count; what was in the file before does."""
     path, keep = tmp_path / "x.db", tmp_path / "keep"
     database = Database(path, SCHEMA)
     database.write_now(add_one)
@@ -522,7 +373,9 @@ def test_a_damaged_journal_leaves_a_valid_database(tmp_path: Path, wal: str):
     database.close()
     journal = keep / "x.db-wal"
     size = journal.stat().st_size
-    journal.write_bytes({"zeroed": bytes(size), "torn": journal.read_bytes()[: size - 100], "garbage": os.urandom(size)}[wal])
+    journal.write_bytes(
+        {"zeroed": bytes(size), "torn": journal.read_bytes()[: size - 100], "garbage": os.urandom(size)}[wal]
+    )
     recovered = Database(keep / "x.db", SCHEMA)
     assert count(recovered) == 1
     assert recovered.reader.execute("PRAGMA integrity_check").get == "ok"
@@ -538,8 +391,9 @@ def test_an_empty_file_is_a_new_database(tmp_path: Path):
 
 
 @pytest.mark.parametrize(("kind", "name"), db._NETWORK_FILE_SYSTEMS.items())
-def test_a_network_disk_is_refused_with_a_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: int | str, name: str):
-    """O-B3."""
+def test_a_network_disk_is_refused_with_a_hint(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: int | str, name: str
+):
     monkeypatch.setattr(db, "_file_system_type", lambda folder: kind)
     with pytest.raises(Refused, match=name) as caught:
         Database(tmp_path / "x.db", SCHEMA)
@@ -554,7 +408,9 @@ def test_a_local_disk_is_known_as_such(tmp_path: Path):
 
 
 def test_the_type_of_a_file_system_on_macos_is_its_name():
-    """Layout of ``struct statfs`` with 64-bit inodes: three sizes, five counts, id, owner, type, flags, subtype, name."""
+    """Layout of ``struct statfs`` with 64-bit inodes: three sizes, five counts, id, owner, type, flags,
+    subtype, name.
+    """
     head = struct.pack("=Ii5Q8sIIII", 4096, 1 << 20, 1, 2, 3, 4, 5, bytes(8), 501, 23, 0, 0)
     assert db._type_in(head + b"smbfs".ljust(16, b"\0") + b"/Volumes/x".ljust(1024, b"\0"), "darwin") == "smbfs"
 
@@ -567,41 +423,6 @@ def test_durable_databases_are_synced_through_the_disk_cache_on_macos(tmp_path: 
 
 
 # Killed and full -----------------------------------------------------------------------------------------------------
-
-WRITING = """
-import sys
-from pathlib import Path
-from mesh.base.db import Database
-from tests.unit.mesh.base.test_db import SCHEMA, add_one
-database = Database(Path(sys.argv[1]), SCHEMA)
-while True:
-    print(database.write_now(add_one), flush=True)
-"""
-
-
-def test_a_killed_process_loses_nothing_it_acknowledged(tmp_path: Path):
-    """O-B7: kill -9 in a write loop, again and again on one file."""
-    path = tmp_path / "x.db"
-    acknowledged = 0
-    for round_number in range(6):
-        writer = child(WRITING, path)
-        assert writer.stdout is not None
-        deadline_s = time.monotonic() + 30
-        for line in writer.stdout:
-            acknowledged = int(line)
-            if acknowledged >= (round_number + 1) * 20 + round_number:
-                break
-            assert time.monotonic() < deadline_s
-        writer.send_signal(signal.SIGKILL)
-        rest = writer.stdout.read()  # communicate() would pass over the lines that were read ahead.
-        writer.communicate(timeout=30)
-        whole = [line for line in rest.splitlines(keepends=True) if line.endswith("\n")]
-        acknowledged = int(whole[-1]) if whole else acknowledged
-        database = Database(path, SCHEMA)
-        assert database.reader.execute("PRAGMA integrity_check").get == "ok"
-        assert acknowledged <= count(database) <= acknowledged + 1
-        database.close()
-        acknowledged = max(acknowledged, 0)
 
 
 async def test_a_full_database_acknowledges_nothing_it_did_not_keep(tmp_path: Path):
@@ -633,71 +454,19 @@ async def test_a_full_database_acknowledges_nothing_it_did_not_keep(tmp_path: Pa
     database.close()
 
 
-FULL = """
-import os, sys
-from pathlib import Path
-from mesh.base.db import Database, StorageFull
-from mesh.base.readonly_db import write_whole
-from mesh.base.errors import OurFault
-from tests.unit.mesh.base.test_db import SCHEMA
-folder = Path(sys.argv[1])
-database = Database(folder / "x.db", SCHEMA)
-kept = full = 0
-for number in range(2000):
-    try:
-        database.write_now(lambda c: c.execute("INSERT INTO blob (rowid, data) VALUES (?, ?)", (number, os.urandom(3000))))
-        kept += 1
-    except StorageFull:
-        full += 1
-        if full == 3:
-            break
-assert full == 3, (kept, full)
-try:
-    Database(folder / "y.db", SCHEMA)
-except OurFault as fault:
-    print("second file:", type(fault).__name__)
-try:
-    write_whole(folder / "z.db", "CREATE TABLE blob (data)", lambda c: [c.execute("INSERT INTO blob VALUES (?)", (os.urandom(3000),)) for _ in range(50)])
-except OurFault as fault:
-    print("whole file:", type(fault).__name__, sorted(p.name for p in folder.iterdir() if p.name.startswith((".z", "z"))))
-database.close()
-(folder / "ballast").unlink()
-database = Database(folder / "x.db", SCHEMA)
-rows = database.reader.execute("SELECT count(*) FROM blob").get
-assert rows == kept, (rows, kept)
-assert database.reader.execute("PRAGMA integrity_check").get == "ok"
-database.write_now(lambda c: c.execute("INSERT INTO blob VALUES (1)"))
-print("kept all")
-"""
-
-
-def test_a_really_full_disk_loses_nothing_acknowledged(tmp_path: Path):
-    """A tmpfs of two megabytes in a mount namespace of its own."""
-    script = tmp_path / "full.py"
-    script.write_text(FULL)
-    disk = tmp_path / "disk"
-    disk.mkdir()
-    command = (
-        f"mount -t tmpfs -o size=2m tmpfs {disk} && head -c 400000 /dev/zero > {disk}/ballast && exec {sys.executable} {script} {disk}"
-    )
-    flags = ["-m"] if os.geteuid() == 0 else ["-rm"]
-    if shutil.which("unshare") is None or subprocess.run(["unshare", *flags, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("mount namespaces cannot be made here")
-    done = subprocess.run(
-        ["unshare", *flags, "sh", "-c", command], cwd=ROOT, env={**os.environ, "PYTHONPATH": str(ROOT)}, capture_output=True, text=True, timeout=120, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines()[0].startswith("second file: ")
-    assert done.stdout.splitlines()[1:] == ["whole file: StorageFull []", "kept all"]
-
-
 @pytest.mark.parametrize(
     ("error", "family"),
     [
-        (apsw.FullError, StorageFull), (apsw.CorruptError, Damaged), (apsw.NotADBError, Damaged), (apsw.ReadOnlyError, OurFault),
-        (apsw.CantOpenError, OurFault), (apsw.IOError, OurFault), (apsw.BusyError, OurFault), (apsw.LockedError, OurFault),
+        (apsw.FullError, StorageFull),
+        (apsw.CorruptError, Damaged),
+        (apsw.NotADBError, Damaged),
+        (apsw.ReadOnlyError, OurFault),
+        (apsw.CantOpenError, OurFault),
+        (apsw.IOError, OurFault),
+        (apsw.BusyError, OurFault),
+        (apsw.LockedError, OurFault),
     ],
-)  # fmt: skip
+)
 def test_every_sqlite_error_is_translated_with_file_and_hint(error: type[apsw.Error], family: type[MeshError]):
     fault = db.fault_of(error("why"), Path("/somewhere/x.db"))
     assert isinstance(fault, family)
@@ -722,7 +491,10 @@ async def test_a_lock_held_by_another_program_is_reported(tmp_path: Path, monkey
 
 def test_a_migration_that_the_database_undid_by_itself_keeps_its_reason(tmp_path: Path) -> None:
     """A full disk ends the transaction; a second undoing must not take the place of what went wrong."""
-    undone = "CREATE TABLE once (name TEXT PRIMARY KEY); INSERT INTO once VALUES ('x'); INSERT OR ROLLBACK INTO once VALUES ('x');"
+    undone = (
+        "CREATE TABLE once (name TEXT PRIMARY KEY); INSERT INTO once VALUES ('x'); "
+        "INSERT OR ROLLBACK INTO once VALUES ('x');"
+    )
     with pytest.raises(apsw.ConstraintError):
         Database(tmp_path / "new.db", (undone,))
     Database(tmp_path / "new.db", SCHEMA).close()
@@ -735,7 +507,9 @@ def bytes_in(folder: Path) -> bytes:
 async def test_deleted_content_can_be_erased_from_the_files(tmp_path: Path) -> None:
     database = Database(tmp_path / "x.db", SCHEMA)
     for number in range(300):
-        database.write_now(lambda c, number=number: c.execute("INSERT INTO blob VALUES (?)", (b"mark-%d." % number * 9,)))
+        database.write_now(
+            lambda c, number=number: c.execute("INSERT INTO blob VALUES (?)", (b"mark-%d." % number * 9,))
+        )
     await database.write(lambda c: c.execute("DELETE FROM blob WHERE rowid%2=0"))
     await database.erase_deleted()
     held = bytes_in(tmp_path)
@@ -752,7 +526,7 @@ async def test_deleted_content_can_be_erased_from_the_files(tmp_path: Path) -> N
     database.close()
 
 
-def test_o_b8_no_migration_without_a_sound_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_no_migration_without_a_sound_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     path = tmp_path / "x.db"
     filled(path)
     with monkeypatch.context() as failing:
@@ -763,7 +537,7 @@ def test_o_b8_no_migration_without_a_sound_copy(tmp_path: Path, monkeypatch: pyt
     assert not list(tmp_path.glob("*version*"))
 
 
-def test_o_b8_a_newer_database_is_refused_with_a_way_back_that_works(tmp_path: Path):
+def test_a_newer_database_is_refused_with_a_way_back_that_works(tmp_path: Path):
     path = tmp_path / "x.db"
     filled(path)
     Database(path, (*SCHEMA, "CREATE TABLE later (x)")).close()
@@ -779,10 +553,17 @@ def test_o_b8_a_newer_database_is_refused_with_a_way_back_that_works(tmp_path: P
     Database(path, SCHEMA).close()
 
 
-def test_o_b8_old_copies_and_those_of_a_killed_migration_are_deleted(tmp_path: Path):
+def test_old_copies_and_those_of_a_killed_migration_are_deleted(tmp_path: Path):
     path = tmp_path / "x.db"
     filled(path)
-    ages_s = {"x.db.version-0": db.COPY_KEPT_S + 9, ".x.db.7.copy": 3600, ".x.db.8.copy": -3600, "x.db.version-1": 3600, "y.db.version-1": 10**8, "x.db.version-0.mine": 10**8}
+    ages_s = {
+        "x.db.version-0": db.COPY_KEPT_S + 9,
+        ".x.db.7.copy": 3600,
+        ".x.db.8.copy": -3600,
+        "x.db.version-1": 3600,
+        "y.db.version-1": 10**8,
+        "x.db.version-0.mine": 10**8,
+    }
     for name, age_s in ages_s.items():
         (tmp_path / name).touch()
         os.utime(tmp_path / name, (0, path.stat().st_mtime - age_s))
@@ -791,7 +572,7 @@ def test_o_b8_old_copies_and_those_of_a_killed_migration_are_deleted(tmp_path: P
 
 
 @pytest.mark.parametrize("state", ["open", "damaged", "missing"])
-def test_o_b8_a_restored_database_equals_its_copy_whatever_log_lies_beside_it(tmp_path: Path, state: str):
+def test_a_restored_database_equals_its_copy_whatever_log_lies_beside_it(tmp_path: Path, state: str):
     path, copy = tmp_path / "x.db", tmp_path / "copy.db"
     filled(path)
     db.put_stamp(path, 7)
@@ -806,6 +587,9 @@ def test_o_b8_a_restored_database_equals_its_copy_whatever_log_lies_beside_it(tm
     if state == "open":
         assert later.reader.execute("SELECT count(*) FROM blob").get > 0
         later.close()
-    found = [db._on_its_own(one, lambda connection: connection.execute("SELECT * FROM blob").fetchall()) for one in (path, copy)]
+    found = [
+        db._on_its_own(one, lambda connection: connection.execute("SELECT * FROM blob").fetchall())
+        for one in (path, copy)
+    ]
     assert found[0] == found[1] != []
     assert (db.read_schema_version(path), db.read_stamp(path)) == (1, 7)

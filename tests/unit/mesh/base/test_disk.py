@@ -12,8 +12,13 @@ import pytest
 from mesh.base.disk import sync_to_disk
 
 
-@pytest.mark.parametrize(("platform", "error", "asked"), [("linux", 0, []), ("darwin", 0, [51]), ("darwin", errno.ENOTSUP, [51]), ("darwin", errno.EIO, [51])])
-def test_macos_is_asked_to_empty_the_disks_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, platform: str, error: int, asked: list[int]):
+@pytest.mark.parametrize(
+    ("platform", "error", "asked"),
+    [("linux", 0, []), ("darwin", 0, [51]), ("darwin", errno.ENOTSUP, [51]), ("darwin", errno.EIO, [51])],
+)
+def test_macos_is_asked_to_empty_the_disks_cache(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, platform: str, error: int, asked: list[int]
+):
     calls, raised = [], 0
 
     def control(fd: int, command: int) -> None:

@@ -47,7 +47,9 @@ def test_base32_is_read_back_in_any_case_with_dashes_and_spaces(raw: bytes):
     assert unbase32(" - ".join(text.upper())) == raw
 
 
-@pytest.mark.parametrize("text", ["a", "abc", "abcdef", "a1", "a0", "a8", "ä", "a=", "é" * 8, "a" * 65, "日本", "a_b", "\x00" * 8])
+@pytest.mark.parametrize(
+    "text", ["a", "abc", "abcdef", "a1", "a0", "a8", "ä", "a=", "é" * 8, "a" * 65, "日本", "a_b", "\x00" * 8]
+)
 def test_an_invalid_identifier_is_refused(text: str):
     with pytest.raises(Usage):
         unbase32(text)
@@ -61,12 +63,14 @@ def test_any_text_is_an_identifier_or_a_usage_error(text: str):
         return
 
 
-anything = st.text(max_size=90) | st.text(st.sampled_from("aé\u0301\u200b\u202e\u00a0\u0000 ~\t\u2028Ж가\u1100\u1161\U0001f600\ud800"), max_size=90)
+anything = st.text(max_size=90) | st.text(
+    st.sampled_from("aé\u0301\u200b\u202e\u00a0\u0000 ~\t\u2028Ж가\u1100\u1161\U0001f600\ud800"), max_size=90
+)
 
 
 @given(anything)
 def test_a_name_is_safe_to_show_to_announce_and_to_clean_again(text: str):
-    """O-D4, O-P6: at most 63 bytes, no control, bidi or zero-width characters, no suffix mark, no doubled spaces."""
+    """At most 63 bytes, no control, bidi or zero-width characters, no suffix mark, no doubled spaces."""
     name = clean_name(text)
     assert 1 <= len(name.encode()) <= NAME_BYTES_MAX
     assert not [c for c in name if unicodedata.category(c)[0] == "C"]
@@ -100,10 +104,26 @@ def test_a_huge_name_costs_nothing():
 
 
 @pytest.mark.parametrize(
-    "other", ["b", "B ", " B", "B\u200b", "\u202eB", "Ｂ", "B\u00ad", "\ufeffB", "B\u2060", "B\ufe0f", "B\u034f", "\u115fB", "B\u3164", "B\U000e0100"]
+    "other",
+    [
+        "b",
+        "B ",
+        " B",
+        "B\u200b",
+        "\u202eB",
+        "Ｂ",
+        "B\u00ad",
+        "\ufeffB",
+        "B\u2060",
+        "B\ufe0f",
+        "B\u034f",
+        "\u115fB",
+        "B\u3164",
+        "B\U000e0100",
+    ],
 )
 def test_look_alikes_collide(other: str):
-    """O-P6: case, width and hidden characters make no difference."""
+    """Case, width and hidden characters make no difference."""
     assert name_key(other) == name_key("B")
 
 
@@ -116,7 +136,17 @@ def test_any_folder_name_gives_a_project_name(text: str):
     assert project_name(project_from(text)) == project_from(text)
 
 
-@pytest.mark.parametrize(("text", "project"), [("My Repo", "my-repo"), ("..", "project"), ("", "project"), ("a" * 99, "a" * 64), ("Ünï", "n--119bcfac"), ("x_y.z-1", "x_y.z-1")])
+@pytest.mark.parametrize(
+    ("text", "project"),
+    [
+        ("My Repo", "my-repo"),
+        ("..", "project"),
+        ("", "project"),
+        ("a" * 99, "a" * 64),
+        ("Ünï", "n--119bcfac"),
+        ("x_y.z-1", "x_y.z-1"),
+    ],
+)
 def test_folder_names_become_projects(text: str, project: str):
     assert project_from(text) == project
 

@@ -80,11 +80,22 @@ def test_a_failing_fill_leaves_the_old_file_and_nothing_beside_it(tmp_path: Path
 @pytest.mark.parametrize(
     "statement",
     [
-        "INSERT INTO line VALUES ('x')", "DELETE FROM line", "DROP TABLE line", "CREATE TABLE x (y)", "ATTACH 'other.db' AS o", "VACUUM INTO 'copy.db'",
-        "PRAGMA journal_mode=DELETE", "PRAGMA user_version=9", "SELECT load_extension('x')", "BEGIN IMMEDIATE", "CREATE TEMP TABLE t (x)",
+        "INSERT INTO line VALUES ('x')",
+        "DELETE FROM line",
+        "DROP TABLE line",
+        "CREATE TABLE x (y)",
+        "ATTACH 'other.db' AS o",
+        "VACUUM INTO 'copy.db'",
+        "PRAGMA journal_mode=DELETE",
+        "PRAGMA user_version=9",
+        "SELECT load_extension('x')",
+        "BEGIN IMMEDIATE",
+        "CREATE TEMP TABLE t (x)",
     ],
-)  # fmt: skip
-def test_a_reader_of_a_whole_file_can_select_and_nothing_else(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, statement: str):
+)
+def test_a_reader_of_a_whole_file_can_select_and_nothing_else(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, statement: str
+):
     """O-Q: whatever reaches the SQL, no file is written and no other one is read."""
     monkeypatch.chdir(tmp_path)
     write_whole(tmp_path / "index.db", WHOLE, lines("a"))
@@ -99,7 +110,11 @@ def test_a_reader_of_a_whole_file_can_select_and_nothing_else(tmp_path: Path, mo
 def test_a_full_text_index_can_be_searched_and_nothing_else(tmp_path: Path):
     """FTS5 looks at data_version by itself, so that one pragma is let through."""
     path = tmp_path / "index.db"
-    write_whole(path, "CREATE VIRTUAL TABLE page USING fts5(text)", lambda c: c.execute("INSERT INTO page VALUES ('how auth works')"))
+    write_whole(
+        path,
+        "CREATE VIRTUAL TABLE page USING fts5(text)",
+        lambda c: c.execute("INSERT INTO page VALUES ('how auth works')"),
+    )
     whole = WholeFile(path)
     search = "SELECT text FROM page WHERE page MATCH ? ORDER BY bm25(page)"
     assert whole.read(lambda c: c.execute(search, ("auth",)).fetchall(), time_ms_max=1000) == [("how auth works",)]
@@ -111,7 +126,10 @@ def test_a_full_text_index_can_be_searched_and_nothing_else(tmp_path: Path):
 def test_a_read_that_takes_too_long_is_ended_in_the_middle(tmp_path: Path):
     write_whole(tmp_path / "index.db", WHOLE, lines(*map(str, range(300))))
     whole = WholeFile(tmp_path / "index.db")
-    endless = "SELECT count(*) FROM line a, line b, line c, line d, line e WHERE a.text || b.text || c.text || d.text || e.text = 'x'"
+    endless = (
+        "SELECT count(*) FROM line a, line b, line c, line d, line e WHERE a.text || b.text || c.text || d.text || "
+        "e.text = 'x'"
+    )
     with pytest.raises(ReadTooLong, match="100 ms"):
         whole.read(lambda c: c.execute(endless).get, time_ms_max=100)
     assert len(read_lines(whole)) == 300

@@ -71,7 +71,6 @@ def test_a_plain_announcement_is_read_whole() -> None:
     ],
 )
 def test_a_machine_that_pairs_shows_a_name_that_is_safe_to_show(text: bytes, shown: str | None):
-    """O-P6."""
     found = parse_announcement_untrusted(_heard("10.0.0.5", text=text), HERE, 0.0)
     assert found is not None
     assert found.pairing == shown
@@ -93,13 +92,13 @@ def test_a_machine_that_pairs_shows_a_name_that_is_safe_to_show(text: bytes, sho
     ],
 )
 def test_foreign_announcements_are_ignored(heard: RawAnnouncement) -> None:
-    """O-D4: also names longer than a label may be."""
+    """Also names longer than a label may be."""
     assert parse_announcement_untrusted(heard, HERE, 1.0) is None
 
 
 @pytest.mark.parametrize("name", ["가" * 21, "a" * 63, "box.with.dots", "B", "esc\x1b"])
 def test_odd_names_are_read_and_made_safe_to_show(name: str) -> None:
-    """O-D4: any name a label can hold."""
+    """Any name a label can hold."""
     sighting = parse_announcement_untrusted(_heard("10.0.0.5", label=name), HERE, 1.0)
     assert sighting is not None
     assert sighting.instance == name.removesuffix("\x1b")
@@ -139,7 +138,7 @@ def test_a_name_of_control_characters_still_has_one() -> None:
     ],
 )
 def test_only_near_addresses_are_tried(host: str, kept: bool) -> None:
-    """SECURITY.md 31: no loopback, link-local, multicast, unspecified or far address from the wire."""
+    """No loopback, link-local, multicast, unspecified or far address from the wire."""
     assert _hosts(_heard(host)) == ([host] if kept else [])
 
 
@@ -150,7 +149,7 @@ def test_a_network_of_everything_makes_nothing_near() -> None:
 
 
 def test_link_local_ipv6_is_kept_with_its_scope_only() -> None:
-    """O-D3: bare and %0 are skipped, and the rest of the announcement stays."""
+    """Bare and %0 are skipped, and the rest of the announcement stays."""
     assert _hosts(_heard("fe80::1", scope=3)) == ["fe80::1%3"]
     assert _hosts(_heard("fe80::1", "10.0.0.5")) == ["10.0.0.5"]
     assert _hosts(_heard("fe80::1", scope=1 << 31)) == []
@@ -158,7 +157,7 @@ def test_link_local_ipv6_is_kept_with_its_scope_only() -> None:
 
 
 def test_four_addresses_are_kept_nearest_first() -> None:
-    """O-D2: an address on a network of our own comes before a bridge somewhere."""
+    """An address on a network of our own comes before a bridge somewhere."""
     many = _heard("172.17.0.1", "fd00::1", "10.0.0.5", "10.0.0.5", "192.0.2.9", "10.0.0.6", "2001:db8:1::5")
     assert _hosts(many) == ["192.0.2.9", "2001:db8:1::5", "172.17.0.1", "10.0.0.5"]
     assert len(_hosts(many)) == ADDRESSES_MAX
@@ -169,7 +168,7 @@ def test_addresses_beyond_those_read_are_not_even_looked_at() -> None:
 
 
 def test_loopback_is_kept_from_the_same_host_only() -> None:
-    """SECURITY.md 31: proved by a mark that only this host can read, and for the announced port only."""
+    """Proved by a mark that only this host can read, and for the announced port only."""
     ours = make_instance(b"12345", MARK, 9847)
     assert _hosts(_heard("127.0.0.1", "10.0.0.5", label=ours)) == ["127.0.0.1", "10.0.0.5"]
     assert _hosts(_heard("127.0.0.1", label=ours, port=6379)) == []
@@ -227,7 +226,7 @@ def test_new_changed_and_long_unreported_announcements_are_reported() -> None:
 
 
 def test_a_book_forgets_by_goodbye_and_by_age() -> None:
-    """O-D8: twenty names of one machine are one entry while each earlier one is withdrawn."""
+    """Twenty names of one machine are one entry while each earlier one is withdrawn."""
     book = Sightings()
     for number in range(20):
         book.note(f"b-{number}", _sighting(f"b-{number}", float(number)))

@@ -99,7 +99,9 @@ async def test_a_new_tag_shows_by_itself_and_at_once_when_asked() -> None:
         await _until(lambda: (found := _find(other, one)) is not None and found.tag == "ccccccccccccc")
 
 
-async def test_everybody_is_asked_at_the_start_in_a_new_network_and_on_demand_not_every_round(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_everybody_is_asked_at_the_start_in_a_new_network_and_on_demand_not_every_round(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     local, asked, rounds = [LOOPBACK], [0], [0]
     ask, announce = MdnsResponder.ask, MdnsResponder.announce
 
@@ -114,7 +116,9 @@ async def test_everybody_is_asked_at_the_start_in_a_new_network_and_on_demand_no
     monkeypatch.setattr(MdnsResponder, "ask", counted_ask)
     monkeypatch.setattr(MdnsResponder, "announce", counted_announce)
     monkeypatch.setattr(room, "ASK_GAP_S", 0.0)
-    async with _open(7001, interfaces=None, look=lambda: list(local), pace=Timings((0.05, 0.05), (0.05, 0.1), 0.02, steady_s=0.0)) as one:
+    async with _open(
+        7001, interfaces=None, look=lambda: list(local), pace=Timings((0.05, 0.05), (0.05, 0.1), 0.02, steady_s=0.0)
+    ) as one:
         await _until(lambda: rounds[0] >= 12)
         assert asked[0] == 3
         local.append(LocalAddress("dummy0", 7, "127.0.0.2", 8, True))
@@ -183,7 +187,7 @@ async def test_browsing_asks_those_that_are_silent() -> None:
 
 
 async def test_without_an_interface_it_is_off_and_comes_up_by_itself(caplog: pytest.LogCaptureFixture) -> None:
-    """O-V3: nothing is up at the start; the log reports that once, and once that it works."""
+    """Nothing is up at the start; the log reports that once, and once that it works."""
     local: list[LocalAddress] = []
     caplog.set_level(logging.INFO, logger="mesh.discovery.discovery")
     async with _open(7001, look=lambda: list(local)) as one:
@@ -212,7 +216,7 @@ async def test_a_system_that_does_not_answer_is_no_reason_to_fail() -> None:
 
 
 async def test_multicast_failures_are_retried_with_growing_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """O-D5: never fatal; a change of addresses is tried at once, browsing as well."""
+    """Never fatal; a change of addresses is tried at once, browsing as well."""
     tries: list[float] = []
 
     def refuse(*_: object) -> object:
@@ -261,7 +265,7 @@ async def test_unread_announcements_are_limited_and_the_newest_stay() -> None:
 
 
 async def test_discovery_is_off_if_its_own_announcement_does_not_come_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    """O-D5: packets that do not come back mean that multicast does not work, whatever the socket returned."""
+    """Packets that do not come back mean that multicast does not work, whatever the socket returned."""
     monkeypatch.setattr(room.AnnouncementInbox, "put", lambda *_: None)
     async with _open(7001, pace=Timings((0.1,), (0.1, 0.2), 0.1, first_echo_s=0.6)) as one:
         await _until(lambda: one.state[0] == "off" and "multicast does not come through" in one.state[1])

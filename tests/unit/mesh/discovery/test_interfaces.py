@@ -39,7 +39,7 @@ ALL = [LOOPBACK, LOOPBACK_V6, BRIDGE, CABLE_LINK, CABLE_V6, CABLE, TAILNET_V6, T
 
 
 def test_announced_are_the_useful_ones_ipv4_first() -> None:
-    """O-D2: no container bridge, no address of an interface that is down, nothing link-local."""
+    """No container bridge, no address of an interface that is down, nothing link-local."""
     assert choose_announced(ALL) == ("192.168.1.5", "100.101.1.2", "fd7a:115c:a1e0::2", "2001:db8::5")
 
 
@@ -73,7 +73,7 @@ def test_multicast_goes_to_every_running_interface_bridges_last() -> None:
 
 
 def test_multicast_has_a_bound_that_keeps_loopback() -> None:
-    """O-D7: a host with dozens of networks uses sixteen."""
+    """A host with dozens of networks uses sixteen."""
     many = [LocalAddress(f"veth{n}" if n % 2 else f"eth{n}", n + 2, f"10.{n}.0.1", 24, True) for n in range(40)]
     chosen = choose_multicast([*many, LOOPBACK])
     assert len(chosen) == MULTICAST_MAX
@@ -108,7 +108,9 @@ def test_the_endpoint_is_the_machines_own_unless_configured() -> None:
         ([f"10.0.0.{n}:1" for n in range(9)], (1, ("10.0.0.0", "10.0.0.1", "10.0.0.2", "10.0.0.3"))),
     ],
 )
-def test_host_names_and_other_ports_are_left_out_of_an_announcement(advertise: list[str], endpoint: tuple[int, tuple[str, ...]]) -> None:
+def test_host_names_and_other_ports_are_left_out_of_an_announcement(
+    advertise: list[str], endpoint: tuple[int, tuple[str, ...]]
+) -> None:
     assert choose_endpoint(9847, advertise, [CABLE]) == endpoint
 
 

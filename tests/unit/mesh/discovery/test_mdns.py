@@ -27,7 +27,9 @@ def _inbox() -> AnnouncementInbox:
     return AnnouncementInbox(trio.lowlevel.current_trio_token())
 
 
-async def _wait_for(inbox: AnnouncementInbox, name: str, wanted: Callable[[RawAnnouncement | None], bool]) -> RawAnnouncement | None:
+async def _wait_for(
+    inbox: AnnouncementInbox, name: str, wanted: Callable[[RawAnnouncement | None], bool]
+) -> RawAnnouncement | None:
     with trio.fail_after(30):
         while True:
             await inbox.arrived.wait()
@@ -125,7 +127,7 @@ async def test_an_incomplete_announcement_is_completed_by_a_query() -> None:
 
 
 async def test_a_port_that_cannot_be_shared_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    """O-D5: the reason is for a person, and nothing is left open."""
+    """The reason is for a person, and nothing is left open."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as squatter:
         squatter.bind(("", 0))
         monkeypatch.setattr(room, "MDNS_PORT", squatter.getsockname()[1])

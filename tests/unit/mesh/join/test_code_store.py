@@ -114,7 +114,9 @@ async def test_a_code_gives_its_link_once(desk: Desk):
     assert await desk.try_code(code) == "hmi_link"
     assert desk.codes.state(INVITE).word == "used"
     assert reason(await desk.try_code(code)) == "no_open_code"
-    assert b"hmi_link" not in (desk.folder / "mesh.db").read_bytes() + (desk.folder / "mesh.db-wal").read_bytes()[-4096:]
+    assert (
+        b"hmi_link" not in (desk.folder / "mesh.db").read_bytes() + (desk.folder / "mesh.db-wal").read_bytes()[-4096:]
+    )
 
 
 async def test_an_address_code_works_and_only_one_is_open(desk: Desk):
@@ -126,7 +128,6 @@ async def test_an_address_code_works_and_only_one_is_open(desk: Desk):
 
 
 async def test_three_wrong_attempts_burn_a_code_and_the_right_one_is_refused_with_that_reason(desk: Desk):
-    """O-P3."""
     code = await minted(desk)
     assert [reason(await desk.try_code(other(code))) for _ in range(3)] == ["wrong", "wrong", "burned"]
     assert desk.codes.state(INVITE).word == "burned"

@@ -21,14 +21,7 @@ from mesh.join.client import JoinUnfinished, join_over
 from mesh.join.invite_issuer import JOINING_MAX, InviteIssuer
 from mesh.join.protocol import Issuer, Joined, Joiner, JoinOffer, JoinRequest
 from mesh.records import invite as room_of_links
-from mesh.records.certificates import (
-    Certified,
-    Genesis,
-    certificate_body_untrusted,
-    issue,
-    mesh_id,
-    sign_owner,
-)
+from mesh.records.certificates import Certified, Genesis, certificate_body_untrusted, issue, mesh_id, sign_owner
 from mesh.records.invite import BadInvite, InviteBody, OpenInvite, read_link_untrusted
 from mesh.records.kinds import CERTIFICATE, Category, Role
 from mesh.records.members import Members
@@ -96,7 +89,14 @@ class Node:
         self.database = Database(self.folder / "mesh.db", store.SCHEMA)
         self.identity: Identity = read_identity(self.folder, self.database)
         self.replica = Replica(self.database, self.identity, lambda: self.now, set, lambda: "studio")
-        self.pairing = InviteIssuer(self.database, self.identity, self.replica, lambda: self.now, os.urandom, GroupKeys(self.database, self.replica, lambda: self.now, os.urandom))
+        self.pairing = InviteIssuer(
+            self.database,
+            self.identity,
+            self.replica,
+            lambda: self.now,
+            os.urandom,
+            GroupKeys(self.database, self.replica, lambda: self.now, os.urandom),
+        )
 
     def restart(self) -> None:
         self.database.close()
@@ -115,7 +115,16 @@ class Node:
 Outcome = tuple[JoinCredentials, Joined, Certified] | MeshError
 
 
-async def join(node: Node, invite: InviteBody, *, name: str = "mini", joiner_now: Now = NOW, change=None, serve_change=None, on_wait=None) -> tuple[Outcome, MeshError | None]:
+async def join(
+    node: Node,
+    invite: InviteBody,
+    *,
+    name: str = "mini",
+    joiner_now: Now = NOW,
+    change=None,
+    serve_change=None,
+    on_wait=None,
+) -> tuple[Outcome, MeshError | None]:
     """Run one pairing; returns what came of it on the joiner's and on the issuer's side."""
     joiner_end, issuer_end = pipe()
     joiner_end.change = change or joiner_end.change
@@ -172,7 +181,9 @@ async def test_a_joined_machine_settles_and_is_a_member_on_both_sides(node: Node
     assert [m.node for m in there.replica.members()] == [node.identity.node_id]
     assert store.secrets(there.database.reader, "gate") == store.secrets(node.database.reader, "gate")
     assert store.secrets(there.database.reader, "fleet") == store.secrets(node.database.reader, "fleet")
-    assert goods.keys["node"].seed not in b"".join(p.read_bytes() for p in (tmp_path / "founder").rglob("*") if p.is_file())
+    assert goods.keys["node"].seed not in b"".join(
+        p.read_bytes() for p in (tmp_path / "founder").rglob("*") if p.is_file()
+    )
     assert not node.pairing.open()
     assert joined.certified.invite == invite.invite
     there.database.close()
@@ -198,7 +209,9 @@ async def test_another_persons_machine_sends_its_owner_key_and_gets_no_group_key
 
 
 @pytest.mark.parametrize(("allow", "restarted"), [(True, True), (False, False)])
-async def test_where_an_invite_asks_a_person_decides_about_the_machine_that_waits(node: Node, allow: bool, restarted: bool):
+async def test_where_an_invite_asks_a_person_decides_about_the_machine_that_waits(
+    node: Node, allow: bool, restarted: bool
+):
     """Decision 0013: the question comes before the use is spent, and a restart keeps that it is asked."""
     invite = await node.invite(asks=True)
     if restarted:
@@ -250,7 +263,13 @@ async def test_join_is_open_while_pairing_also_if_invites_are_suspended(node: No
     """A machine whose old state came back can still move elsewhere by `pair`; what it handed out before stays shut."""
     invite = await node.invite()
     restored = InviteIssuer(
-        node.database, node.identity, node.replica, lambda: NOW, os.urandom, GroupKeys(node.database, node.replica, lambda: NOW, os.urandom), lambda: True
+        node.database,
+        node.identity,
+        node.replica,
+        lambda: NOW,
+        os.urandom,
+        GroupKeys(node.database, node.replica, lambda: NOW, os.urandom),
+        lambda: True,
     )
     assert not restored.is_open()
     assert not restored.standing(alone=True).able
@@ -268,7 +287,6 @@ async def test_join_is_open_while_pairing_also_if_invites_are_suspended(node: No
 
 @pytest.mark.parametrize("uses", [1, 3])
 async def test_an_invite_makes_as_many_members_as_it_has_uses_also_when_all_come_at_once(node: Node, uses: int):
-    """I7, O-P5."""
     invite = await node.invite(uses=uses)
     results: list[tuple[Outcome, MeshError | None]] = []
 
@@ -329,7 +347,7 @@ async def test_a_use_survives_a_restart_and_so_does_its_being_spent(node: Node):
 @pytest.mark.parametrize("step", [1, 2, 3])
 @pytest.mark.parametrize("side", ["joiner", "issuer"])
 async def test_a_connection_lost_before_the_confirmation_spends_no_use(node: Node, side: str, step: int):
-    """O-P3, SECURITY 28: only "go on" (J5) spends a use; before it, nothing is known of the joiner but its wish."""
+    """Only "go on" (J5) spends a use; before it, nothing is known of the joiner but its wish."""
 
     def cut(number: int, message: bytes) -> bytes:
         if number == step:
@@ -362,7 +380,7 @@ async def test_a_changed_message_ends_the_pairing_on_both_sides(node: Node, side
 
 
 async def test_a_client_without_the_invite_gets_nothing_and_leaves_no_trace(node: Node):
-    """O-P5: (a) no request at all, (b) an unknown invite, (c) a guessed secret."""
+    """(a) no request at all, (b) an unknown invite, (c) a guessed secret."""
     invite = await node.invite()
     before = node.certificates()
     changed = {f: getattr(invite, f) for f in invite.__dataclass_fields__}
@@ -381,7 +399,7 @@ async def test_a_client_without_the_invite_gets_nothing_and_leaves_no_trace(node
 
 
 async def test_a_joiner_may_not_take_the_place_of_a_machine_it_is_not(node: Node, tmp_path: Path):
-    """O-P5 (c): the id is derived from the proved key; an existing machine stays byte for byte."""
+    """The id is derived from the proved key; an existing machine stays byte for byte."""
     outcome, _ = await join(node, await node.invite())
     assert isinstance(outcome, tuple)
     mini = outcome[0].keys["node"]
@@ -396,7 +414,7 @@ async def test_a_joiner_may_not_take_the_place_of_a_machine_it_is_not(node: Node
 
 @pytest.mark.parametrize("offset_s", [-86_400, -600, -90, 90, 600, 86_400])
 async def test_a_joiner_whose_clock_is_wrong_can_pair(node: Node, offset_s: int):
-    """O-P8: expiry is judged by the issuer's clock alone."""
+    """Expiry is judged by the issuer's clock alone."""
     joiner_now = Now(NOW.wall_ms + offset_s * 1000, 0)
     outcome, served = await join(node, await node.invite(ttl_s=900), joiner_now=joiner_now)
     assert isinstance(outcome, tuple), outcome
@@ -404,7 +422,6 @@ async def test_a_joiner_whose_clock_is_wrong_can_pair(node: Node, offset_s: int)
 
 
 async def test_an_expired_invite_is_refused_whatever_the_joiners_clock(node: Node):
-    """O-P8."""
     invite = await node.invite(ttl_s=900)
     node.now = Now(NOW.wall_ms + 901_000, NOW.steady_s + 901)
     assert not node.pairing.open()
@@ -425,7 +442,9 @@ async def test_only_a_machine_that_may_invite_mints(node: Node, tmp_path: Path):
 
 
 async def test_a_founder_without_the_persons_key_invites_others_only(node: Node, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(node.pairing, "_identity", Identity(node.identity.node, None, node.identity.genesis, node.identity.mesh))
+    monkeypatch.setattr(
+        node.pairing, "_identity", Identity(node.identity.node, None, node.identity.genesis, node.identity.mesh)
+    )
     with pytest.raises(Refused) as caught:
         await node.invite()
     assert caught.value.reason == "owner_key"
@@ -455,7 +474,7 @@ async def test_a_silent_other_side_is_given_up(node: Node, monkeypatch: pytest.M
 
 
 async def test_a_joiner_knows_every_admin_and_every_expulsion_before_its_first_link(node: Node):
-    """PROTOCOL 2: the snapshot of control records in J6."""
+    """The snapshot of control records in J6."""
     for _ in range(3):
         await join(node, await node.invite())
     outcome, _ = await join(node, await node.invite())
@@ -489,14 +508,20 @@ async def test_a_machine_that_proved_the_invite_gets_the_reason_for_a_refusal(no
     assert isinstance(outcome, JoinUnfinished)
 
 
-# A side that holds its keys and lies -----------------------------------------------------------------------------------
+# A side that holds its keys and lies
+# -----------------------------------------------------------------------------------
 
 
 def cores(node: Node, invite: InviteBody, owner: SigningKey | None = None) -> tuple[Joiner, Issuer]:
     joiner = Joiner(invite, SigningKey(os.urandom(32)), owner, "mini", entropy=os.urandom)
     me = node.identity
     issuer = Issuer(
-        OpenInvite(invite, 1), me.node, me.owner, me.genesis, node.replica.members_now.chain_of(me.node_id), entropy=os.urandom
+        OpenInvite(invite, 1),
+        me.node,
+        me.owner,
+        me.genesis,
+        node.replica.members_now.chain_of(me.node_id),
+        entropy=os.urandom,
     )
     return joiner, issuer
 
@@ -508,7 +533,6 @@ def key_of(exchange_end: Joiner | Issuer):
 
 @pytest.mark.parametrize("context", [c for c in Context if c is not Context.INVITE])
 async def test_a_link_signed_for_another_purpose_is_no_link(node: Node, context: Context):
-    """SECURITY 10."""
     body = encode(await node.invite())
     signed = encode(room_of_links._SignedInvite(body, node.identity.node.sign(context, node.identity.mesh, body)))
     link = room_of_links.PREFIX + base64.urlsafe_b64encode(signed).decode().rstrip("=")
@@ -519,10 +543,12 @@ async def test_a_link_signed_for_another_purpose_is_no_link(node: Node, context:
 
 @pytest.mark.parametrize("change", [{"version": 2}, {"roles": int(Role.ADMIN | Role.MEMBER)}])
 async def test_a_well_signed_link_of_another_version_or_with_admin_is_refused(node: Node, change: dict[str, int]):
-    """SECURITY 4: an invite can never carry admin, whoever signs it."""
+    """An invite can never carry admin, whoever signs it."""
     invite = await node.invite()
     body = encode(InviteBody(**{**{f: getattr(invite, f) for f in invite.__dataclass_fields__}, **change}))
-    signed = encode(room_of_links._SignedInvite(body, node.identity.node.sign(Context.INVITE, node.identity.mesh, body)))
+    signed = encode(
+        room_of_links._SignedInvite(body, node.identity.node.sign(Context.INVITE, node.identity.mesh, body))
+    )
     with pytest.raises(BadInvite) as caught:
         read_link_untrusted(room_of_links.PREFIX + base64.urlsafe_b64encode(signed).decode().rstrip("="))
     assert caught.value.reason == "version"
@@ -554,7 +580,7 @@ async def test_an_issuers_signature_for_another_purpose_does_not_prove_its_key(n
 
 @pytest.mark.parametrize("lie", ["an owner where none is asked for", "no owner where one is", "another's owner key"])
 async def test_a_joiner_sends_an_owner_key_only_if_the_invite_requires_it_and_proves_it(node: Node, lie: str):
-    """SECURITY 5: a machine cannot join for an owner whose key it lacks."""
+    """A machine cannot join for an owner whose key it lacks."""
     mine = lie == "an owner where none is asked for"
     joiner, issuer = cores(node, await node.invite(for_person=None if mine else "ben"), SigningKey(os.urandom(32)))
     joiner.request_untrusted(issuer.accept_untrusted(joiner.hello, now_s=NOW_S))
@@ -587,22 +613,37 @@ async def test_an_issuer_that_shows_another_machines_certificate_is_refused(node
         joiner.confirm_untrusted(key_of(issuer).seal("join offer", encode(offer)), now_s=NOW_S)
 
 
-@pytest.mark.parametrize("lie", ["no certificate", "no fleet key", "another owner", "another owner for ben", "another invite", "endless roles", "too large"])
+@pytest.mark.parametrize(
+    "lie",
+    [
+        "no certificate",
+        "no fleet key",
+        "another owner",
+        "another owner for ben",
+        "another invite",
+        "endless roles",
+        "too large",
+    ],
+)
 async def test_a_grant_that_differs_from_the_invite_is_refused(node: Node, lie: str):
-    """SECURITY 28: the joiner refuses what was not promised: owner, roles, mesh, keys."""
+    """The joiner refuses what was not promised: owner, roles, mesh, keys."""
     ben = SigningKey(os.urandom(32)) if lie == "another owner for ben" else None
     joiner, issuer = cores(node, await node.invite(for_person="ben" if ben else None), ben)
     me = node.identity
-    offer, request = issuer.offer_untrusted(joiner.request_untrusted(issuer.accept_untrusted(joiner.hello, now_s=NOW_S)))
+    offer, request = issuer.offer_untrusted(
+        joiner.request_untrusted(issuer.accept_untrusted(joiner.hello, now_s=NOW_S))
+    )
     confirmation, _ = joiner.confirm_untrusted(offer, now_s=NOW_S)
     honest = issuer.certificate_untrusted(confirmation, now_s=NOW_S)
     body = certificate_body_untrusted(honest)
     assert body is not None
     other = SigningKey(bytes([9]) * 32)
     changed = {
-        "another owner": {"owner_key": other.public}, "another owner for ben": {"owner_key": other.public},
-        "another invite": {"invite": bytes(16)}, "endless roles": {"roles": 15},
-    }.get(lie, {})  # fmt: skip
+        "another owner": {"owner_key": other.public},
+        "another owner for ben": {"owner_key": other.public},
+        "another invite": {"invite": bytes(16)},
+        "endless roles": {"roles": 15},
+    }.get(lie, {})
     signer = other if "owner_key" in changed else ben or me.owner
     assert signer is not None
     wire = issue(me.node, me.mesh, replace(body, **changed), sign_owner(signer, me.mesh, body.lineage, body.public_key))
@@ -636,7 +677,11 @@ async def test_a_machine_let_in_for_a_while_is_a_member_for_that_long_and_then_n
     assert own.not_after_s - own.not_before_s == 3600
     assert [member.name for member in node.replica.members()] == ["mini"]
     with pytest.raises(Refused, match="expired"):
-        node.replica.members_now.check_untrusted((own.wire, *node.replica.members_now.chain_of(node.identity.node_id)), now_s=NOW_S + 3601, me=node.identity.node_id)
+        node.replica.members_now.check_untrusted(
+            (own.wire, *node.replica.members_now.chain_of(node.identity.node_id)),
+            now_s=NOW_S + 3601,
+            me=node.identity.node_id,
+        )
     node.now = Now(NOW.wall_ms + 3_601_000, NOW.steady_s + 3601)
     assert node.replica.members() == []
 

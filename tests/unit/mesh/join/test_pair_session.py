@@ -30,7 +30,9 @@ class End:
     remote = "10.0.0.9:1"
     lingers = False
 
-    def __init__(self, out: trio.MemorySendChannel[bytes], into: trio.MemoryReceiveChannel[bytes], cut: int = 99) -> None:
+    def __init__(
+        self, out: trio.MemorySendChannel[bytes], into: trio.MemoryReceiveChannel[bytes], cut: int = 99
+    ) -> None:
         self.out, self.into, self.cut, self.sent = out, into, cut, 0
 
     async def send(self, message: bytes) -> None:
@@ -168,7 +170,9 @@ async def test_right_digits_on_both_sides_agree_and_cost_nothing(two: Two):
 @pytest.mark.parametrize("lingers", [False, True])
 @pytest.mark.parametrize("other", [other_screen, nothing])
 @pytest.mark.parametrize("who", [0, 1])
-async def test_wrong_digits_on_one_side_end_it_on_both(two: Two, who: int, other: Typed, lingers: bool, monkeypatch: pytest.MonkeyPatch):
+async def test_wrong_digits_on_one_side_end_it_on_both(
+    two: Two, who: int, other: Typed, lingers: bool, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(End, "lingers", lingers)
     typed = (wrong, other) if who == 0 else (other, wrong)
     assert await two.pair(typed) == ["wrong_digits", "wrong_digits"]
@@ -195,7 +199,9 @@ async def test_without_digits_both_give_up_in_time(two: Two, monkeypatch: pytest
     ("cut", "cut_there", "tries"),
     [(0, 99, (0, 0)), (1, 99, (1, 1)), (2, 99, (1, 1)), (99, 0, (0, 1)), (99, 1, (1, 1)), (99, 2, (1, 1))],
 )
-async def test_a_pairing_counts_as_an_attempt_once_the_key_is_revealed(two: Two, cut: int, cut_there: int, tries: tuple[int, int]):
+async def test_a_pairing_counts_as_an_attempt_once_the_key_is_revealed(
+    two: Two, cut: int, cut_there: int, tries: tuple[int, int]
+):
     """A side that has seen the keys can compute both digits, so ending the run then must not make it uncounted."""
 
     if cut == 0:
@@ -209,7 +215,7 @@ async def test_a_pairing_counts_as_an_attempt_once_the_key_is_revealed(two: Two,
 
 
 async def test_three_failed_runs_are_all_there_are_for_ten_minutes_also_after_a_restart(two: Two):
-    """THREATS, pairing: no silent retry, and no more guesses than for a code."""
+    """No silent retry, and no more guesses than for a code."""
     for _ in range(TRIES_MAX):
         assert await two.pair((wrong, other_screen)) == ["wrong_digits", "wrong_digits"]
         two.studio.wall_s += 10
@@ -236,7 +242,7 @@ async def test_one_run_at_a_time(two: Two):
 
 
 async def test_only_the_machine_that_was_chosen_is_taken_and_only_once(two: Two):
-    """O-P5: an unexpected machine that connects first uses no attempt."""
+    """An unexpected machine that connects first uses no attempt."""
     meeting = two.mini.meeting
     hello = b"HP1\x01" + b"".join(NAMES) + bytes(32)
     stranger = b"HP1\x01" + b"x" * 16 + NAMES[1] + bytes(32)

@@ -50,7 +50,19 @@ def test_the_joiners_own_element_sent_back_is_refused():
         bytes.fromhex("ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f"),
         *(n.to_bytes(32, "little") for n in (2, 5, 6, 7)),
     ],
-    ids=["identity", "identity plus p", "identity with a sign", "zero", "ones", "order 8", "order 2", "2", "5", "6", "7"],
+    ids=[
+        "identity",
+        "identity plus p",
+        "identity with a sign",
+        "zero",
+        "ones",
+        "order 8",
+        "order 2",
+        "2",
+        "5",
+        "6",
+        "7",
+    ],
 )
 def test_invalid_or_non_canonical_elements_are_refused(element: bytes):
     """A non-canonical identity would be taken by the package."""

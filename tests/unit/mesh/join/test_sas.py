@@ -42,7 +42,9 @@ def meet(change=lambda number, message: message) -> tuple[KeyAgreement, KeyAgree
 
 
 def link(**changes: object) -> str:
-    body = InviteBody(1, MESH.mesh, MESH.founder.key.public, b"i" * 16, b"s" * 16, int(ROLES), 1, NOW_S + 60, True, "ana", ())
+    body = InviteBody(
+        1, MESH.mesh, MESH.founder.key.public, b"i" * 16, b"s" * 16, int(ROLES), 1, NOW_S + 60, True, "ana", ()
+    )
     return write_link(MESH.founder.key, replace(body, **changes))
 
 
@@ -77,7 +79,14 @@ def test_results_and_the_link_reach_the_peer_only():
 
 @pytest.mark.parametrize(
     "changes",
-    [{"roles": int(Role.MEMBER)}, {"uses": 2}, {"mine": False}, {"owner_name": "eve"}, {"life_s": 60}, {"mesh": b"x" * 16}],
+    [
+        {"roles": int(Role.MEMBER)},
+        {"uses": 2},
+        {"mine": False},
+        {"owner_name": "eve"},
+        {"life_s": 60},
+        {"mesh": b"x" * 16},
+    ],
     ids=lambda changes: next(iter(changes)),
 )
 def test_an_invite_that_differs_from_the_introduction_is_refused(changes: dict[str, object]):
@@ -89,7 +98,9 @@ def test_an_invite_that_differs_from_the_introduction_is_refused(changes: dict[s
 def test_a_link_of_another_machine_or_none_is_refused():
     here, there = meet()
     other = Mesh("another")
-    body = InviteBody(1, other.mesh, other.founder.key.public, b"i" * 16, b"s" * 16, int(ROLES), 1, NOW_S + 60, True, "ana", ())
+    body = InviteBody(
+        1, other.mesh, other.founder.key.public, b"i" * 16, b"s" * 16, int(ROLES), 1, NOW_S + 60, True, "ana", ()
+    )
     for text in (write_link(other.founder.key, body), "hmi_", "", "x" * 1000):
         with pytest.raises(PeerFault):
             there.link_untrusted(here.seal_link(text))
@@ -118,7 +129,9 @@ def test_an_attacker_in_between_matches_the_digits_by_chance_only():
     here = studio.agreement_untrusted(closing)
     assert here.judge(there.shown) != "right", "the odds against it are a million to one"
     assert there.judge(here.shown) != "right"
-    assert here.judge(as_mini.shown) == "right", "the one in between knows what would be right, and cannot have it shown"
+    assert here.judge(as_mini.shown) == "right", (
+        "the one in between knows what would be right, and cannot have it shown"
+    )
     # Another key than the one committed to, searched for once the answer is known, is refused.
     again = SasInitiator(STUDIO, NAMES, entropy=os.urandom)
     with pytest.raises(PeerFault, match="committed"):
@@ -143,7 +156,9 @@ def test_no_message_can_be_changed_without_it_showing(number: int, draw: st.Data
     raise AssertionError(f"a changed P{number} was taken: {here.shown} {there.shown}")
 
 
-@pytest.mark.parametrize("hello", [b"", b"HP1", b"HP1" + bytes(65), b"HP2" + bytes(65), b"HP1\x02" + bytes(64), b"HP1\x01" + bytes(65)])
+@pytest.mark.parametrize(
+    "hello", [b"", b"HP1", b"HP1" + bytes(65), b"HP2" + bytes(65), b"HP1\x02" + bytes(64), b"HP1\x01" + bytes(65)]
+)
 def test_an_invalid_first_message_is_refused(hello: bytes):
     with pytest.raises(PeerFault):
         instances_untrusted(hello)

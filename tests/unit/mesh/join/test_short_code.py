@@ -52,7 +52,7 @@ def test_the_forms_are_as_short_as_they_should_be():
 @settings(max_examples=30, deadline=None)
 @given(FORMS)
 def test_every_single_character_that_is_wrong_shows(form: tuple[int, bool]):
-    """O-P3: found here, before anything is sent."""
+    """Found here, before anything is sent."""
     code = write_code(form[0], long=form[1])
     for at, right in enumerate(code):
         for wrong in ALPHABET if right != "-" else "":
@@ -71,12 +71,25 @@ def test_two_neighbours_exchanged_show(form: tuple[int, bool]):
                 read_code_untrusted(code[:at] + code[at + 1] + code[at] + code[at + 2 :])
 
 
-@pytest.mark.parametrize("way", [str.lower, " {} \n".format, '"{}"'.format, "\u201c{}\u201d".format, lambda c: c.replace("-", "\u2013"), lambda c: c.replace("-", ""), lambda c: c.replace("-", "\n"), lambda c: "\u00a0" + c])
+@pytest.mark.parametrize(
+    "way",
+    [
+        str.lower,
+        " {} \n".format,
+        '"{}"'.format,
+        "\u201c{}\u201d".format,
+        lambda c: c.replace("-", "\u2013"),
+        lambda c: c.replace("-", ""),
+        lambda c: c.replace("-", "\n"),
+        lambda c: "\u00a0" + c,
+    ],
+)
 def test_how_it_was_pasted_does_not_matter(way):
-    """O-P4."""
     payload = slot_payload(600, 31_000_000)
     assert read_code_untrusted(way(write_code(payload, long=False))) == code_of(payload, long=False)
-    assert read_code_untrusted(way(write_words(payload, long=False)).replace("\u2013", " ")) == code_of(payload, long=False)
+    assert read_code_untrusted(way(write_words(payload, long=False)).replace("\u2013", " ")) == code_of(
+        payload, long=False
+    )
 
 
 def test_letters_that_look_like_digits_are_read_as_those():
@@ -86,9 +99,11 @@ def test_letters_that_look_like_digits_are_read_as_those():
     assert read_code_untrusted(code.replace("0", "o").replace("1", "l")) == code_of(payload, long=False)
 
 
-@pytest.mark.parametrize("text", ["", " ", "-", "a" * 1_000_000, "7K", "hello", "U" * 9, "\u0664" * 8, "7K-Q4T9F-M-7K", "\0" * 8, "!!!!!!!!"])
+@pytest.mark.parametrize(
+    "text", ["", " ", "-", "a" * 1_000_000, "7K", "hello", "U" * 9, "\u0664" * 8, "7K-Q4T9F-M-7K", "\0" * 8, "!!!!!!!!"]
+)
 def test_anything_else_is_refused_with_one_line(text: str):
-    """O-P4: no traceback, the text is not echoed."""
+    """No traceback, the text is not echoed."""
     with pytest.raises(BadInvite) as caught:
         read_code_untrusted(text)
     assert "\n" not in caught.value.message

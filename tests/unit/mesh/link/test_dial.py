@@ -37,8 +37,23 @@ def test_addresses_are_read(text: str, expected: tuple[str, int]) -> None:
 
 
 @pytest.mark.parametrize(
-    "text", ["", ":9847", "host:", "host:0", "host:65536", "host:x", "host:+1", "host:１", "[::1", "[]:1", "[::1]x:1", "a\nb:1", "h" * 300]
-)  # fmt: skip
+    "text",
+    [
+        "",
+        ":9847",
+        "host:",
+        "host:0",
+        "host:65536",
+        "host:x",
+        "host:+1",
+        "host:１",
+        "[::1",
+        "[]:1",
+        "[::1]x:1",
+        "a\nb:1",
+        "h" * 300,
+    ],
+)
 def test_an_invalid_address_is_a_usage_error(text: str) -> None:
     with pytest.raises(Usage):
         parse_address(text, port=9847)
@@ -63,7 +78,7 @@ def test_an_address_needs_a_port_where_none_is_usual() -> None:
     ],
 )
 def test_unusable_addresses_are_skipped(host: str, usable: bool) -> None:
-    """O-D3: link-local IPv6 without a scope."""
+    """Link-local IPv6 without a scope."""
     assert is_usable(host) is usable
 
 
@@ -90,7 +105,7 @@ async def refused_by(addresses: Sequence[str], initiator, family: type[Exception
 
 
 async def test_dead_addresses_do_not_keep_a_good_one_from_winning() -> None:
-    """O-D2: a dead one, one that never answers, one of another machine, and the right one."""
+    """A dead one, one that never answers, one of another machine, and the right one."""
     machines = Machines()
     silent = await trio.open_tcp_listeners(0, host=HOST)
     async with open_port(machines) as port, open_port(machines, machines.mini) as other, trio.open_nursery() as nursery:
@@ -156,7 +171,7 @@ async def test_a_machine_without_the_network_key_is_refused() -> None:
 
 
 async def test_a_machine_that_is_no_member_any_more_learns_that_it_was_turned_away() -> None:
-    """O-P10: the responder identifies the machine and sends the reason with the proof; neither side gets a link."""
+    """The responder identifies the machine and sends the reason with the proof; neither side gets a link."""
     machines = Machines()
     everybody = machines.members
     expulsion = machines.mesh.expel(machines.mesh.founder.key, machines.mini.node)
@@ -264,14 +279,21 @@ class Wary:
 
 
 async def test_a_name_leads_nowhere_its_addresses_could_not():
-    """SECURITY 31: a stated name that resolves to loopback is not connected to, nor counted as a failure."""
+    """A stated name that resolves to loopback is not connected to, nor counted as a failure."""
     machines = Machines()
     async with open_port(machines) as port:
         wary = Wary()
         number = port.address.rpartition(":")[2]
         async with trio.open_nursery() as nursery:
             with pytest.raises(Unreachable, match="not tried now"):
-                await nursery.start(partial(run_dial, [f"localhost:{number}", port.address], partial(machines.initiator, machines.mini), policy=wary))
+                await nursery.start(
+                    partial(
+                        run_dial,
+                        [f"localhost:{number}", port.address],
+                        partial(machines.initiator, machines.mini),
+                        policy=wary,
+                    )
+                )
         assert port.address in wary.asked
         assert all(asked.rpartition(":")[0] in ("127.0.0.1", "[::1]") for asked in wary.asked)
         assert wary.failures == []
@@ -283,7 +305,9 @@ async def test_addresses_without_a_proved_key_are_reported_to_the_policy():
     async with open_port(machines) as port:
         wary = Wary(closed, port.address)
         async with trio.open_nursery() as nursery:
-            link = await nursery.start(partial(run_dial, [closed, port.address], partial(machines.initiator, machines.mini), policy=wary))
+            link = await nursery.start(
+                partial(run_dial, [closed, port.address], partial(machines.initiator, machines.mini), policy=wary)
+            )
             assert link.remote == port.address
             link.close_nowait("done")
         assert wary.failures == [closed]
@@ -301,7 +325,9 @@ async def test_addresses_without_a_proved_key_are_reported_to_the_policy():
         ("linux", "192.168.1.5:9847", errno.EHOSTUNREACH, False),
     ],
 )
-async def test_no_route_to_the_local_network_may_be_a_refusal_by_macos(monkeypatch: pytest.MonkeyPatch, platform: str, address: str, number: int, denied: bool) -> None:
+async def test_no_route_to_the_local_network_may_be_a_refusal_by_macos(
+    monkeypatch: pytest.MonkeyPatch, platform: str, address: str, number: int, denied: bool
+) -> None:
     async def fail(host: str, port: int) -> None:
         await trio.lowlevel.checkpoint()
         raise OSError("all attempts failed") from ExceptionGroup("", [OSError(number, "")])

@@ -43,8 +43,15 @@ def test_payload_splits_into_its_frames() -> None:
     payload = b"".join(frame for frame, _ in GOLDEN)
     found = list(split_untrusted(payload))
     assert [kind for kind, *_ in found] == [
-        Kind.DATA, Kind.DATA, Kind.OPEN, Kind.CLOSE, Kind.CREDIT, Kind.PING, Kind.PONG, Kind.BYE,
-    ]  # fmt: skip
+        Kind.DATA,
+        Kind.DATA,
+        Kind.OPEN,
+        Kind.CLOSE,
+        Kind.CREDIT,
+        Kind.PING,
+        Kind.PONG,
+        Kind.BYE,
+    ]
     assert found[0] == (Kind.DATA, True, 5, b"abc")
     assert read_u16(found[2][3]) == 70
     assert read_u32(found[4][3]) == 131072
@@ -68,7 +75,7 @@ def test_payload_splits_into_its_frames() -> None:
     ],
 )
 def test_malformed_payloads_are_the_peers_fault(payload: bytes) -> None:
-    """O-T5 at this level: lengths, flags and kinds that the format does not allow."""
+    """Lengths, flags and kinds that the format does not allow."""
     with pytest.raises(PeerFault):
         list(split_untrusted(payload))
 

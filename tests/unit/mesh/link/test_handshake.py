@@ -45,7 +45,9 @@ GATE = bytes(range(32))
 class Two:
     """Two members of one mesh, and the dialogue between them."""
 
-    def __init__(self, mesh: Mesh | None = None, *, responder: Machine | None = None, initiator: Machine | None = None) -> None:
+    def __init__(
+        self, mesh: Mesh | None = None, *, responder: Machine | None = None, initiator: Machine | None = None
+    ) -> None:
         self.mesh = mesh or Mesh("two")
         self.here = initiator or self.mesh.founder
         self.there = responder or self.mesh.machine("mini")
@@ -143,7 +145,7 @@ def test_every_shortened_and_lengthened_message_is_refused(step: int):
 
 
 def test_a_recorded_first_message_is_not_answered_again():
-    """SECURITY 35: a recorded hello does not show which machines are members."""
+    """A recorded hello does not show which machines are members."""
     two = Two(Mesh("two"))
     hello = two.initiator().hello
     two.responder().accept_untrusted(hello)
@@ -159,7 +161,9 @@ def test_messages_of_one_session_do_not_fit_another():
     for (initiator, _), reply in zip((first, second), reversed(replies), strict=True):
         with pytest.raises(PeerFault):
             initiator.answer_untrusted(reply)
-    closings = [initiator.answer_untrusted(reply)[0] for (initiator, _), reply in zip((first, second), replies, strict=True)]
+    closings = [
+        initiator.answer_untrusted(reply)[0] for (initiator, _), reply in zip((first, second), replies, strict=True)
+    ]
     for (_, responder), closing in zip((first, second), reversed(closings), strict=True):
         with pytest.raises(PeerFault):
             responder.finish_untrusted(closing)
@@ -187,10 +191,15 @@ def test_the_cache_forgets_the_oldest_and_expired_entries():
     for number in range(HELLO_CACHE_MAX):
         assert cache.is_new(number.to_bytes(4, "big"), Now(NOW.wall_ms, NOW.steady_s + 200))
     assert len(cache._seen) == HELLO_CACHE_MAX
-    assert cache.is_new(b"a", Now(NOW.wall_ms, NOW.steady_s + 200)), "pushed out by the flood, which only members can make"
+    assert cache.is_new(b"a", Now(NOW.wall_ms, NOW.steady_s + 200)), (
+        "pushed out by the flood, which only members can make"
+    )
 
 
-@pytest.mark.parametrize(("hours", "accepted"), [(0, True), (HOURS_OFF_MAX, True), (-HOURS_OFF_MAX, True), (HOURS_OFF_MAX + 1, False), (-HOURS_OFF_MAX - 1, False)])
+@pytest.mark.parametrize(
+    ("hours", "accepted"),
+    [(0, True), (HOURS_OFF_MAX, True), (-HOURS_OFF_MAX, True), (HOURS_OFF_MAX + 1, False), (-HOURS_OFF_MAX - 1, False)],
+)
 def test_a_recorded_hello_dies_with_its_hour_and_clocks_may_differ_by_a_day(hours: int, accepted: bool):
     initiator = TWO.initiator(now=Now(NOW.wall_ms + hours * 3_600_000, 0))
     if accepted:
@@ -200,7 +209,8 @@ def test_a_recorded_hello_dies_with_its_hour_and_clocks_may_differ_by_a_day(hour
             TWO.responder().accept_untrusted(initiator.hello)
 
 
-# The gate ---------------------------------------------------------------------------------------------------------------
+# The gate
+# ---------------------------------------------------------------------------------------------------------------
 
 
 def test_without_a_network_key_of_the_mesh_nothing_is_answered():
@@ -209,7 +219,7 @@ def test_without_a_network_key_of_the_mesh_nothing_is_answered():
 
 
 def test_an_older_accepted_network_key_works_too():
-    """SECURITY 8: a machine that missed a change of the network key is accepted."""
+    """A machine that missed a change of the network key is accepted."""
     two = Two(Mesh("two"))
     two.gates = (*(os.urandom(32) for _ in range(7)), GATE)
     mine, theirs = two.link()
@@ -245,13 +255,20 @@ def crafted_hello(*, point: bytes | None = None, low: int = 1, high: int = 1) ->
     return head + digest(head, size=16, key=GATE, person=b"hivemesh-hello")
 
 
-BAD_POINTS = [0, 1, 2**255 - 20, 2**255 - 19, 2**255 - 18, 2**255 - 1, 2**256 - 1,
-              325606250916557431795983626356110631294008115727848805560023387167927233504]  # fmt: skip
+BAD_POINTS = [
+    0,
+    1,
+    2**255 - 20,
+    2**255 - 19,
+    2**255 - 18,
+    2**255 - 1,
+    2**256 - 1,
+    325606250916557431795983626356110631294008115727848805560023387167927233504,
+]
 
 
 @pytest.mark.parametrize("point", BAD_POINTS)
 def test_a_low_order_or_non_canonical_point_is_refused_by_both_sides(point: int):
-    """SECURITY 35."""
     raw = point.to_bytes(32, "little")
     with pytest.raises(PeerFault):
         TWO.responder().accept_untrusted(crafted_hello(point=raw))
@@ -261,9 +278,12 @@ def test_a_low_order_or_non_canonical_point_is_refused_by_both_sides(point: int)
         initiator.answer_untrusted(reply[:3] + raw + reply[35:])
 
 
-@pytest.mark.parametrize(("low", "high", "works"), [(1, 1, True), (1, 2, True), (0, 255, True), (2, 9, False), (0, 0, False), (255, 255, False)])
+@pytest.mark.parametrize(
+    ("low", "high", "works"),
+    [(1, 1, True), (1, 2, True), (0, 255, True), (2, 9, False), (0, 0, False), (255, 255, False)],
+)
 def test_versions_without_a_common_one_are_refused_with_a_reason(low: int, high: int, works: bool):
-    """O-T11: never as a bad signature."""
+    """Never as a bad signature."""
     if works:
         assert TWO.responder().accept_untrusted(crafted_hello(low=low, high=high))[2] == handshake.VERSION
         return
@@ -290,9 +310,12 @@ def test_the_highest_common_version_is_accepted(versions: tuple[int, int, int]):
     assert session.version == 1
 
 
-@pytest.mark.parametrize("versions", [(1, 1, 0), (1, 1, 2), (0, 0, 0), (0, 0, 1), (2, 9, 2), (2, 2, 1), (1, 9, 9), (0, 1, 0), (255, 255, 255)])
+@pytest.mark.parametrize(
+    "versions",
+    [(1, 1, 0), (1, 1, 2), (0, 0, 0), (0, 0, 1), (2, 9, 2), (2, 2, 1), (1, 9, 9), (0, 1, 0), (255, 255, 255)],
+)
 def test_a_version_that_was_not_offered_or_is_not_the_highest_is_refused(versions: tuple[int, int, int]):
-    """SECURITY 35: also where the responder itself, with its own good keys, chose it."""
+    """Also where the responder itself, with its own good keys, chose it."""
     initiator = TWO.initiator()
     with pytest.raises(Incompatible):
         initiator.answer_untrusted(lying_reply(TWO, initiator.hello, bytes(versions)))
@@ -302,7 +325,7 @@ def test_a_version_that_was_not_offered_or_is_not_the_highest_is_refused(version
 
 
 def test_a_machine_does_not_link_to_itself():
-    """PROTOCOL 3: the prototype's self-connection succeeded."""
+    """The prototype's self-connection succeeded."""
     mesh = Mesh("alone")
     two = Two(mesh, responder=mesh.founder, initiator=mesh.founder)
     initiator = two.initiator()
@@ -323,7 +346,7 @@ def test_an_unexpected_machine_is_refused_and_learns_nothing():
 @pytest.mark.parametrize("which", ["initiator", "responder"])
 @pytest.mark.parametrize("fault", ["expired", "clock", "expelled", "unknown_issuer", "bad_signature", "bad_chain"])
 def test_a_certificate_that_does_not_hold_is_refused_on_either_side(which: str, fault: str):
-    """SECURITY 35: mesh, time, role, chain and expulsion, each on its own."""
+    """Mesh, time, role, chain and expulsion, each on its own."""
     mesh = Mesh("fault")
     times = {"expired": {"not_after_s": NOW_S - 1}, "clock": {"not_before_s": NOW_S + 10**6}}.get(fault, {})
     bad = mesh.machine("bad", **times)
@@ -346,7 +369,7 @@ def test_a_certificate_that_does_not_hold_is_refused_on_either_side(which: str, 
 
 
 def test_an_admin_that_claims_another_persons_name_has_an_unproven_owner():
-    """SECURITY 5: the link comes to be, and the owner it proves is not hers."""
+    """The link comes to be, and the owner it proves is not hers."""
     mesh = Mesh("posing")
     alice = mesh.machine("alices", owner=mesh.signing_key())
     evil = mesh.machine("alices", owner=alice.owner, countersigned=False)
@@ -367,9 +390,15 @@ def test_two_members_with_different_control_records_still_authenticate_each_othe
     old = Mesh("lanes").members()
     assert mini.node not in old.certificates
     here = Initiator(
-        replace(mesh.credentials(mesh.founder, full), check=lambda c: old.check_untrusted(c, now_s=NOW_S, me=mesh.founder.node)),
-        GATE, entropy=os.urandom, now=NOW, expected=mini.node,
-    )  # fmt: skip
+        replace(
+            mesh.credentials(mesh.founder, full),
+            check=lambda c: old.check_untrusted(c, now_s=NOW_S, me=mesh.founder.node),
+        ),
+        GATE,
+        entropy=os.urandom,
+        now=NOW,
+        expected=mini.node,
+    )
     closing, session = here.answer_untrusted(two.responder().accept_untrusted(here.hello))
     assert session.peer == mini.node
     assert closing
@@ -385,13 +414,15 @@ def open_and_reseal(credentials: Credentials, change) -> None:
     head = bytes((1, 1, 1)) + public
     first = digest(initiator.hello, head)
     root = digest(exchange(secret, initiator.hello[9:41]), first, key=GATE, person=b"hivemesh-link")
-    proof = decode_untrusted(Proof, handshake._proof(credentials, Context.LINK_RESPONDER, first), bytes_max=PROOF_BYTES_MAX)
+    proof = decode_untrusted(
+        Proof, handshake._proof(credentials, Context.LINK_RESPONDER, first), bytes_max=PROOF_BYTES_MAX
+    )
     plain = encode(change(proof))
     initiator.answer_untrusted(head + seal_once(derive(root, "responder proof", first), plain, first))
 
 
 def test_boot_counter_and_transcript_are_covered_by_the_signature():
-    """SECURITY 26: two statements that conflict are proof, so no other machine may be able to make one."""
+    """Two statements that conflict are proof, so no other machine may be able to make one."""
     credentials = TWO.mesh.credentials(TWO.there, TWO.members, counter=7)
     open_and_reseal(credentials, lambda proof: proof)
     for change in (
@@ -407,7 +438,7 @@ def test_boot_counter_and_transcript_are_covered_by_the_signature():
 
 @pytest.mark.parametrize("context", [c for c in Context if c is not Context.LINK_RESPONDER])
 def test_a_proof_made_for_another_purpose_is_refused(context: Context):
-    """SECURITY 10: also the initiator's own kind of signature does not serve the responder."""
+    """Also the initiator's own kind of signature does not serve the responder."""
     credentials = TWO.mesh.credentials(TWO.there, TWO.members)
 
     def sign_again(proof: Proof, transcript: bytes) -> Proof:
@@ -419,7 +450,9 @@ def test_a_proof_made_for_another_purpose_is_refused(context: Context):
     head = bytes((1, 1, 1)) + public
     first = digest(initiator.hello, head)
     root = digest(exchange(secret, initiator.hello[9:41]), first, key=GATE, person=b"hivemesh-link")
-    proof = decode_untrusted(Proof, handshake._proof(credentials, Context.LINK_RESPONDER, first), bytes_max=PROOF_BYTES_MAX)
+    proof = decode_untrusted(
+        Proof, handshake._proof(credentials, Context.LINK_RESPONDER, first), bytes_max=PROOF_BYTES_MAX
+    )
     sealed = seal_once(derive(root, "responder proof", first), encode(sign_again(proof, first)), first)
     with pytest.raises(PeerFault, match="does not hold the key"):
         initiator.answer_untrusted(head + sealed)
@@ -448,7 +481,6 @@ def test_boot_and_counter_reach_the_other_side():
 
 
 def test_an_extra_field_of_a_later_version_does_not_break_the_proof():
-    """O-T11 (b)."""
     credentials = TWO.mesh.credentials(TWO.there, TWO.members)
     initiator = TWO.initiator()
     public, secret = handshake.exchange_keypair(os.urandom)

@@ -73,7 +73,13 @@ class Peer:
     ) -> LivenessAction:
         wall_ms = self.now.wall_ms + int((seconds if wall_s is None else wall_s) * 1000)
         self.now = Now(wall_ms, self.now.steady_s + seconds)
-        return self.liveness.tick(self.now, received_ago_s=ago_s if received else None, sent_ago_s=sent_ago_s, arriving=arriving, writing_s=writing_s)
+        return self.liveness.tick(
+            self.now,
+            received_ago_s=ago_s if received else None,
+            sent_ago_s=sent_ago_s,
+            arriving=arriving,
+            writing_s=writing_s,
+        )
 
 
 def test_a_talking_peer_is_not_asked() -> None:
@@ -101,7 +107,7 @@ def test_a_quiet_link_costs_one_ping_in_five_ticks_by_the_initiator(jitters_s: l
 
 @given(st.floats(0, TICK_S), st.booleans())
 def test_a_silent_peer_is_asked_once_and_gone_within_8_s_on_both_sides(ago_s: float, initiator: bool) -> None:
-    """O-T4: half-open after sleep of the other side, a pulled cable, dropped packets."""
+    """Half-open after sleep of the other side, a pulled cable, dropped packets."""
     peer = Peer(initiator=initiator)
     peer.tick(received=True, ago_s=ago_s)
     last_s, asked_s = peer.now.steady_s - ago_s, []
@@ -112,7 +118,7 @@ def test_a_silent_peer_is_asked_once_and_gone_within_8_s_on_both_sides(ago_s: fl
 
 
 def test_a_payload_on_its_way_is_a_sign_of_life_but_not_for_ever() -> None:
-    """O-T9: a peer on a slow line stays; one that never ends a payload does not."""
+    """A peer on a slow line stays; one that never ends a payload does not."""
     peer = Peer()
     ticks = 1
     while peer.tick(arriving=True) is not LivenessAction.SILENT:
@@ -121,7 +127,7 @@ def test_a_payload_on_its_way_is_a_sign_of_life_but_not_for_ever() -> None:
 
 
 def test_waking_asks_at_once_and_gives_the_peer_time_to_answer() -> None:
-    """O-T4: this machine slept, or its loop was held up; missing data does not count against the peer."""
+    """This machine slept, or its loop was held up; missing data does not count against the peer."""
     for away_s in (300, SILENT_S + 1, TICK_S + LAG_S + 0.1):
         peer = Peer()
         assert peer.tick(away_s) is LivenessAction.PING
@@ -142,7 +148,7 @@ def test_a_wall_clock_that_jumps_causes_a_probe_only() -> None:
 
 
 def test_a_peer_that_does_not_read_is_too_slow() -> None:
-    """O-T9: it may talk as much as it likes."""
+    """It may talk as much as it likes."""
     peer = Peer()
     assert peer.tick(received=True, writing_s=WRITE_S - 1) is LivenessAction.REST
     assert peer.tick(received=True, writing_s=WRITE_S) is LivenessAction.TOO_SLOW

@@ -118,7 +118,7 @@ async def test_much_data_crosses_both_ways_with_more_than_one_window() -> None:
 
 
 async def test_a_consumer_that_does_not_read_stops_only_its_own_channel() -> None:
-    """O-T9: bounded memory on both sides, and everything else goes on."""
+    """Bounded memory on both sides, and everything else goes on."""
     async with open_links() as (near, far):
         stuck = await near.open_channel(1, b"")
         unread = await accept(far)
@@ -140,7 +140,7 @@ async def test_a_consumer_that_does_not_read_stops_only_its_own_channel() -> Non
 
 
 async def test_a_full_stream_refuses_messages_and_waiting_for_room_works() -> None:
-    """O-T9: the queue towards a peer that does not take its messages is bounded."""
+    """The queue towards a peer that does not take its messages is bounded."""
     async with open_links() as (near, far):
         message = bytes(50_000)
         queued = 0
@@ -227,7 +227,7 @@ async def test_a_reset_ends_the_link_with_one_reason() -> None:
 
 
 async def test_garbage_after_the_handshake_ends_the_link_and_names_the_peers_fault() -> None:
-    """O-T5 at the frame level: bytes that are not encrypted, and encrypted bytes that are not frames."""
+    """Bytes that are not encrypted, and encrypted bytes that are not frames."""
     for garble in (
         lambda link: b"not sealed with the session's key, but long enough to be",
         lambda link: link._sealer.push(b"\xff" * 40),
@@ -271,7 +271,7 @@ class SteppedClock:
 
 
 async def test_a_machine_that_slept_asks_at_once_and_keeps_a_link_that_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """O-T4: after a jump of the clocks a probe goes out at the next tick; an answer keeps the link."""
+    """After a jump of the clocks a probe goes out at the next tick; an answer keeps the link."""
     monkeypatch.setattr("mesh.link.link.TICK_S", 0.02)
     clock = SteppedClock()
     async with open_links(clock=clock) as (near, _):
@@ -286,7 +286,7 @@ async def test_a_machine_that_slept_asks_at_once_and_keeps_a_link_that_answers(m
 
 @pytest.mark.parametrize("watcher", ["dialling", "accepting"])
 async def test_a_peer_that_went_silent_is_noticed(monkeypatch: pytest.MonkeyPatch, watcher: str) -> None:
-    """O-T4: half-open; nothing comes any more, no error either. Time passes for the watching side only."""
+    """Half-open; nothing comes any more, no error either. Time passes for the watching side only."""
     monkeypatch.setattr("mesh.link.link.TICK_S", 0.02)
     clock = SteppedClock()
     clocks = {"clock": clock, "far_clock": SteppedClock()}
@@ -309,7 +309,7 @@ async def swallow(message: bytes) -> None:
 async def test_five_hundred_links_open_and_close_from_alternating_sides_under_traffic(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """O-T12, scaled: pings as the link closes, first reason kept, nothing left."""
+    """Pings as the link closes, first reason kept, nothing left."""
     monkeypatch.setattr("mesh.link.link.TICK_S", 0.01)
     for round_number in range(20):
         async with open_links() as (near, far):

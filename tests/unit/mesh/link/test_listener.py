@@ -64,13 +64,12 @@ STRANGERS = {
 
 @pytest.mark.parametrize("data", STRANGERS.values(), ids=STRANGERS)
 async def test_every_unauthenticated_client_gets_the_same_answer(data: bytes) -> None:
-    """SECURITY.md 27."""
     async with open_port(Machines()) as port:
         assert await ask(port, data) == NOT_FOUND
 
 
 async def test_a_member_with_another_version_gets_the_reason() -> None:
-    """O-T11: no overlap; both sides report it."""
+    """No overlap; both sides report it."""
 
     class Newer:
         def accept_untrusted(self, hello: bytes) -> bytes:
@@ -129,7 +128,7 @@ async def test_a_slow_client_is_disconnected(monkeypatch: pytest.MonkeyPatch) ->
 async def test_handlers_that_fail_in_any_way_end_only_their_connection(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """O-T2: errors of one connection, also inside an exception group, and mistakes of this program."""
+    """Errors of one connection, also inside an exception group, and mistakes of this program."""
     monkeypatch.setattr("mesh.link.transport.CLOSE_S", 0.1)
     failures = [
         PeerFault("bad joiner"),
@@ -152,7 +151,9 @@ async def test_handlers_that_fail_in_any_way_end_only_their_connection(
     assert sum("bug" in record.message for record in caplog.records) == 2
 
 
-async def test_a_joiner_counts_as_a_stranger_until_its_first_message_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_joiner_counts_as_a_stranger_until_its_first_message_is_accepted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Silent connections end with the time limit of a handshake, and others can join meanwhile."""
     monkeypatch.setattr("mesh.link.listener.HANDSHAKE_S", 2.0)
     monkeypatch.setattr("mesh.link.transport.CLOSE_S", 0.1)
@@ -202,7 +203,7 @@ async def test_an_empty_host_is_every_interface_under_one_port() -> None:
 
 
 async def test_stopping_ends_every_link_at_once() -> None:
-    """O-T10 at this level: open links do not hold the shutdown."""
+    """Open links do not hold the shutdown."""
     machines = Machines()
     async with trio.open_nursery() as nursery:
         async with open_port(machines) as port:

@@ -51,7 +51,13 @@ streams = st.integers(0, CATEGORIES - 1)
 messages = st.one_of(
     st.builds(Digests, st.lists(st.binary(min_size=16, max_size=16), max_size=CATEGORIES).map(tuple)),
     st.builds(
-        Ranges, streams, st.integers(0, ROUNDS_MAX - 1), st.lists(spans, max_size=3).map(tuple), st.lists(leaves, max_size=3).map(tuple), st.booleans(), st.booleans()
+        Ranges,
+        streams,
+        st.integers(0, ROUNDS_MAX - 1),
+        st.lists(spans, max_size=3).map(tuple),
+        st.lists(leaves, max_size=3).map(tuple),
+        st.booleans(),
+        st.booleans(),
     ),
     st.builds(Have, streams, names),
     st.builds(Want, names),
@@ -73,17 +79,38 @@ def test_the_largest_of_each_that_the_mesh_makes_fits_one_message():
 @pytest.mark.parametrize(
     "fields",
     [
-        [5, [bytes(16)] * (CATEGORIES + 1)], [5, [bytes(15)]], [5, [bytes(17)]], [5, b""], [5, None],
-        [6, CATEGORIES, 0, [], [], True, False], [6, 0, ROUNDS_MAX, [], [], True, False], [6, 0, -1, [], [], True, False], [6, 0, 0, [], [], True], [6, 0, 0, [], [], 1, False], [6, 0, 0, [], [], True, 0],
-        [6, 0, 0, [[0, b"", []]] * (SPANS_MAX + 1), [], True, False], [6, 0, 0, [[0, b"", [[1, b"", bytes(12)]] * (CUTS_MAX + 1)]], [], True, False],
-        [6, 0, 0, [[0, bytes(33), []]], [], True, False], [6, 0, 0, [[END_VERSION_MAX + 1, b"", []]], [], True, False], [6, 0, 0, [[0, b"", [[1, b"", bytes(11)]]]], [], True, False],
-        [6, 0, 0, [], [[0, b"", 1, b"", [bytes(NAME_BYTES)] * (CUTS_MAX + 1)]], True, False], [6, 0, 0, [], [[0, b"", -1, b"", []]], True, False],
-        [7, CATEGORIES, []], [7, 0, [bytes(NAME_BYTES - 1)]], [7, 0, [bytes(NAME_BYTES)] * (NAMES_MAX + 1)], [7, 0],
-        [8, [bytes(NAME_BYTES + 1)]], [8, [1]], [8],
-        [4, [b""]], [4, [bytes(RECORD_BYTES_MAX + 1)]], [4, ["x"]], [4, [b"x"] * (RECORDS_MAX + 1)],
+        [5, [bytes(16)] * (CATEGORIES + 1)],
+        [5, [bytes(15)]],
+        [5, [bytes(17)]],
+        [5, b""],
+        [5, None],
+        [6, CATEGORIES, 0, [], [], True, False],
+        [6, 0, ROUNDS_MAX, [], [], True, False],
+        [6, 0, -1, [], [], True, False],
+        [6, 0, 0, [], [], True],
+        [6, 0, 0, [], [], 1, False],
+        [6, 0, 0, [], [], True, 0],
+        [6, 0, 0, [[0, b"", []]] * (SPANS_MAX + 1), [], True, False],
+        [6, 0, 0, [[0, b"", [[1, b"", bytes(12)]] * (CUTS_MAX + 1)]], [], True, False],
+        [6, 0, 0, [[0, bytes(33), []]], [], True, False],
+        [6, 0, 0, [[END_VERSION_MAX + 1, b"", []]], [], True, False],
+        [6, 0, 0, [[0, b"", [[1, b"", bytes(11)]]]], [], True, False],
+        [6, 0, 0, [], [[0, b"", 1, b"", [bytes(NAME_BYTES)] * (CUTS_MAX + 1)]], True, False],
+        [6, 0, 0, [], [[0, b"", -1, b"", []]], True, False],
+        [7, CATEGORIES, []],
+        [7, 0, [bytes(NAME_BYTES - 1)]],
+        [7, 0, [bytes(NAME_BYTES)] * (NAMES_MAX + 1)],
+        [7, 0],
+        [8, [bytes(NAME_BYTES + 1)]],
+        [8, [1]],
+        [8],
+        [4, [b""]],
+        [4, [bytes(RECORD_BYTES_MAX + 1)]],
+        [4, ["x"]],
+        [4, [b"x"] * (RECORDS_MAX + 1)],
     ],
     ids=lambda fields: str(fields)[:40],
-)  # fmt: skip
+)
 def test_values_out_of_bounds_are_refused(fields: list[object]):
     with pytest.raises(Malformed):
         MESSAGES.decode_untrusted(cbor2.dumps(fields), bytes_max=MESSAGE_BYTES_MAX)

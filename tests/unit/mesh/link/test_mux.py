@@ -126,7 +126,7 @@ def test_large_messages_are_cut_and_come_back_whole() -> None:
 
 
 def test_a_full_window_stops_the_sender_until_the_reader_reads() -> None:
-    """O-T9: a reader that does not take messages out costs one window of memory, no more."""
+    """A reader that does not take messages out costs one window of memory, no more."""
     a, b = pair()
     channel = a.open_channel(1, b"")
     arrived: list[Event] = []

@@ -1,4 +1,6 @@
-"""The limit for data in flight: a simulated line is kept busy, its queue short, and a change of its speed is noticed."""
+"""The limit for data in flight: a simulated line is kept busy, its queue short, and a change of its speed
+is noticed.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +64,9 @@ class Line:
 
 
 def pour(line: Line, bound: SendWindow, begin_s: float, seconds: float) -> tuple[float, float]:
-    """Send bulk as the bound allows; returns the share of the line that was used and the longest wait, of the last half."""
+    """Send bulk as the bound allows; returns the share of the line that was used and the longest wait, of the last
+    half.
+    """
     longest, carried = 0.0, 0.0
     steps = int(seconds / STEP_S)
     for number in range(steps):
@@ -80,7 +84,9 @@ def pour(line: Line, bound: SendWindow, begin_s: float, seconds: float) -> tuple
     return (line.carried - carried) / (line.bytes_a_s * seconds / 2), longest
 
 
-@pytest.mark.parametrize(("bits_per_s", "delay_s"), [(10e6, 0.020), (10e6, 0.002), (100e6, 0.020), (1e9, 0.001), (2e6, 0.050), (100e6, 0.1)])
+@pytest.mark.parametrize(
+    ("bits_per_s", "delay_s"), [(10e6, 0.020), (10e6, 0.002), (100e6, 0.020), (1e9, 0.001), (2e6, 0.050), (100e6, 0.1)]
+)
 def test_a_line_is_kept_busy_with_a_short_queue(bits_per_s: float, delay_s: float):
     line, bound = Line(bits_per_s / 8, delay_s), SendWindow()
     line.window = 4 * line.bytes_a_s * delay_s + 200_000

@@ -159,11 +159,15 @@ async def test_a_mask_of_zeros_is_what_a_client_sends() -> None:
 
         nursery.start_soon(dial)
         key = next(
-            line.split(b": ")[1] for line in (await request_head(far)).split(b"\r\n") if line.startswith(b"Sec-WebSocket-Key")
+            line.split(b": ")[1]
+            for line in (await request_head(far)).split(b"\r\n")
+            if line.startswith(b"Sec-WebSocket-Key")
         )
         accept = trio_websocket._impl.wsproto.utilities.generate_accept_token(key)
         await far.send_all(
-            b"HTTP/1.1 101 \r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: " + accept + b"\r\n\r\n"
+            b"HTTP/1.1 101 \r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: "
+            + accept
+            + b"\r\n\r\n"
         )
         received = b""
         while len(received) < 9:
@@ -204,7 +208,7 @@ async def test_too_much_and_text_are_the_peers_fault() -> None:
     ids=range(12),
 )
 async def test_broken_websocket_frames_end_the_pipe_and_nothing_else(garbage: bytes) -> None:
-    """O-T2: half a frame, a bad mask, a length of 2 GiB, a bad close, text that is not UTF-8."""
+    """Half a frame, a bad mask, a length of 2 GiB, a bad close, text that is not UTF-8."""
     async with pipes() as (client, server):
         await client._wire.send_all(garbage)
         client.abort()
@@ -231,7 +235,9 @@ async def test_bytes_that_come_with_the_upgrade_are_not_lost() -> None:
 
         async def serve() -> None:
             key = next(
-                line.split(b": ")[1] for line in (await request_head(far)).split(b"\r\n") if line.startswith(b"Sec-WebSocket-Key")
+                line.split(b": ")[1]
+                for line in (await request_head(far)).split(b"\r\n")
+                if line.startswith(b"Sec-WebSocket-Key")
             )
             accept = trio_websocket._impl.wsproto.utilities.generate_accept_token(key)
             answer = b"HTTP/1.1 101 \r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: " + accept
@@ -246,7 +252,7 @@ async def test_bytes_that_come_with_the_upgrade_are_not_lost() -> None:
 
 
 async def test_closing_a_peer_that_never_answers_is_bounded() -> None:
-    """O-T3: the peer ignores our close and keeps TCP open."""
+    """The peer ignores our close and keeps TCP open."""
     async with pipes() as (_, server):
         server._wire._stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         with trio.fail_after(30):
@@ -273,7 +279,10 @@ async def test_a_normal_close_lets_the_peer_read_sent_messages() -> None:
         (b"\x15\x03\x01\x00\x02\x02\x16", Unreachable),
         (b"HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\nno", Refused),
         (b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n", Refused),
-        (b"HTTP/1.1 101 \r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: no\r\n\r\n", Unreachable),
+        (
+            b"HTTP/1.1 101 \r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: no\r\n\r\n",
+            Unreachable,
+        ),
         (b"HTTP/1.1 101 \r\nUpgrade: \xff\r\nConnection: \xff\r\n\r\n", Unreachable),
         (b"HTTP/1.1 200 OK\r\nX: " + b"a" * 200_000, Unreachable),
         (b"SSH-2.0-OpenSSH_9.2\r\n", Unreachable),
@@ -369,7 +378,9 @@ print(before, faults())
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc is told")
 def test_payload_buffers_are_not_mapped_again_each_time() -> None:
     """Five of 200 kB are 250 pages; fifty times that without, next to nothing with it."""
-    before, after = map(int, subprocess.run([sys.executable, "-c", FAULTS], capture_output=True, text=True, check=True).stdout.split())
+    before, after = map(
+        int, subprocess.run([sys.executable, "-c", FAULTS], capture_output=True, text=True, check=True).stdout.split()
+    )
     assert before > 5_000
     assert after < 500
 

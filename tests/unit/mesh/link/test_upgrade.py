@@ -91,7 +91,7 @@ def test_the_right_requests_are_read() -> None:
     ],
 )
 def test_everything_else_is_not(data: bytes) -> None:
-    """SECURITY.md 27: a browser, a scanner, a smuggler."""
+    """A browser, a scanner, a smuggler."""
     with pytest.raises(UpgradeRefused):
         read(data)
 

@@ -45,7 +45,11 @@ def test_we_read_the_librarys_frames(size: int, client: bool):
 
 
 @settings(deadline=None, max_examples=100)
-@given(st.lists(st.tuples(st.sampled_from(sorted(KINDS)), st.binary(max_size=200)), max_size=6), st.lists(st.integers(1, 40), min_size=1), st.booleans())
+@given(
+    st.lists(st.tuples(st.sampled_from(sorted(KINDS)), st.binary(max_size=200)), max_size=6),
+    st.lists(st.integers(1, 40), min_size=1),
+    st.booleans(),
+)
 def test_frames_come_out_whole_however_they_were_cut(frames: list[tuple[int, bytes]], cuts: list[int], masked: bool):
     frames = [(kind, body if kind in (TEXT, BINARY) else body[:125]) for kind, body in frames]
     wire = b"".join(frame_head(kind, len(body), masked=masked) + body for kind, body in frames)

@@ -48,14 +48,14 @@ def test_a_first_try_is_due_and_each_failure_waits_longer_up_to_a_ceiling():
 
 @given(st.integers(1, 60), st.floats(0, 1, exclude_max=True))
 def test_no_pause_is_zero_or_above_the_ceiling(failures: int, draw: float):
-    """O-T8: full jitter, so a herd spreads; never a busy loop."""
+    """Full jitter, so a herd spreads; never a busy loop."""
     schedule = BackoffSchedule(backoff_s_max=ADDRESS_BACKOFF_S_MAX)
     pauses = [schedule.failed(A, 100.0, draw) for _ in range(failures)]
     assert all(BACKOFF_S_MIN / 2 <= pause <= ADDRESS_BACKOFF_S_MAX + BACKOFF_S_MIN for pause in pauses)
 
 
 def test_many_reconnects_spread_over_the_pause():
-    """O-T8: 100 machines that lose the same one at once do not come back at once."""
+    """100 machines that lose the same one at once do not come back at once."""
     due = []
     for number in range(100):
         schedule = BackoffSchedule()
@@ -92,7 +92,7 @@ def test_an_announcement_triggers_an_early_attempt_but_not_in_a_loop():
 
 
 def test_a_liars_addresses_do_not_grow_the_schedule():
-    """SECURITY 31: bounded, and what is due last is kept longest."""
+    """Bounded, and what is due last is kept longest."""
     schedule = BackoffSchedule(kept_max=10, backoff_s_max=ADDRESS_BACKOFF_S_MAX)
     for _ in range(30):
         schedule.failed("victim", 0.0, 0.9)
@@ -119,12 +119,14 @@ def facts(boot: bytes = b"boot", *, mine: bool, age_s: float = 0.0) -> LinkFacts
     ],
 )
 def test_a_quick_reconnect_replaces_the_old_link_at_once(me: NodeId, peer: NodeId, held: LinkFacts, fresh: LinkFacts):
-    """O-T6: a changed address, a restart, or an old link is never refused as a duplicate."""
+    """A changed address, a restart, or an old link is never refused as a duplicate."""
     assert newer_wins(me, peer, held, fresh)
 
 
 @given(st.binary(min_size=16, max_size=16), st.binary(min_size=16, max_size=16), st.booleans(), st.booleans())
-def test_two_machines_that_connect_to_each_other_keep_the_same_link(a: bytes, b: bytes, a_saw_its_own_first: bool, b_saw_its_own_first: bool):
+def test_two_machines_that_connect_to_each_other_keep_the_same_link(
+    a: bytes, b: bytes, a_saw_its_own_first: bool, b_saw_its_own_first: bool
+):
     """Whatever each side saw first, one link stays, the same on both."""
     if a == b:
         return
@@ -137,16 +139,49 @@ def test_two_machines_that_connect_to_each_other_keep_the_same_link(a: bytes, b:
 
 
 def test_the_rule_is_total():
-    for me, held_mine, fresh_mine, age_s, boot in itertools.product((A, B), (True, False), (True, False), (0.0, 99.0), (b"x", b"y")):
-        assert newer_wins(me, B if me == A else A, facts(mine=held_mine, age_s=age_s), facts(boot, mine=fresh_mine)) in (True, False)
+    for me, held_mine, fresh_mine, age_s, boot in itertools.product(
+        (A, B), (True, False), (True, False), (0.0, 99.0), (b"x", b"y")
+    ):
+        assert newer_wins(
+            me, B if me == A else A, facts(mine=held_mine, age_s=age_s), facts(boot, mine=fresh_mine)
+        ) in (True, False)
 
 
-PUBLIC = ["192.0.2.7:9847", "[2001:db8::1]:9847", "100.64.1.2:1", "10.0.0.5:9847", "mini.tail.example:9847", "mini:9847"]
+PUBLIC = [
+    "192.0.2.7:9847",
+    "[2001:db8::1]:9847",
+    "100.64.1.2:1",
+    "10.0.0.5:9847",
+    "mini.tail.example:9847",
+    "mini:9847",
+]
 HERE = ["127.0.0.1:6379", "127.9.9.9:1", "[::1]:1", "localhost:1", "LOCALHOST:1", "localhost.:1", "db.localhost:1",
         "[::ffff:127.0.0.1]:1", "[::ffff:7f00:1]:1"]  # fmt: skip
-NOWHERE = ["169.254.169.254:80", "[fe80::1]:9847", "[fe80::1%0]:9847", "224.0.0.251:5353", "[ff02::fb]:5353", "0.0.0.0:1",
-           "[::]:1", "[::ffff:169.254.169.254]:80", "[::ffff:0.0.0.0]:1", "255.255.255.255:1"]  # fmt: skip
-TRICKS = ["127.1:6379", "2130706433:6379", "0x7f000001:6379", "0177.0.0.1:6379", "0x7f.1:1", "127.0.0.1.:1", "0:1", ":9847", "9847", "", "[]:1"]
+NOWHERE = [
+    "169.254.169.254:80",
+    "[fe80::1]:9847",
+    "[fe80::1%0]:9847",
+    "224.0.0.251:5353",
+    "[ff02::fb]:5353",
+    "0.0.0.0:1",
+    "[::]:1",
+    "[::ffff:169.254.169.254]:80",
+    "[::ffff:0.0.0.0]:1",
+    "255.255.255.255:1",
+]
+TRICKS = [
+    "127.1:6379",
+    "2130706433:6379",
+    "0x7f000001:6379",
+    "0177.0.0.1:6379",
+    "0x7f.1:1",
+    "127.0.0.1.:1",
+    "0:1",
+    ":9847",
+    "9847",
+    "",
+    "[]:1",
+]
 
 
 @pytest.mark.parametrize("address", PUBLIC)
@@ -157,18 +192,21 @@ def test_another_machines_address_may_be_tried(address: str):
 
 @pytest.mark.parametrize("address", HERE)
 def test_loopback_addresses_of_others_are_tried_only_by_a_loopback_node(address: str):
-    """SECURITY 31: a member cannot make a fleet knock at its own databases."""
+    """A member cannot make a fleet knock at its own databases."""
     assert not dialable(address, loopback=False)
     assert dialable(address, loopback=True)
 
 
 @pytest.mark.parametrize("address", NOWHERE + TRICKS)
 def test_addresses_with_a_different_meaning_here_are_never_tried(address: str):
-    """SECURITY 31: multicast, link-local, unspecified, and the spellings of numbers that only a resolver reads."""
+    """Multicast, link-local, unspecified, and the spellings of numbers that only a resolver reads."""
     assert not dialable(address, loopback=False)
 
 
-@given(st.text(max_size=40) | st.sampled_from(HERE + NOWHERE + TRICKS).flatmap(lambda a: st.integers(0, len(a)).map(lambda n: a[:n])))
+@given(
+    st.text(max_size=40)
+    | st.sampled_from(HERE + NOWHERE + TRICKS).flatmap(lambda a: st.integers(0, len(a)).map(lambda n: a[:n]))
+)
 def test_any_text_is_accepted_or_refused_as_an_address(address: str):
     assert dialable(address, loopback=False) <= dialable(address, loopback=True)
 
@@ -180,7 +218,6 @@ def test_documentation_and_private_addresses_are_not_of_the_open_internet(addres
 
 @pytest.mark.parametrize("address", ["8.8.8.8:53", "[2606:4700::1111]:443", "[::ffff:8.8.8.8]:53"])
 def test_a_public_address_is_tried_only_if_a_machine_of_the_same_owner_gave_it(address: str):
-    """SECURITY 31."""
     assert dialable(address, loopback=False, public=True)
     assert not dialable(address, loopback=False, public=False)
 
@@ -203,9 +240,11 @@ def test_an_announcement_triggers_an_attempt_until_it_has_failed_too_often():
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_hundred_machines_with_a_false_address_stop_trying_it_after_five_minutes(seed: int):
-    """SECURITY 31: the liar announces it again all the time; in total less than one connection a second."""
+    """The liar announces it again all the time; in total less than one connection a second."""
     chance = random.Random(seed)
-    machines = [BackoffSchedule(backoff_s_min=ADDRESS_BACKOFF_S_MIN, backoff_s_max=ADDRESS_BACKOFF_S_MAX) for _ in range(100)]
+    machines = [
+        BackoffSchedule(backoff_s_min=ADDRESS_BACKOFF_S_MIN, backoff_s_max=ADDRESS_BACKOFF_S_MAX) for _ in range(100)
+    ]
     looks = [(chance.random(), number) for number in range(100)]
     heapq.heapify(looks)
     tries: list[float] = []
@@ -240,7 +279,6 @@ def test_no_more_than_the_allowance_is_ever_taken(gaps: list[float], burst: int,
 
 
 def test_a_machine_is_let_in_six_times_a_minute_whatever_becomes_of_its_links():
-    """SECURITY 21."""
     arrivals = InboundLimit()
     assert [arrivals.let_in(A, float(second)) for second in range(8)] == [True] * ACCEPTED_MAX + [False] * 2
     assert arrivals.let_in(B, 8.0)
@@ -253,7 +291,7 @@ def test_a_machine_is_let_in_six_times_a_minute_whatever_becomes_of_its_links():
 
 @pytest.mark.parametrize("seed", range(5))
 def test_thirty_machines_come_back_to_a_hub_without_a_herd(seed: int):
-    """O-T8: the hub is away for three minutes; no second holds a fifth of the tries, and all are back in ninety."""
+    """The hub is away for three minutes; no second holds a fifth of the tries, and all are back in ninety."""
     chance = random.Random(seed)
     looks = [(chance.random(), number) for number in range(30)]
     heapq.heapify(looks)

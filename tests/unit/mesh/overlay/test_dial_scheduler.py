@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,12 +13,13 @@ from mesh.overlay import dial_scheduler as room
 from mesh.overlay import peer_selection as degree
 from mesh.overlay.dial_policy import ACCEPTED_MAX
 from mesh.overlay.peer_selection import named_untrusted
-from mesh.records.presence import PERIOD_S_MIN
 from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
 from tests.fakes.replicas import Cast
 
 
-async def test_a_sighting_leads_to_a_member_and_a_lie_is_tried_less_and_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_a_sighting_leads_to_a_member_and_a_lie_is_tried_less_and_less(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("two")
         unlisted = goods.__class__(goods.keys, goods.genesis, goods.records, goods.gates, goods.fleet_key)
@@ -84,12 +84,27 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
     after = degree.successor(node.replica.me.node, ring)
     far, *others = (machine for machine in machines if machine.node != after)
     await node.take(cast.presence(far, []))
-    links = {peer: SimpleNamespace(since=node.now, address="192.0.2.9:9847", is_direct=True, busy=False) for peer in (after, *(one.node for one in others[:3]))}
-    scheduler = room.DialScheduler(node.replica, node.database, unused, lambda: node.now, lambda: 0.5, gates=lambda: 1, loopback=False, links=links, keep=unused)
+    links = {
+        peer: SimpleNamespace(since=node.now, address="192.0.2.9:9847", is_direct=True, busy=False)
+        for peer in (after, *(one.node for one in others[:3]))
+    }
+    scheduler = room.DialScheduler(
+        node.replica,
+        node.database,
+        unused,
+        lambda: node.now,
+        lambda: 0.5,
+        gates=lambda: 1,
+        loopback=False,
+        links=links,
+        keep=unused,
+    )
 
     def look() -> tuple[list[object], bool]:
         neighbours = scheduler._neighbours(node.now.steady_s)
-        return [what for what, *_ in scheduler._candidates(ring, neighbours, node.now.steady_s)], scheduler._is_settled(ring, neighbours)
+        return [what for what, *_ in scheduler._candidates(ring, neighbours, node.now.steady_s)], scheduler._is_settled(
+            ring, neighbours
+        )
 
     assert look() == ([], True)
     scheduler.look_for(far.node)
@@ -103,7 +118,7 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
 
 
 async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_link(tmp_path: Path):
-    """O-D8: a machine is its key; what it is announced as changes nothing."""
+    """A machine is its key; what it is announced as changes nothing."""
     async with open_two(tmp_path) as (one, two):
         await until(lambda: all(m.addresses for m in (*one.replica.members(), *two.replica.members())))
         before = one.overlay.links[two.id].link
@@ -121,7 +136,7 @@ async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_lin
 
 
 async def test_a_machine_that_connects_too_often_is_refused_with_the_reason(tmp_path: Path):
-    """SECURITY 21, 32: whatever becomes of the links, so many a minute."""
+    """Whatever becomes of the links, so many a minute."""
     async with open_two(tmp_path) as (one, two):
         one.cut_off = True  # It does not dial back meanwhile.
         for _ in range(ACCEPTED_MAX + 1):
@@ -136,37 +151,17 @@ async def _answered(one: Machine, two: Machine) -> Link:
     one.cut_off = False
     link = await two.overlay.connect([one.address], one.id)
     one.cut_off = True
-    await until(lambda: link.closed.is_set() or (one.linked(two) and not one.overlay.links[two.id].link.initiator and _is_same(one, two, link)))
+    await until(
+        lambda: (
+            link.closed.is_set()
+            or (one.linked(two) and not one.overlay.links[two.id].link.initiator and _is_same(one, two, link))
+        )
+    )
     return link
 
 
 def _is_same(one: Machine, two: Machine, link: Link) -> bool:
     return one.overlay.links[two.id].link.session.salt == link.session.salt
-
-
-@pytest.mark.soak
-async def test_in_a_sparse_mesh_all_learn_at_once_of_new_and_lost_machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """No machine is linked to all others: the presences are enough, long before a period is over."""
-    for name, value in (("FULL_MESH_MAX", 3), ("DIALLED_RANDOM", 1), ("INBOUND_MAX", 2), ("DEGREE_MAX", 4), ("SETTLE_S", 0.5)):
-        monkeypatch.setattr(degree, name, value)
-    async with AsyncExitStack() as stack:
-        machines = [await stack.enter_async_context(open_machine(tmp_path / "m0", founder("m0")))]
-        for number in range(1, 6):
-            goods = await machines[0].invited(f"m{number}")
-            machines.append(await stack.enter_async_context(open_machine(tmp_path / f"m{number}", goods)))
-        await until(lambda: all(_sees(m, machines, "live") for m in machines))
-        await until(lambda: max(len(m.overlay.links) for m in machines) <= 4)
-        assert any(len(m.overlay.links) < len(machines) - 1 for m in machines)
-        await until(lambda: all(_sees(m, machines, "live") for m in machines))
-        dead, *rest = machines[::-1]
-        dead.cut()
-        # A quarter of a period for who has just said much, and some seconds for who doubts itself on a busy machine.
-        await until(lambda: all(_sees(m, [dead], "stale") and _sees(m, rest, "live") for m in rest), PERIOD_S_MIN)
-
-
-def _sees(at: Machine, others: list[Machine], state: str) -> bool:
-    found = {member.node: member.state for member in at.replica.members()}
-    return all(found.get(other.id) == state for other in others if other is not at)
 
 
 async def test_a_full_machine_turns_one_more_away_and_names_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -29,8 +29,12 @@ async def test_presence_with_a_new_name_reaches_the_others(tmp_path: Path):
             assert (member.addresses, member.version) == ((one.address,), "test 1")
 
 
-@pytest.mark.parametrize("addresses", [("x" * 200 + ".example:9847",), tuple(f"10.0.0.{n}:1" for n in range(9))], ids=["long", "many"])
-async def test_addresses_that_do_not_fit_are_left_out_and_nothing_else_suffers(tmp_path: Path, addresses: tuple[str, ...]):
+@pytest.mark.parametrize(
+    "addresses", [("x" * 200 + ".example:9847",), tuple(f"10.0.0.{n}:1" for n in range(9))], ids=["long", "many"]
+)
+async def test_addresses_that_do_not_fit_are_left_out_and_nothing_else_suffers(
+    tmp_path: Path, addresses: tuple[str, ...]
+):
     async with open_machine(tmp_path / "one", founder(), addresses=addresses) as one:
         goods = await one.invited("two")
         async with open_machine(tmp_path / "two", goods) as two:
@@ -54,7 +58,7 @@ async def test_presence_is_published_again_when_nothing_changes(tmp_path: Path, 
 
 
 async def test_quick_changes_are_published_together_and_then_rarely(tmp_path: Path):
-    """SECURITY 21: the number of presence records is limited, however often something changes."""
+    """The number of presence records is limited, however often something changes."""
     async with open_machine(tmp_path / "one", founder()) as one:
         versions: set[int] = set()
         began_s = trio.current_time()
@@ -74,10 +78,14 @@ async def test_quick_changes_are_published_together_and_then_rarely(tmp_path: Pa
         assert len(versions) <= 2 + room.PRESENCE_BURST + quarters
 
 
-async def test_a_presence_that_is_refused_again_and_again_is_logged_once(caplog: pytest.LogCaptureFixture, autojump_clock: trio.abc.Clock):
+async def test_a_presence_that_is_refused_again_and_again_is_logged_once(
+    caplog: pytest.LogCaptureFixture, autojump_clock: trio.abc.Clock
+):
     replica = MagicMock(publish=AsyncMock(side_effect=Refused("expelled", reason="role")))
     replica.members_now.certificates = {b"me": None}
-    place = LocalPresence(boot=bytes(8), name=lambda: "mini", software="0.1.0", addresses=tuple, loopback=True, load=lambda: (0, 1))
+    place = LocalPresence(
+        boot=bytes(8), name=lambda: "mini", software="0.1.0", addresses=tuple, loopback=True, load=lambda: (0, 1)
+    )
     with trio.move_on_after(120):
         await PresencePublisher(replica, place, dict, lambda: NOW, lambda: 0.5).run()
     assert replica.publish.await_count > 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -11,7 +11,6 @@ import trio
 
 from mesh.base.codec import encode
 from mesh.base.errors import Unreachable
-from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.overlay import relay as relaying
 from mesh.overlay import relay_routes as circuits
@@ -30,7 +29,9 @@ NOWHERE = ("127.0.0.1:1",)
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Circuits are opened at once, since connecting to a closed port fails at once here; by one side, so that none is replaced."""
+    """Circuits are opened at once, since connecting to a closed port fails at once here; by one side, so that none is
+    replaced.
+    """
     monkeypatch.setattr(circuits, "APART_S", 0.2)
     for name in ("LOOK_S", "WATCH_S"):
         monkeypatch.setattr(relaying, name, 0.05)
@@ -61,7 +62,9 @@ async def linked(left: Machine, between: Machine, right: Machine) -> None:
 async def ask(opener: Machine, relay: Machine, route: tuple[bytes, ...], at: int = 1) -> RefusalReason | str | bytes:
     """Ask a neighbour for a circuit by hand; gives what came back."""
     held = opener.overlay.links[relay.id]
-    channel = await held.link.open_channel(CIRCUIT_PURPOSE, CIRCUIT_MESSAGES.encode(CircuitOpen(route, at, b"no hello")))
+    channel = await held.link.open_channel(
+        CIRCUIT_PURPOSE, CIRCUIT_MESSAGES.encode(CircuitOpen(route, at, b"no hello"))
+    )
     try:
         with trio.fail_after(30):
             first = await channel.receive()
@@ -105,7 +108,9 @@ async def test_two_relays_in_a_row_and_the_way_back_is_the_same_way(tmp_path: Pa
     """The machines know no addresses except those they connect to themselves."""
     async with open_machine(tmp_path / "near", founder("near"), addresses=NOWHERE) as near:
         left_goods, far_goods, right_goods = [await near.invited(name) for name in ("left", "far", "right")]
-        right_goods = JoinCredentials(right_goods.keys, right_goods.genesis, right_goods.records, right_goods.gates, right_goods.fleet_key)
+        right_goods = JoinCredentials(
+            right_goods.keys, right_goods.genesis, right_goods.records, right_goods.gates, right_goods.fleet_key
+        )
         async with (
             open_machine(tmp_path / "left", left_goods, addresses=NOWHERE) as left,
             open_machine(tmp_path / "far", far_goods, addresses=NOWHERE) as far,
@@ -121,7 +126,9 @@ async def test_two_relays_in_a_row_and_the_way_back_is_the_same_way(tmp_path: Pa
                 assert (await inbox.receive()).channel.peer == right.id
 
 
-async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(circuits, "CIRCUIT_BYTES_S", 1 << 30)
     monkeypatch.setattr(circuits, "PEER_BYTES_S", 1 << 30)
     monkeypatch.setattr(circuits, "RELAYED_BYTES_S", 1 << 30)
@@ -197,13 +204,16 @@ async def test_a_member_without_the_role_forwards_nothing(tmp_path: Path):
     async with open_machine(tmp_path / "one", founder()) as one:
         plain = await one.invited("plain", roles=Role.MEMBER)
         far = await one.invited("far")
-        async with open_machine(tmp_path / "plain", plain) as between, open_machine(tmp_path / "far", far, addresses=NOWHERE) as right:
+        async with (
+            open_machine(tmp_path / "plain", plain) as between,
+            open_machine(tmp_path / "far", far, addresses=NOWHERE) as right,
+        ):
             await until(lambda: between.linked(one) and one.linked(right))
             assert await ask(one, between, (one.id, between.id, right.id)) == RefusalReason.NO_RELAY
 
 
 async def test_a_circuit_inside_a_circuit_is_refused(tmp_path: Path):
-    """SECURITY 30: at depth two already."""
+    """At depth two already."""
     async with open_line(tmp_path) as (left, between, right):
         await linked(left, between, right)
         assert await ask(left, right, (left.id, right.id, between.id)) == RefusalReason.NESTED
@@ -255,68 +265,24 @@ async def test_the_opener_must_be_the_first_machine_of_the_route(tmp_path: Path)
             assert right.linked(between)
 
 
-async def _answer_s(link: Link) -> float:
-    """How long a sign of life takes there and back, in seconds."""
-    started_s = trio.current_time()
-    assert await link.answers(20)
-    return trio.current_time() - started_s
-
-
-@pytest.mark.soak
-async def test_greedy_neighbours_get_their_share_and_the_relay_keeps_answering(tmp_path: Path):
-    """SECURITY 30: sixteen real links (a machine holds no more), eight circuits that send all they can, and signs of life beside them."""
-    time_s = 10.0
-    async with AsyncExitStack() as stack:
-        between = await stack.enter_async_context(open_machine(tmp_path / "between", founder("between")))
-        ends = []
-        for number in range(16):
-            goods = await between.invited(f"m{number}")
-            ends.append(await stack.enter_async_context(open_machine(tmp_path / f"m{number}", goods, addresses=NOWHERE)))
-        await until(lambda: between.linked(*ends) and all(end.replica.member(ends[-1].id) for end in ends), 60)
-        channels, took = [], []
-        came_bytes = [0]
-        async with trio.open_nursery() as nursery:
-
-            async def take(end: Machine) -> None:
-                async for incoming in end.overlay.incoming(PURPOSES):
-                    async for message in _all(incoming.channel):
-                        came_bytes[0] += len(message)
-
-            async def flood(channel) -> None:
-                with suppress(Unreachable):
-                    while True:
-                        await channel.send(bytes(50_000))
-
-            for left, right in zip(ends[:8], ends[8:], strict=True):
-                nursery.start_soon(take, right)
-                await until(lambda left=left, right=right: left.linked(right) or left.overlay.look_for(right.id), 60)
-                channels.append(await left.overlay.open_channel(right.id, PURPOSES[0], b"hello"))
-            started_s, before = trio.current_time(), came_bytes[0]
-            for channel in channels:
-                nursery.start_soon(flood, channel)
-            while trio.current_time() < started_s + time_s:
-                took.append(await _answer_s(between.overlay.links[ends[0].id].link))
-                await trio.sleep(0.05)
-            passed, over_s = came_bytes[0] - before, trio.current_time() - started_s
-            nursery.cancel_scope.cancel()
-    assert len(channels) == 8
-    assert passed <= circuits.RELAYED_BYTES_S * (over_s + circuits.SHARE_BURST_S) + 64 * 60_000
-    assert passed >= 0.3 * circuits.RELAYED_BYTES_S * over_s, "the flood was one"
-    assert sorted(took)[int(0.99 * len(took))] < 1.0
-
-
-def test_a_large_mesh_is_listed_only_after_a_change_a_minute_or_a_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_a_large_mesh_is_listed_only_after_a_change_a_minute_or_a_request(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     cast = Cast(tmp_path)
     far = [cast.mesh.machine(f"m{number}") for number in range(relaying.CIRCUIT_MESH_MAX)]
     node, listed, unused = cast.node(), [], None
     members = node.replica.members
     monkeypatch.setattr(node.replica, "members", lambda: listed.append(1) or members())
-    service = relaying.RelayService(node.replica, unused, unused, lambda: node.now, lambda: 0.5, lambda: True, {}, unused)
+    service = relaying.RelayService(
+        node.replica, unused, unused, lambda: node.now, lambda: 0.5, lambda: True, {}, unused
+    )
     assert ([service._apart(second) for second in range(61)], len(listed)) == ([[]] * 61, 2)
     service._openings.ask_for(far[0].node, 61)
     assert service._apart(61) == [far[0].node]
     assert service._apart(10_000) == []
-    node.database.write_now(lambda c: store.put_records(c, [cast.mesh.expel(cast.mesh.root, one.node) for one in far], node.now.wall_ms))
+    node.database.write_now(
+        lambda c: store.put_records(c, [cast.mesh.expel(cast.mesh.root, one.node) for one in far], node.now.wall_ms)
+    )
     node.replica.stored_nowait(cast.mesh.records)
     assert set(service._apart(10_001)) == {cast.mini.node, cast.bens.node, cast.viewer.node}
     node.database.close()

@@ -44,7 +44,9 @@ def both(*links: Link) -> set[Link]:
     return {link for one, other in links for link in ((one, other), (other, one))}
 
 
-links = st.sets(st.tuples(st.sampled_from(NODES), st.sampled_from(NODES)).filter(lambda pair: pair[0] != pair[1]), max_size=70)
+links = st.sets(
+    st.tuples(st.sampled_from(NODES), st.sampled_from(NODES)).filter(lambda pair: pair[0] != pair[1]), max_size=70
+)
 
 
 @given(links, st.sets(st.sampled_from(NODES)), st.sets(st.sampled_from(NODES[1:])), links)
@@ -67,7 +69,9 @@ def test_a_route_has_no_loops_and_uses_links_that_both_ends_list_and_relays_only
 
 
 @given(links, st.sets(st.sampled_from(NODES), min_size=4), st.sets(st.sampled_from(NODES[1:]), min_size=1))
-def test_a_way_is_found_where_there_is_one_and_it_is_a_shortest(halves: set[Link], relays: set[NodeId], linked: set[NodeId]):
+def test_a_way_is_found_where_there_is_one_and_it_is_a_shortest(
+    halves: set[Link], relays: set[NodeId], linked: set[NodeId]
+):
     def ways(length: int):
         middle = [r for r in relays if r not in (ME, TARGET)]
         for way in itertools.permutations(middle, length):
@@ -86,7 +90,12 @@ def test_a_stale_statement_is_no_way():
     late_s = LIVE_PERIODS * 30 + 1
     assert choose_routes(ME, TARGET, said, {relay}, {relay}, 1.0) == [(ME, relay, TARGET)]
     assert choose_routes(ME, TARGET, said, {relay}, {relay}, late_s) == []
-    assert choose_routes(ME, TARGET, {**said, relay: heard(both((relay, TARGET)), late_s)[relay]}, {relay}, {relay}, late_s) == []
+    assert (
+        choose_routes(
+            ME, TARGET, {**said, relay: heard(both((relay, TARGET)), late_s)[relay]}, {relay}, {relay}, late_s
+        )
+        == []
+    )
     del said[TARGET]
     assert choose_routes(ME, TARGET, said, {relay}, {relay}, 1.0) == []
 
@@ -110,7 +119,10 @@ def test_a_false_adjacency_costs_one_try_and_is_believed_again_later():
 
 def test_a_circuit_is_due_after_direct_attempts_and_the_smaller_id_opens_it_first():
     small, large = RouteBook(NODES[0]), RouteBook(NODES[1])
-    for openings, other, due_s in ((small, NODES[1], room.APART_S), (large, NODES[0], room.APART_S + room.OTHER_SIDE_S)):
+    for openings, other, due_s in (
+        (small, NODES[1], room.APART_S),
+        (large, NODES[0], room.APART_S + room.OTHER_SIDE_S),
+    ):
         assert openings.due([other], 100.0) == []
         assert openings.due([other], 100.0 + due_s - 0.1) == []
         assert openings.due([other], 100.0 + due_s) == [other]
@@ -200,21 +212,26 @@ def test_the_caps_hold_whatever_is_asked_for_and_closed(asked: list[tuple[NodeId
 def test_the_whole_machine_has_a_cap_too():
     relay, nodes = RelayTable(R), [NodeId(number.to_bytes(16, "big")) for number in range(1, 200)]
     everybody = RelayState(set(nodes), lambda _: True, True)
-    verdicts = [relay.admit(opened(a, R, b), a, everybody, 0.0, direct=True) for a, b in zip(nodes[::2], nodes[1::2], strict=False)]
+    verdicts = [
+        relay.admit(opened(a, R, b), a, everybody, 0.0, direct=True)
+        for a, b in zip(nodes[::2], nodes[1::2], strict=False)
+    ]
     assert sum(isinstance(verdict, Circuit) for verdict in verdicts) == room.CIRCUITS_MAX
     assert verdicts[-1] is RefusalReason.FULL
 
 
 @pytest.mark.parametrize("neighbours", [1, 24])
 def test_greedy_neighbours_stay_within_the_share_of_the_whole_machine(neighbours: int):
-    """SECURITY 30: sixteen circuits each, as fast as they are let, for a minute of simulated time."""
+    """Sixteen circuits each, as fast as they are let, for a minute of simulated time."""
     relay = RelayTable(R)
     nodes = [NodeId(number.to_bytes(16, "big")) for number in range(1, neighbours + 25)]
     everybody = RelayState(set(nodes), lambda _: True, True)
     sources, sinks = nodes[:neighbours], nodes[neighbours:]
     ways: list[Circuit] = []
     for number, source in itertools.product(range(16), sources):
-        verdict = relay.admit(opened(source, R, sinks[(number + len(ways)) % 24]), source, everybody, 61.0 * number, direct=True)
+        verdict = relay.admit(
+            opened(source, R, sinks[(number + len(ways)) % 24]), source, everybody, 61.0 * number, direct=True
+        )
         if isinstance(verdict, Circuit):
             ways.append(verdict)
     assert len(ways) <= room.CIRCUITS_MAX
@@ -257,21 +274,36 @@ def test_circuits_end_when_a_machine_leaves_or_traffic_stops():
 
 def test_the_encoded_bytes_never_change():
     frozen = {
-        opened(ME, R, TARGET): "8414835001010101010101010101010101010101500606060606060606060606060606060650020202020202020202020202020202020145" + b"hello".hex(),
+        opened(ME, R, TARGET): (
+            "841483500101010101010101010101010101010150060606060606060606060606060606065002020202020202020202020202020"
+            "2020145"
+        )
+        + b"hello".hex(),
         CircuitRefused(1, int(RefusalReason.FULL)): "83150107",
         CircuitAnswer(b"reply"): "821645" + b"reply".hex(),
     }
     assert {message: CIRCUIT_MESSAGES.encode(message).hex() for message in frozen} == frozen
     assert {why.name: int(why) for why in RefusalReason} == {
-        "MALFORMED": 1, "NESTED": 2, "TOO_OFTEN": 3, "NOT_A_MEMBER": 4, "NO_RELAY": 5, "NO_LINK": 6, "FULL": 7, "NO_HANDSHAKE": 8,
-    }  # fmt: skip
+        "MALFORMED": 1,
+        "NESTED": 2,
+        "TOO_OFTEN": 3,
+        "NOT_A_MEMBER": 4,
+        "NO_RELAY": 5,
+        "NO_LINK": 6,
+        "FULL": 7,
+        "NO_HANDSHAKE": 8,
+    }
 
 
-@pytest.mark.parametrize("message", [opened(ME, R, TARGET), CircuitRefused(1, 3), CircuitAnswer(b"reply")], ids=lambda m: type(m).__name__)
+@pytest.mark.parametrize(
+    "message", [opened(ME, R, TARGET), CircuitRefused(1, 3), CircuitAnswer(b"reply")], ids=lambda m: type(m).__name__
+)
 def test_each_message_is_read_where_it_belongs_and_nowhere_else(message):
     data = CIRCUIT_MESSAGES.encode(message)
     first = isinstance(message, CircuitOpen)
-    right, wrong = (read_open_untrusted, read_answer_untrusted) if first else (read_answer_untrusted, read_open_untrusted)
+    right, wrong = (
+        (read_open_untrusted, read_answer_untrusted) if first else (read_answer_untrusted, read_open_untrusted)
+    )
     assert right(data) == message
     with pytest.raises(Malformed):
         wrong(data)

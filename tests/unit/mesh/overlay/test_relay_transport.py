@@ -21,7 +21,11 @@ async def two() -> tuple[CircuitPipe, CircuitPipe, FakeChannel]:
     inbox = there.incoming(range(64))
     channel = await here.open_channel(B, 20, b"")
     far = (await inbox.receive()).channel
-    return CircuitPipe(channel, is_client=True, remote="via b"), CircuitPipe(far, is_client=False, remote="via b"), channel
+    return (
+        CircuitPipe(channel, is_client=True, remote="via b"),
+        CircuitPipe(far, is_client=False, remote="via b"),
+        channel,
+    )
 
 
 @pytest.mark.parametrize("size", [1, PIECE_BYTES_MAX - 1, PIECE_BYTES_MAX, PIECE_BYTES_MAX + 1, MESSAGE_BYTES_MAX])
@@ -42,7 +46,11 @@ async def test_messages_arrive_whole_and_in_order(size: int):
     assert got == messages
 
 
-@pytest.mark.parametrize("pieces", [[b""], [b"\0"], [b"\1"], [b"\2x"], [b"\1" + b"x" * PIECE_BYTES_MAX] * 5], ids=["none", "empty", "empty more", "unknown", "too much"])
+@pytest.mark.parametrize(
+    "pieces",
+    [[b""], [b"\0"], [b"\1"], [b"\2x"], [b"\1" + b"x" * PIECE_BYTES_MAX] * 5],
+    ids=["none", "empty", "empty more", "unknown", "too much"],
+)
 async def test_a_malformed_message_is_a_peer_fault(pieces: list[bytes]):
     _, other, channel = await two()
     with trio.fail_after(30):

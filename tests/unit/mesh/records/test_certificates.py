@@ -1,4 +1,6 @@
-"""Renewed certificates: what stays, what changes, when a renewal is due, and that no order of records revives an old one."""
+"""Renewed certificates: what stays, what changes, when a renewal is due, and that no order of records revives an old
+one.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ def test_a_renewed_certificate_is_the_same_machine_of_the_same_person_for_anothe
     ("days", "due"), [(0, False), (59, False), (60, True), (90, True), (120, True), (121, False), (1000, False)]
 )
 def test_it_is_due_from_two_thirds_of_its_life_until_thirty_days_after(days: int, due: bool):
-    """SECURITY 6: what ended long ago is not renewed by itself, else a lost machine would never be noticed."""
+    """What ended long ago is not renewed by itself, else a lost machine would never be noticed."""
     mesh = Mesh()
     mini = mesh.machine("mini")
     assert RENEW_GRACE_S == 30 * DAY_S
@@ -58,13 +60,23 @@ def test_admins_and_ephemeral_expelled_or_disputed_machines_are_not_renewed():
     rival = mesh.certificate(disputed.key, mesh.signing_key(), issuer=boss.key)
     mesh.records.append(make(boss.key, mesh.mesh, CERTIFICATE, disputed.node, mesh.version(), rival))
     members = mesh.members()
-    for machine, at_s in ((boss, 80 * DAY_S), (short, 3000), (out, 80 * DAY_S), (disputed, 80 * DAY_S), (mesh.founder, 80 * DAY_S)):
+    for machine, at_s in (
+        (boss, 80 * DAY_S),
+        (short, 3000),
+        (out, 80 * DAY_S),
+        (disputed, 80 * DAY_S),
+        (mesh.founder, 80 * DAY_S),
+    ):
         assert members.renewable(machine.node, NOW_S + at_s) is None
     assert members.renewable(NodeId(bytes(16)), NOW_S) is None
 
 
-def statements(mesh: Mesh, admins: tuple[Machine, Machine], expeller: int, renewer: int) -> tuple[list[Record], list[bytes]]:
-    """A machine's certificate, its renewal, its successor's certificate, and its expulsion; and all its certificates."""
+def statements(
+    mesh: Mesh, admins: tuple[Machine, Machine], expeller: int, renewer: int
+) -> tuple[list[Record], list[bytes]]:
+    """A machine's certificate, its renewal, its successor's certificate, and its expulsion; and all its
+    certificates.
+    """
     mini = mesh.machine("mini", issuer=admins[0].key)
     mesh.records.remove(mini.record)
     renewed = renewal(mini.certificate, admins[renewer].key, mesh.mesh, serial=bytes(8), now_s=NOW_S + 1)
@@ -82,7 +94,7 @@ def statements(mesh: Mesh, admins: tuple[Machine, Machine], expeller: int, renew
 
 @pytest.mark.parametrize(("expeller", "renewer"), [(0, 0), (0, 1), (1, 0), (1, 1)])
 def test_no_order_of_certificate_renewal_rotation_and_expulsion_leaves_a_key_in(expeller: int, renewer: int):
-    """SECURITY 6: every permutation, by two admins on two sides of a partition, before and after it heals."""
+    """Every permutation, by two admins on two sides of a partition, before and after it heals."""
     mesh = Mesh()
     admins = (mesh.founder, mesh.machine("second", roles=ADMIN))
     records, wires = statements(mesh, admins, expeller, renewer)
@@ -102,12 +114,20 @@ def test_no_order_of_certificate_renewal_rotation_and_expulsion_leaves_a_key_in(
                 issuer = next(a for a in admins if a.node == body.issuer)
                 for expired_too in (False, True):
                     with pytest.raises(Refused, match="expelled"):
-                        healed.check_untrusted((wire, issuer.certificate), now_s=NOW_S, me=NodeId(bytes(16)), expired_too=expired_too)
-            assert all(author.expelled for node in healed.certificates if healed.certificates[node].lineage == records[0].key and (author := healed.author(node)))
+                        healed.check_untrusted(
+                            (wire, issuer.certificate), now_s=NOW_S, me=NodeId(bytes(16)), expired_too=expired_too
+                        )
+            assert all(
+                author.expelled
+                for node in healed.certificates
+                if healed.certificates[node].lineage == records[0].key and (author := healed.author(node))
+            )
 
 
 async def refused(near: LinkedMachine, far: LinkedMachine) -> str:
-    """The reason why no channel opens on an existing link; the link may be replaced at this moment if both connected."""
+    """The reason why no channel opens on an existing link; the link may be replaced at this moment if both
+    connected.
+    """
     with trio.fail_after(30):
         while True:
             try:
@@ -121,7 +141,7 @@ async def refused(near: LinkedMachine, far: LinkedMachine) -> str:
 
 
 async def test_an_expired_certificate_allows_control_records_only_until_it_is_renewed(tmp_path: Path):
-    """O-P10, and what keeps a machine that was away for long from being locked out."""
+    """A machine that was away for long is not locked out."""
     clock = Clock()
     async with open_machine(tmp_path / "one", founder(), clock=clock) as one:
         goods = await one.invited("other")
@@ -144,7 +164,9 @@ async def test_an_expired_certificate_allows_control_records_only_until_it_is_re
             certified = one.replica.members_now.renewable(other.id, clock().wall_ms // 1000)
             assert certified is not None
             held = [entry.key for entry in other.replica.entries(LESSON)]
-            wire = renewal(certified.wire, one.identity.node, one.identity.mesh, serial=bytes(8), now_s=clock().wall_ms // 1000)
+            wire = renewal(
+                certified.wire, one.identity.node, one.identity.mesh, serial=bytes(8), now_s=clock().wall_ms // 1000
+            )
             await one.replica.publish(CERTIFICATE, other.id, wire)
             await until(lambda: other.replica.me.state == "live")
             await until(lambda: other.replica.entries(LESSON))

@@ -1,7 +1,4 @@
-"""Copies of an identity: alarm for what one machine cannot have signed, none for restarts, backups and loss.
-
-SECURITY 26.
-"""
+"""Copies of an identity: alarm for what one machine cannot have signed, none for restarts, backups and loss."""
 
 from __future__ import annotations
 
@@ -97,7 +94,12 @@ def test_a_handshake_yields_a_statement_that_everybody_can_verify():
     assert statement.is_signed_by(MINI.key.public, MESH.mesh)
     assert not statement.is_signed_by(OTHER.key.public, MESH.mesh)
     assert not statement.is_signed_by(MINI.key.public, Mesh("another").mesh)
-    for change in ({"boot": bytes(8)}, {"counter": 0}, {"transcript": bytes(32)}, {"initiator": not statement.initiator}):
+    for change in (
+        {"boot": bytes(8)},
+        {"counter": 0},
+        {"transcript": bytes(32)},
+        {"initiator": not statement.initiator},
+    ):
         assert not replace(statement, **change).is_signed_by(MINI.key.public, MESH.mesh)
 
 
@@ -105,7 +107,9 @@ def test_a_clone_that_only_links_and_reads_is_found():
     """A silent reader: it publishes nothing, so only its handshakes show it."""
     first, thief = Running(MINI, T0), Running(MINI, T0 + 3_600_000)
     early = first.handshake(T0 + 1_000)
-    assert alarm([early, thief.handshake(T0 + 3_601_000)]) is None, "as a restart looks until the first one is heard again"
+    assert alarm([early, thief.handshake(T0 + 3_601_000)]) is None, (
+        "as a restart looks until the first one is heard again"
+    )
     read = thief.handshake(T0 + 3_605_000)
     assert sound(alarm([early, read, first.presence(T0 + 3_630_000)]))
     assert sound(alarm([early, read, first.handshake(T0 + 3_630_000)]))
@@ -131,7 +135,12 @@ def test_two_presences_of_one_version_that_differ_are_two_machines():
 def test_a_restored_backup_is_no_clone():
     """The old state is restored under a later boot, and the boot it replaced never appears again."""
     first, second, restored = Running(MINI, T0), Running(MINI, T0 + 100_000), Running(MINI, T0 + 200_000)
-    said = [first.handshake(T0), first.presence(T0 + 90_000), second.handshake(T0 + 101_000), second.presence(T0 + 199_000)]
+    said = [
+        first.handshake(T0),
+        first.presence(T0 + 90_000),
+        second.handshake(T0 + 101_000),
+        second.presence(T0 + 199_000),
+    ]
     assert alarm([*said, restored.handshake(T0 + 200_500), restored.presence(T0 + 230_000)]) is None
 
 
@@ -159,9 +168,12 @@ def test_the_order_of_arrival_does_not_matter(order: tuple[int, ...]):
 
 _first, _second = Running(MINI, T0), Running(MINI, T0 + 50_000)
 SCENE = [
-    _first.handshake(T0 + 1_000), _second.handshake(T0 + 51_000), _first.presence(T0 + 60_000), _second.presence(T0 + 70_000),
+    _first.handshake(T0 + 1_000),
+    _second.handshake(T0 + 51_000),
+    _first.presence(T0 + 60_000),
+    _second.presence(T0 + 70_000),
     _first.handshake(T0 + 80_000),
-]  # fmt: skip
+]
 
 
 def test_a_clone_proof_cannot_be_made_without_the_key():

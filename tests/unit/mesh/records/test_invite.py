@@ -35,19 +35,35 @@ class Founded:
 
     def invite(self, *, mine: bool = True, uses: int = 1, expires_s: int = NOW_S + 60) -> InviteBody:
         return InviteBody(
-            1, self.mesh, self.node.public, os.urandom(16), os.urandom(16), int(Role.MEMBER | Role.WORKER), uses,
-            expires_s, mine, "ana" if mine else "ben", ("192.0.2.7:9847",),
+            1,
+            self.mesh,
+            self.node.public,
+            os.urandom(16),
+            os.urandom(16),
+            int(Role.MEMBER | Role.WORKER),
+            uses,
+            expires_s,
+            mine,
+            "ana" if mine else "ben",
+            ("192.0.2.7:9847",),
         )
 
     def issuer(self, invite: InviteBody, uses_left: int = 1) -> Issuer:
         return Issuer(
-            OpenInvite(invite, uses_left), self.node, self.goods.keys["owner"] if invite.mine else None,
-            self.goods.genesis, self.members.chain_of(node_id(self.node.public)), entropy=os.urandom, owners=self.members.owners,
+            OpenInvite(invite, uses_left),
+            self.node,
+            self.goods.keys["owner"] if invite.mine else None,
+            self.goods.genesis,
+            self.members.chain_of(node_id(self.node.public)),
+            entropy=os.urandom,
+            owners=self.members.owners,
         )
 
     def grant(self, issuer: Issuer, wire: bytes, *, fleet: bool) -> bytes:
         assert issuer.request is not None
-        record = make(self.node, self.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire)
+        record = make(
+            self.node, self.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire
+        )
         records = tuple(r.wire for r in self.goods.records)
         return issuer.grant(record.wire, self.goods.gates, self.goods.fleet_key if fleet else None, records)
 
@@ -100,7 +116,7 @@ def test_every_changed_byte_of_the_exchange_is_refused(step: int):
 
 
 def test_typos_are_caught_before_anything_is_sent_and_the_link_stays_good():
-    """O-P3: each character of a link changed in turn fails locally."""
+    """Each character of a link changed in turn fails locally."""
     founded = Founded()
     link = write_link(founded.node, founded.invite())
     assert len(link) <= 420
@@ -115,7 +131,7 @@ def test_typos_are_caught_before_anything_is_sent_and_the_link_stays_good():
 
 @pytest.mark.parametrize("wrap", ["{} \n", '"{}"', "\u00a0{}\u00a0", "\u201c{}\u201d", "> {}", "<{}>", "({}).", "`{}`"])
 def test_a_pasted_link_may_be_wrapped(wrap: str):
-    """O-P4: white space, quotes and line breaks around and inside do not matter."""
+    """White space, quotes and line breaks around and inside do not matter."""
     founded = Founded()
     link = write_link(founded.node, founded.invite())
     broken = link[:40] + "\n  " + link[40:90] + "\r\n" + link[90:]
@@ -142,7 +158,7 @@ def test_an_invalid_invite_link_is_refused_with_one_line(text: str):
 
 
 def test_expired_and_used_invites_are_refused_by_the_issuer():
-    """O-P8: expiry is judged by the issuer's clock."""
+    """Expiry is judged by the issuer's clock."""
     founded = Founded()
     invite = founded.invite(expires_s=NOW_S - 1)
     joiner = Joiner(invite, SigningKey(os.urandom(32)), None, "x", entropy=os.urandom)
@@ -157,7 +173,7 @@ def test_expired_and_used_invites_are_refused_by_the_issuer():
 
 
 def test_without_the_secret_nothing_is_answered():
-    """O-P5: who knows the invite's id but not its secret gets nowhere."""
+    """Who knows the invite's id but not its secret gets nowhere."""
     founded = Founded()
     invite = founded.invite()
     guess = InviteBody(**{**{f: getattr(invite, f) for f in invite.__dataclass_fields__}, "seed": os.urandom(16)})
@@ -171,8 +187,12 @@ def test_a_rogue_issuer_with_the_link_cannot_pose_as_the_machine_that_minted_it(
     invite = founded.invite()
     joiner = Joiner(invite, SigningKey(os.urandom(32)), None, "x", entropy=os.urandom)
     liar = Issuer(
-        OpenInvite(invite, 1), rogue.node, rogue.goods.keys["owner"], founded.goods.genesis,
-        founded.members.chain_of(node_id(founded.node.public)), entropy=os.urandom,
+        OpenInvite(invite, 1),
+        rogue.node,
+        rogue.goods.keys["owner"],
+        founded.goods.genesis,
+        founded.members.chain_of(node_id(founded.node.public)),
+        entropy=os.urandom,
     )
     offer, _ = liar.offer_untrusted(joiner.request_untrusted(liar.accept_untrusted(joiner.hello, now_s=NOW_S)))
     with pytest.raises(PeerFault):
@@ -180,7 +200,7 @@ def test_a_rogue_issuer_with_the_link_cannot_pose_as_the_machine_that_minted_it(
 
 
 def test_a_certificate_other_than_promised_is_refused():
-    """SECURITY 28: the joiner refuses a grant that differs from the signed invite."""
+    """The joiner refuses a grant that differs from the signed invite."""
     founded = Founded()
     invite = founded.invite()
     more = InviteBody(**{**{f: getattr(invite, f) for f in invite.__dataclass_fields__}, "roles": 15})
@@ -202,8 +222,12 @@ def test_a_network_key_without_a_commitment_is_refused():
     confirmation, _ = joiner.confirm_untrusted(offer, now_s=NOW_S)
     wire = issuer.certificate_untrusted(confirmation, now_s=NOW_S)
     assert issuer.request is not None
-    record = make(founded.node, founded.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire)
-    grant = issuer.grant(record.wire, (os.urandom(32),), founded.goods.fleet_key, tuple(r.wire for r in founded.goods.records))
+    record = make(
+        founded.node, founded.mesh, CERTIFICATE, node_id(issuer.request.public_key), (NOW.wall_ms << 16) + 9, wire
+    )
+    grant = issuer.grant(
+        record.wire, (os.urandom(32),), founded.goods.fleet_key, tuple(r.wire for r in founded.goods.records)
+    )
     with pytest.raises(PeerFault):
         joiner.finish_untrusted(grant, now_ms=NOW.wall_ms)
 
@@ -266,7 +290,7 @@ def test_a_while_has_bounds(life_s: int):
 
 
 def test_a_machine_cannot_join_with_the_key_of_another_members_owner():
-    """SECURITY-NEXT 3: a thief of the key uses an invite that was made for somebody else."""
+    """A thief of the key uses an invite that was made for somebody else."""
     founded = Founded()
     invite = founded.invite(mine=False)
     thief = Joiner(invite, SigningKey(os.urandom(32)), founded.goods.keys["owner"], "mini", entropy=os.urandom)

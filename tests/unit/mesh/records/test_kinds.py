@@ -13,17 +13,7 @@ from mesh.base.names import NodeId, node_id
 from mesh.records import kinds
 from mesh.records.certificates import EpochBody, Expulsion, LeavingBody
 from mesh.records.clone_proof import ProofBody
-from mesh.records.kinds import (
-    DAY_MS,
-    KINDS,
-    Category,
-    Role,
-    Subject,
-    may_author,
-    role_names,
-    roles_named,
-    rule_of,
-)
+from mesh.records.kinds import DAY_MS, KINDS, Category, Role, Subject, may_author, role_names, roles_named, rule_of
 from mesh.records.members import Members
 from mesh.records.presence import Presence
 from mesh.records.record import BODY_BYTES_MAX, RECORD_BYTES_MAX, Author, Verdict, admit, make
@@ -65,14 +55,60 @@ ALLOWED: dict[str, set[tuple[Role, Subject]]] = {
 }
 BY_ROOT = {"certificate", "epoch", "expulsion"}
 NUMBERS = {
-    "certificate": 1, "epoch": 2, "expulsion": 4, "rotation": 5, "grant": 6, "grant revocation": 7,
-    "copy proof": 8, "fleet epoch": 9, "leaving": 10, "succession": 11, "presence": 16, "session": 32, "waiting": 33, "lesson": 48, "acceptance": 49, "forgotten": 50, "last look": 51,
-    "terminal": 52, "checkout": 53, "terminal access": 54, "audit head": 56, "hold": 57, "spend": 58, "quota": 59, "keeper": 60, "unknown": 999,
-}  # fmt: skip
+    "certificate": 1,
+    "epoch": 2,
+    "expulsion": 4,
+    "rotation": 5,
+    "grant": 6,
+    "grant revocation": 7,
+    "copy proof": 8,
+    "fleet epoch": 9,
+    "leaving": 10,
+    "succession": 11,
+    "presence": 16,
+    "session": 32,
+    "waiting": 33,
+    "lesson": 48,
+    "acceptance": 49,
+    "forgotten": 50,
+    "last look": 51,
+    "terminal": 52,
+    "checkout": 53,
+    "terminal access": 54,
+    "audit head": 56,
+    "hold": 57,
+    "spend": 58,
+    "quota": 59,
+    "keeper": 60,
+    "unknown": 999,
+}
 CATEGORIES = {
-    Category.CONTROL: {"certificate", "epoch", "expulsion", "rotation", "copy proof", "fleet epoch", "leaving", "succession"},
+    Category.CONTROL: {
+        "certificate",
+        "epoch",
+        "expulsion",
+        "rotation",
+        "copy proof",
+        "fleet epoch",
+        "leaving",
+        "succession",
+    },
     Category.GRANTS: {"grant", "grant revocation"},
-    Category.HIVE: {"lesson", "acceptance", "forgotten", "last look", "terminal", "checkout", "terminal access", "audit head", "hold", "spend", "quota", "keeper", "unknown"},
+    Category.HIVE: {
+        "lesson",
+        "acceptance",
+        "forgotten",
+        "last look",
+        "terminal",
+        "checkout",
+        "terminal access",
+        "audit head",
+        "hold",
+        "spend",
+        "quota",
+        "keeper",
+        "unknown",
+    },
     Category.PRESENCE: {"presence"},
     Category.INVENTORY: {"session", "waiting"},
 }
@@ -92,7 +128,7 @@ def test_the_tables_name_the_same_kinds():
 
 @pytest.mark.parametrize(("name", "role", "subject"), CELLS)
 def test_every_cell_of_the_rights_table(name: str, role: Role, subject: Subject):
-    """SECURITY 4: kind x role x subject, one cell each."""
+    """Kind x role x subject, one cell each."""
     assert may_author(rule_of(NUMBERS[name]), role, subject) is ((role, subject) in ALLOWED[name])
 
 
@@ -118,15 +154,16 @@ def test_categories_lifetimes_and_quotas():
 
 
 def test_a_terminal_kind_never_ends_by_its_authors_clock():
-    """SECURITY 7: a revocation by a machine whose clock shows 1970 must not be expired on arrival."""
+    """A revocation by a machine whose clock shows 1970 must not be expired on arrival."""
     assert [rule.name for rule in KINDS.values() if rule.terminal and rule.life_ms is not None] == []
 
 
 def test_unknown_kinds_share_one_strict_rule_and_are_never_control_records():
-    """SECURITY 16."""
     for number in (0, 14, 15, 17, 50, 51, 56, 999, 65535):
         rule = rule_of(number)
-        assert rule.name == {50: "forgotten", 51: "last look", 56: "audit head"}.get(number, "unknown"), "older versions do not know these, and must agree on their rules"
+        assert rule.name == {50: "forgotten", 51: "last look", 56: "audit head"}.get(number, "unknown"), (
+            "older versions do not know these, and must agree on their rules"
+        )
         assert (rule.category, rule.quota, rule.body_bytes_max) == (Category.HIVE, 64, 512)
         assert rule.life_ms == 7 * DAY_MS
         assert not rule.root
@@ -191,7 +228,7 @@ def cast() -> Cast:
 
 @pytest.mark.parametrize(("name", "role", "subject"), [c for c in CELLS if c[0] in ABOUT_MACHINES or c[2] is SELF])
 def test_every_cell_of_the_rights_table_with_real_certificates(cast: Cast, name: str, role: Role, subject: Subject):
-    """SECURITY 4: exactly the table's cells are admitted, the rest is forbidden, whoever signs well."""
+    """Exactly the table's cells are admitted, the rest is forbidden, whoever signs well."""
     author = cast.authors[role]
     key, body = cast.body(name, cast.subject(author, subject))
     record = cast.mesh.sign(author, NUMBERS[name], key, body)
@@ -226,7 +263,9 @@ def test_the_root_withdraws_nothing(cast: Cast, name: str):
 
 @pytest.mark.parametrize("name", NUMBERS)
 def test_an_unknown_author_and_an_unproven_owner_have_no_rights(cast: Cast, name: str):
-    """SECURITY 5: a certificate without the owner's signature has an unproven owner, so it has no owner in common with others."""
+    """A certificate without the owner's signature has an unproven owner, so it has no owner in common with
+    others.
+    """
     stranger = Machine(cast.mesh.signing_key(), cast.ben, b"", cast.mine.record)
     key, body = cast.body(name, stranger)
     record = cast.mesh.sign(stranger, NUMBERS[name], key, body)
@@ -257,9 +296,11 @@ def test_every_kind_of_signed_thing_has_its_own_context():
     assert {context.value for context in Context} >= {"certificate", "owner", "record", "invite", "rotation"}
 
 
-@pytest.mark.parametrize(("roles", "told_kb"), [(Role.VIEWER, 600), (Role.MEMBER, 2830), (Role.MEMBER | Role.ADMIN, 17608)])
+@pytest.mark.parametrize(
+    ("roles", "told_kb"), [(Role.VIEWER, 600), (Role.MEMBER, 2830), (Role.MEMBER | Role.ADMIN, 17608)]
+)
 def test_storage_per_author_is_limited_and_refusals_are_reported(roles: Role, told_kb: int):
-    """SECURITY 16: over all categories, kinds that are unknown here included."""
+    """Over all categories, kinds that are unknown here included."""
     rules = [*(rule for rule in KINDS.values() if any(roles & role for role in rule.authors)), rule_of(999)]
     total = sum(rule.quota * (rule.body_bytes_max + RECORD_BYTES_MAX - BODY_BYTES_MAX) for rule in rules)
     assert round(total / 1000) == told_kb

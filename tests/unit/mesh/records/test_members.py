@@ -61,7 +61,9 @@ def test_a_mesh_is_named_by_its_genesis_and_begins_with_one_admin():
     assert (genesis.root_key, genesis.admin_key) == (mesh.root.public, mesh.founder.key.public)
     assert found(
         root=mesh.root, owner=mesh.ana, node=mesh.founder.key, name="n", owner_name="o", now_s=1, nonce=bytes(24)
-    ) != found(root=mesh.root, owner=mesh.ana, node=mesh.founder.key, name="n", owner_name="o", now_s=1, nonce=b"\x01" * 24)
+    ) != found(
+        root=mesh.root, owner=mesh.ana, node=mesh.founder.key, name="n", owner_name="o", now_s=1, nonce=b"\x01" * 24
+    )
 
 
 def test_a_chain_is_root_admin_machine_and_no_longer():
@@ -72,7 +74,14 @@ def test_a_chain_is_root_admin_machine_and_no_longer():
     assert refusal(stranger, chain) == ""
     assert refusal(stranger, chain[:1]) == "unknown_issuer"
     assert refusal(mesh.members(), chain[:1]) == ""
-    for bad in ((), (*chain, mini.certificate), (b"",), (b"\x80",), (mini.certificate[:-1],), (mini.certificate + b"\x00",)):
+    for bad in (
+        (),
+        (*chain, mini.certificate),
+        (b"",),
+        (b"\x80",),
+        (mini.certificate[:-1],),
+        (mini.certificate + b"\x00",),
+    ):
         with pytest.raises(Malformed):
             mesh.members().check_untrusted(bad, now_s=NOW_S, me=NodeId(bytes(16)))
 
@@ -104,19 +113,31 @@ def test_an_issuer_shown_beside_the_certificate_must_be_the_one_it_names():
 
 
 def test_a_certificate_of_another_mesh_is_refused():
-    """SECURITY 10, even where the root, the admin and the machine are the same keys."""
+    """Even where the root, the admin and the machine are the same keys."""
     mesh, other = Mesh(), Mesh("other")
     assert refusal(mesh.members(), (other.founder.certificate,)) == "unknown_issuer"
     posed = CertificateBody(
-        mesh.signing_key().public, mesh.ana.public, bytes(16), "n", "o", 2, node_id(mesh.root.public), bytes(8), NOW_S, NOW_S + 9, None
-    )  # fmt: skip
+        mesh.signing_key().public,
+        mesh.ana.public,
+        bytes(16),
+        "n",
+        "o",
+        2,
+        node_id(mesh.root.public),
+        bytes(8),
+        NOW_S,
+        NOW_S + 9,
+        None,
+    )
     wire = issue(mesh.root, other.mesh, posed, None)
     assert refusal(mesh.members(), (wire,)) == "bad_signature"
     assert refusal(mesh.members(), (issue(mesh.root, mesh.mesh, posed, None),)) == ""
 
 
 def test_every_changed_byte_of_a_certificate_is_refused_or_loses_its_owner():
-    """The owner's signature is not the issuer's: without a valid one, the owner is unproven; without the issuer's, nothing is left."""
+    """The owner's signature is not the issuer's: without a valid one, the owner is unproven; without the issuer's,
+    nothing is left.
+    """
     mesh = Mesh()
     key = mesh.signing_key()
     wire = mesh.certificate(key, mesh.ana)
@@ -131,16 +152,19 @@ def test_every_changed_byte_of_a_certificate_is_refused_or_loses_its_owner():
             continue
         assert not got.owner_proven
         assert got.owner != good.owner
-        assert replace(got, owner=good.owner, owner_proven=True, fingerprint=b"", wire=b"") == replace(good, fingerprint=b"", wire=b"")
+        assert replace(got, owner=good.owner, owner_proven=True, fingerprint=b"", wire=b"") == replace(
+            good, fingerprint=b"", wire=b""
+        )
 
 
 @pytest.mark.parametrize("context", [c for c in Context if c is not Context.CERTIFICATE])
 def test_nothing_signed_for_another_purpose_is_a_certificate(context: Context):
-    """SECURITY 10."""
     mesh = Mesh()
     wire = mesh.certificate(mesh.signing_key(), mesh.ana)
     signed = decode_untrusted(SignedCertificate, wire, bytes_max=1024)
-    posed = encode(SignedCertificate(signed.body, mesh.founder.key.sign(context, mesh.mesh, signed.body), signed.owner_signature))
+    posed = encode(
+        SignedCertificate(signed.body, mesh.founder.key.sign(context, mesh.mesh, signed.body), signed.owner_signature)
+    )
     assert refusal(mesh.members(), (posed,)) == "bad_signature"
 
 
@@ -154,7 +178,7 @@ def test_a_certificate_counts_between_its_times(seconds: int, reason: str):
 
 
 def test_an_admins_certificate_has_no_end_but_may_have_one():
-    """SECURITY 22: the mesh works a century after the root went away."""
+    """The mesh works a century after the root went away."""
     mesh = Mesh()
     assert refusal(mesh.members(), (mesh.founder.certificate,), now_s=NOW_S + 100 * 365 * 86_400) == ""
     ending = mesh.machine("ending", roles=ADMIN, not_after_s=NOW_S + 5)
@@ -170,7 +194,7 @@ def test_a_machine_never_links_to_itself():
 
 
 def test_an_admin_without_alices_key_cannot_make_a_machine_of_alice():
-    """SECURITY 5: an admin cannot make itself the proven owner of another machine."""
+    """An admin cannot make itself the proven owner of another machine."""
     mesh = Mesh()
     alice = mesh.machine("alices", owner=mesh.signing_key())
     members = mesh.members()
@@ -179,8 +203,18 @@ def test_an_admin_without_alices_key_cannot_make_a_machine_of_alice():
     lineage = node_id(evil.public)
     real = decode_untrusted(SignedCertificate, alice.certificate, bytes_max=1024).owner_signature
     body = CertificateBody(
-        evil.public, alice.owner.public, lineage, "alices", "ben", int(WORKING), mesh.founder.node, bytes(8), NOW_S, NOW_S + 99, None
-    )  # fmt: skip
+        evil.public,
+        alice.owner.public,
+        lineage,
+        "alices",
+        "ben",
+        int(WORKING),
+        mesh.founder.node,
+        bytes(8),
+        NOW_S,
+        NOW_S + 99,
+        None,
+    )
     attempts = [
         (body, None),
         (body, real),
@@ -208,7 +242,6 @@ def test_an_admin_without_alices_key_cannot_make_a_machine_of_alice():
 
 @pytest.mark.parametrize("context", [c for c in Context if c is not Context.OWNER])
 def test_nothing_an_owner_signed_for_another_purpose_makes_a_machine_theirs(context: Context):
-    """SECURITY 10."""
     mesh = Mesh()
     key = mesh.signing_key()
     signed = decode_untrusted(SignedCertificate, mesh.certificate(key, mesh.ana), bytes_max=1024)
@@ -226,7 +259,7 @@ def test_unproven_machines_share_no_owner():
 
 @pytest.mark.parametrize("order", [0, 1])
 def test_two_certificates_that_disagree_about_the_owner_freeze_the_machine(order: int):
-    """SECURITY 5: all machines choose the same one, and it gives no rights."""
+    """All machines choose the same one, and it gives no rights."""
     mesh = Mesh()
     second = mesh.machine("second admin", roles=ADMIN)
     alice = mesh.machine("alices", owner=mesh.signing_key())
@@ -277,7 +310,8 @@ def test_a_certificate_counts_in_its_issuers_own_record_only():
     assert mesh.members(replay).certificates[boss.node].roles == Role.MEMBER
 
 
-# Expulsion -------------------------------------------------------------------------------------------------------------
+# Expulsion
+# -------------------------------------------------------------------------------------------------------------
 
 
 def test_an_expelled_machine_is_refused_in_every_category():
@@ -303,19 +337,21 @@ def test_an_expulsion_needs_an_admin_or_the_root():
 
 
 def test_an_expulsion_names_the_lineage_also_of_a_later_key():
-    """SECURITY 6: the successor of an expelled machine's key is out with it, in whatever order it comes."""
+    """The successor of an expelled machine's key is out with it, in whatever order it comes."""
     mesh = Mesh()
     mini = mesh.machine("mini")
     successor = mesh.machine("mini", lineage=mini.node)
     expulsion = mesh.expel(mesh.founder.key, mini.node)
     for records in itertools.permutations([mini.record, successor.record, expulsion]):
-        members = Members(decode_untrusted(Genesis, mesh.genesis, bytes_max=200), mesh.mesh, [mesh.founder.record, *records])
+        members = Members(
+            decode_untrusted(Genesis, mesh.genesis, bytes_max=200), mesh.mesh, [mesh.founder.record, *records]
+        )
         assert refusal(members, (mini.certificate,)) == "expelled"
         assert refusal(members, (successor.certificate,)) == "expelled"
 
 
 def test_concurrent_expulsions_of_each_other_both_win_in_every_order():
-    """PROTOCOL 1: they commute, on admission and in the list of members, so stores never diverge."""
+    """They commute, on admission and in the list of members, so stores never diverge."""
     mesh = Mesh()
     one, two = mesh.machine("one", roles=ADMIN), mesh.machine("two", roles=ADMIN)
     first = mesh.sign(one, EXPULSION, two.node, encode(Expulsion(two.node, ())))
@@ -338,7 +374,7 @@ def expelled_admin() -> tuple[Mesh, Machine, list[Machine]]:
 
 
 def test_certificates_of_an_expelled_admin_end_unless_their_exact_bytes_are_kept():
-    """SECURITY 9: same serial, same body with another key, more roles: dead; the kept bytes live."""
+    """Same serial, same body with another key, more roles: dead; the kept bytes live."""
     mesh, gone, (kept, other, _) = expelled_admin()
     signed = decode_untrusted(SignedCertificate, kept.certificate, bytes_max=1024)
     body = decode_untrusted(CertificateBody, signed.body, bytes_max=700)
@@ -361,9 +397,11 @@ def test_certificates_of_an_expelled_admin_end_unless_their_exact_bytes_are_kept
     assert mesh.judge(mesh.sign(other, 999, b"k", b"x"), members) is Verdict.EXPELLED
 
 
-@pytest.mark.parametrize("way", ["own expulsion", "somebody else's", "an invented machine's", "a friend who is out too"])
+@pytest.mark.parametrize(
+    "way", ["own expulsion", "somebody else's", "an invented machine's", "a friend who is out too"]
+)
 def test_an_expelled_admin_cannot_write_its_own_keep_list(way: str):
-    """SECURITY 9: a keep list signed by an expelled admin has no effect."""
+    """A keep list signed by an expelled admin has no effect."""
     mesh, gone, issued = expelled_admin()
     friend = mesh.machine("friend", roles=ADMIN)
     keep = tuple(content_id(machine.certificate) for machine in issued)
@@ -388,15 +426,21 @@ def test_a_keep_list_applies_to_the_expelled_lineage_only():
 
 
 def test_members_certified_by_an_expelled_admin_can_be_kept():
-    """SECURITY 9: who holds certificates of two admins keeps the one that lives, in every order of arrival."""
+    """Who holds certificates of two admins keeps the one that lives, in every order of arrival."""
     mesh = Mesh()
     gone = mesh.machine("gone", roles=ADMIN)
     mini = mesh.machine("mini")
     for countersigned in (True, False):
         mesh.records.append(
-            make(gone.key, mesh.mesh, CERTIFICATE, mini.node + bytes([countersigned]), mesh.version(),
-                 mesh.certificate(mini.key, mini.owner, issuer=gone.key, countersigned=countersigned))
-        )  # fmt: skip
+            make(
+                gone.key,
+                mesh.mesh,
+                CERTIFICATE,
+                mini.node + bytes([countersigned]),
+                mesh.version(),
+                mesh.certificate(mini.key, mini.owner, issuer=gone.key, countersigned=countersigned),
+            )
+        )
     assert mini.node in mesh.members().frozen
     mesh.expel(mesh.founder.key, gone.node)
     for records in itertools.permutations(mesh.records):
@@ -420,7 +464,7 @@ def test_a_machine_certified_only_by_an_expelled_admin_is_shown_as_expelled():
 
 
 def test_the_root_overrides_an_admin_it_expelled():
-    """SECURITY 22: what a rogue admin expelled comes back when the root expels the rogue."""
+    """What a rogue admin expelled comes back when the root expels the rogue."""
     mesh = Mesh()
     rogue, mini = mesh.machine("rogue", roles=ADMIN), mesh.machine("mini")
     mesh.expel(rogue.key, mini.node)
@@ -447,7 +491,7 @@ def test_an_unknown_issuer_is_checked_by_its_lineage_too():
 
 @pytest.mark.parametrize("way", ["before", "after"])
 def test_a_machine_leaves_for_good_and_only_by_its_own_record(way: str):
-    """O-G5: a renewal by an admin that does not know of the expulsion does not undo it."""
+    """A renewal by an admin that does not know of the expulsion does not undo it."""
     mesh = Mesh()
     mini, other = mesh.machine("mini"), mesh.machine("other")
     body = encode(LeavingBody(NOW_S))
@@ -455,7 +499,9 @@ def test_a_machine_leaves_for_good_and_only_by_its_own_record(way: str):
     assert mesh.judge(forged) is Verdict.ADMIT, "it is about its author, whoever that is"
     leaving = mesh.sign(mini, LEAVING, b"", body)
     wire = mesh.certificate(mini.key, mini.owner)
-    renewed = make(mesh.founder.key, mesh.mesh, CERTIFICATE, mini.node, mesh.version() - (10 if way == "before" else 0), wire)
+    renewed = make(
+        mesh.founder.key, mesh.mesh, CERTIFICATE, mini.node, mesh.version() - (10 if way == "before" else 0), wire
+    )
     members = mesh.members(leaving, renewed)
     assert refusal(members, (wire,)) == refusal(members, (mini.certificate,)) == "left"
     assert refusal(members, (other.certificate,)) == ""
@@ -463,7 +509,8 @@ def test_a_machine_leaves_for_good_and_only_by_its_own_record(way: str):
     assert not members.expelled_lineages
 
 
-# Folds over anything ---------------------------------------------------------------------------------------------------
+# Folds over anything
+# ---------------------------------------------------------------------------------------------------
 
 FOLDED = Mesh("folded")
 FOLDED_MACHINES = [FOLDED.founder, FOLDED.machine("one", roles=ADMIN), FOLDED.machine("two")]
@@ -473,11 +520,23 @@ SIGNED = decode_untrusted(SignedCertificate, FOLDED_MACHINES[2].certificate, byt
 def certificates() -> st.SearchStrategy[bytes]:
     node_ids = st.sampled_from([m.node for m in FOLDED_MACHINES] + [bytes(16), node_id(FOLDED.root.public)])
     keys = st.sampled_from([m.key.public for m in FOLDED_MACHINES] + [bytes(32), FOLDED.root.public])
-    names = st.text(min_size=1, max_size=10).filter(lambda t: 0 < len(t.encode("utf-8", "replace")) <= 60 and t.isprintable())
+    names = st.text(min_size=1, max_size=10).filter(
+        lambda t: 0 < len(t.encode("utf-8", "replace")) <= 60 and t.isprintable()
+    )
     contents = st.builds(
-        CertificateBody, keys, keys, node_ids, names, names, st.integers(1, 31), node_ids, st.binary(min_size=8, max_size=8),
-        st.integers(0, 1 << 40), st.none() | st.integers(0, 1 << 40), st.none() | st.binary(min_size=16, max_size=16),
-    )  # fmt: skip
+        CertificateBody,
+        keys,
+        keys,
+        node_ids,
+        names,
+        names,
+        st.integers(1, 31),
+        node_ids,
+        st.binary(min_size=8, max_size=8),
+        st.integers(0, 1 << 40),
+        st.none() | st.integers(0, 1 << 40),
+        st.none() | st.binary(min_size=16, max_size=16),
+    )
     signers = st.sampled_from([FOLDED.root, *(m.key for m in FOLDED_MACHINES)])
 
     def sign(content: CertificateBody, signer) -> bytes:
@@ -490,17 +549,26 @@ def certificates() -> st.SearchStrategy[bytes]:
 def control_records() -> st.SearchStrategy[Record]:
     authors = st.sampled_from([FOLDED.root, *(m.key for m in FOLDED_MACHINES)])
     lineages = st.sampled_from([m.node for m in FOLDED_MACHINES] + [bytes(16)])
-    expulsions = st.builds(lambda lineage, keep: encode(Expulsion(lineage, tuple(keep))), lineages, st.lists(st.binary(min_size=32, max_size=32), max_size=2))
+    expulsions = st.builds(
+        lambda lineage, keep: encode(Expulsion(lineage, tuple(keep))),
+        lineages,
+        st.lists(st.binary(min_size=32, max_size=32), max_size=2),
+    )
     return st.builds(
         lambda author, kind, version, body: make(author, FOLDED.mesh, kind, b"k", version, body),
-        authors, st.sampled_from([CERTIFICATE, EXPULSION]), st.integers(1, 1 << 60), st.binary(max_size=60) | certificates() | expulsions,
-    )  # fmt: skip
+        authors,
+        st.sampled_from([CERTIFICATE, EXPULSION]),
+        st.integers(1, 1 << 60),
+        st.binary(max_size=60) | certificates() | expulsions,
+    )
 
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(control_records(), max_size=6), st.randoms(use_true_random=False))
 def test_records_give_the_same_members_in_any_order(records: list[Record], chance):
-    """SECURITY 17: the list of members never raises, whatever the store contains, and depends on the set of records alone."""
+    """The list of members never raises, whatever the store contains, and depends on the set of records
+    alone.
+    """
     genesis = decode_untrusted(Genesis, FOLDED.genesis, bytes_max=200)
     held = [*FOLDED.records, *records]
     first = Members(genesis, FOLDED.mesh, held)
@@ -525,9 +593,14 @@ def test_any_chain_is_a_certificate_or_one_of_our_refusals(chain: list[bytes]):
         return
     body = decode_untrusted(SignedCertificate, chain[0], bytes_max=1024)
     assert verify(
-        FOLDED.root.public if certified.issuer == members.root else members.certificates[NodeId(certified.issuer)].public_key,
-        Context.CERTIFICATE, FOLDED.mesh, body.body, body.signature,
-    )  # fmt: skip
+        FOLDED.root.public
+        if certified.issuer == members.root
+        else members.certificates[NodeId(certified.issuer)].public_key,
+        Context.CERTIFICATE,
+        FOLDED.mesh,
+        body.body,
+        body.signature,
+    )
 
 
 def test_tombstones_and_other_kinds_are_passed_over():
@@ -554,7 +627,7 @@ def test_founding_draws_all_it_needs():
     assert Mesh("same").records == Mesh("same").records
 
 
-# Owners: SECURITY-NEXT 3 ---------------------------------------------------------------------------------------------
+# Owners --------------------------------------------------------------------------------------------------------------
 
 
 def test_the_thief_of_an_owners_key_gets_no_machine_of_that_owner() -> None:
@@ -566,7 +639,9 @@ def test_the_thief_of_an_owners_key_gets_no_machine_of_that_owner() -> None:
     thief = mesh.machine("thief", owner=mesh.ana, issuer=bens.key)
     poser = mesh.machine("poser", owner=mesh.ana, issuer=bens.key, lineage=mini.node)
     members = mesh.members()
-    owners = {machine.node: members.certificates[machine.node].owner for machine in (mesh.founder, mini, bens, thief, poser)}
+    owners = {
+        machine.node: members.certificates[machine.node].owner for machine in (mesh.founder, mini, bens, thief, poser)
+    }
     assert owners[mesh.founder.node] == owners[mini.node] == owner_id(mesh.ana.public)
     assert owners[bens.node] == owner_id(ben.public)
     assert (owners[thief.node], owners[poser.node]) == (nobody(thief.node), nobody(poser.node))
@@ -579,7 +654,9 @@ def test_a_machine_stays_its_owners_whoever_renews_it() -> None:
     wire = renewal(mini.certificate, bens.key, mesh.mesh, serial=bytes(8), now_s=NOW_S + 1)
     renewed = make(bens.key, mesh.mesh, CERTIFICATE, mini.node, mesh.version(), wire)
     for records in itertools.permutations([*mesh.records[1:], renewed]):
-        members = Members(decode_untrusted(Genesis, mesh.genesis, bytes_max=200), mesh.mesh, [mesh.records[0], *records])
+        members = Members(
+            decode_untrusted(Genesis, mesh.genesis, bytes_max=200), mesh.mesh, [mesh.records[0], *records]
+        )
         assert members.certificates[mini.node].wire == wire
         assert members.certificates[mini.node].owner == owner_id(mesh.ana.public)
 

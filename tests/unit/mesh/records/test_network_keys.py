@@ -17,11 +17,14 @@ DAY_MS = 86_400_000
 
 def epochs(count: int, *, every_ms: int = 1000) -> list[tuple[bytes, int]]:
     """The newest first; the last key is the newest."""
-    return [(network_key_commitment(KEYS[n]), (NOW.wall_ms - (count - 1 - n) * every_ms) << 16) for n in reversed(range(count))]
+    return [
+        (network_key_commitment(KEYS[n]), (NOW.wall_ms - (count - 1 - n) * every_ms) << 16)
+        for n in reversed(range(count))
+    ]
 
 
 def test_the_newest_eight_keys_allow_everything_and_older_ones_control_records():
-    """SECURITY 8: 12 network keys, one every ten days."""
+    """12 network keys, one every ten days."""
     found = ring(KEYS[:12], epochs(12, every_ms=10 * DAY_MS), NOW.wall_ms)
     assert [gate.key for gate in found] == KEYS[11:2:-1]
     assert [gate.whole for gate in found] == [True] * FULL_MAX + [False]
@@ -36,7 +39,9 @@ def test_the_newest_keys_hold_however_old_they_are():
 def test_a_key_without_a_commitment_is_not_accepted_and_their_number_is_limited():
     assert ring([b"forged".ljust(32, b"-"), KEYS[0]], epochs(1), NOW.wall_ms) == ring([KEYS[0]], epochs(1), NOW.wall_ms)
     assert len(ring(KEYS, epochs(100), NOW.wall_ms)) == RING_MAX
-    assert lacking([network_key_commitment(KEYS[11])], epochs(12)) == [network_key_commitment(key) for key in KEYS[10:3:-1]]
+    assert lacking([network_key_commitment(KEYS[11])], epochs(12)) == [
+        network_key_commitment(key) for key in KEYS[10:3:-1]
+    ]
 
 
 def commit(mesh: Mesh, author, key: bytes) -> Record:
@@ -45,17 +50,21 @@ def commit(mesh: Mesh, author, key: bytes) -> Record:
 
 
 def test_concurrent_network_keys_of_two_admins_are_both_valid_and_all_use_the_same_one():
-    """SECURITY 8: whatever arrives first, both sides of a partition come to one order."""
+    """Whatever arrives first, both sides of a partition come to one order."""
     mesh = Mesh()
     second = mesh.machine("second", roles=Role.ADMIN | Role.MEMBER)
-    records = [commit(mesh, mesh.founder.key, KEYS[1]), commit(mesh, second.key, KEYS[2]), commit(mesh, mesh.root, KEYS[0])]
+    records = [
+        commit(mesh, mesh.founder.key, KEYS[1]),
+        commit(mesh, second.key, KEYS[2]),
+        commit(mesh, mesh.root, KEYS[0]),
+    ]
     orders = {tuple(c for c, _ in mesh.members(*some).gate_epochs()) for some in itertools.permutations(records)}
     assert len(orders) == 1
     assert len(next(iter(orders))) == 3
 
 
 def test_an_expelled_admins_network_key_is_never_the_newest_and_members_cannot_commit_to_one():
-    """SECURITY 8: nor does a forged commitment count."""
+    """Nor does a forged commitment count."""
     mesh = Mesh()
     gone, mini = mesh.machine("gone", roles=Role.ADMIN | Role.MEMBER), mesh.machine("mini")
     honest = commit(mesh, mesh.founder.key, KEYS[1])

@@ -1,4 +1,4 @@
-"""The root's key as words, and what it signs into a file. SECURITY 22."""
+"""The root's key as words, and what it signs into a file."""
 
 from __future__ import annotations
 
@@ -66,11 +66,17 @@ def test_anything_else_is_no_file_of_the_root(text: str):
 
 
 def test_a_new_admin_has_no_end_and_its_owners_signature_stays():
-    record = promote(MESH.root, MESH.mesh, MEMBERS.certificates[MINI.node], bytes(8), wall_ms=NOW.wall_ms, newest=MESH.version())
+    record = promote(
+        MESH.root, MESH.mesh, MEMBERS.certificates[MINI.node], bytes(8), wall_ms=NOW.wall_ms, newest=MESH.version()
+    )
     certified = MESH.members(record).certificates[MINI.node]
     assert certified.roles & Role.ADMIN
     assert certified.not_after_s is None
-    assert (certified.owner, certified.owner_proven, certified.name) == (MEMBERS.certificates[MINI.node].owner, True, "mini")
+    assert (certified.owner, certified.owner_proven, certified.name) == (
+        MEMBERS.certificates[MINI.node].owner,
+        True,
+        "mini",
+    )
 
 
 def test_an_expulsion_that_keeps_too_many_is_refused():
@@ -83,4 +89,7 @@ def test_the_mesh_lives_on_while_the_root_is_away():
     later_s = NOW_S + LIFE_S + 86_400
     MEMBERS.check_untrusted((MESH.founder.certificate,), now_s=later_s, me=MINI.node)
     renewed = MESH.certificate(MINI.key, MINI.owner, not_before_s=later_s)
-    assert MESH.members().check_untrusted((renewed, MESH.founder.certificate), now_s=later_s, me=MESH.founder.node).node == MINI.node
+    assert (
+        MESH.members().check_untrusted((renewed, MESH.founder.certificate), now_s=later_s, me=MESH.founder.node).node
+        == MINI.node
+    )

@@ -51,7 +51,9 @@ def ids(count: int) -> list[NodeId]:
     return [NodeId(number.to_bytes(16, "big")) for number in range(1, count + 1)]
 
 
-def says(author: NodeId, links: list[NodeId] | set[NodeId], at_s: float = NOW_S, version: int = 1, period: int = T) -> SeenPresence:
+def says(
+    author: NodeId, links: list[NodeId] | set[NodeId], at_s: float = NOW_S, version: int = 1, period: int = T
+) -> SeenPresence:
     marks = tuple(link_mark(author, other) for other in sorted(links))
     return SeenPresence(Presence(bytes(8), period, "n", "1", (), marks, 0, 0), version, at_s)
 
@@ -59,12 +61,14 @@ def says(author: NodeId, links: list[NodeId] | set[NodeId], at_s: float = NOW_S,
 ME, A, B, C, D = ids(5)
 
 
-def judge(linked: set[NodeId], heard: dict[NodeId, SeenPresence], members: list[NodeId] | None = None, now_s: float = NOW_S) -> dict[NodeId, str]:
+def judge(
+    linked: set[NodeId], heard: dict[NodeId, SeenPresence], members: list[NodeId] | None = None, now_s: float = NOW_S
+) -> dict[NodeId, str]:
     return states(ME, members or [ME, A, B, C, D], linked, heard, now_s)
 
 
 def test_a_linked_machine_is_live_whatever_others_report():
-    """O-G4: third parties never hide a machine that I hold a link with; nor does its own silence."""
+    """Third parties never hide a machine that I hold a link with; nor does its own silence."""
     heard = {B: says(B, []), C: says(C, []), A: says(A, [], at_s=NOW_S - 10_000)}
     assert judge({A}, heard) == {A: "live", B: "stale", C: "stale", D: "gone"}
     assert judge({A}, {})[A] == "live"
@@ -89,13 +93,13 @@ def test_one_presence_is_enough_if_the_other_end_has_none():
 
 
 def test_a_partition_is_stale_at_once_though_its_far_side_lists_itself():
-    """SECURITY 20: least fixpoint: the far side does not keep itself live by listing each other."""
+    """Least fixpoint: the far side does not keep itself live by listing each other."""
     heard = {A: says(A, []), B: says(B, [C, D]), C: says(C, [B, D]), D: says(D, [B, C])}
     assert judge({A}, heard) == {A: "live", B: "stale", C: "stale", D: "stale"}
 
 
 def test_a_hub_with_many_links_keeps_all_its_neighbours_live():
-    """SECURITY 20: neighbour lists that ended at eight made linked machines stale."""
+    """Neighbour lists that ended at eight made linked machines stale."""
     members = ids(LINKS_MAX + 2)
     hub, others = members[1], members[2:]
     heard = {hub: says(hub, [ME, *others[: LINKS_MAX - 1]], at_s=NOW_S - 20)}
@@ -105,17 +109,22 @@ def test_a_hub_with_many_links_keeps_all_its_neighbours_live():
 
 @pytest.mark.parametrize("liars", [1, 3])
 def test_liars_keep_a_dead_machine_fresh_for_two_and_a_half_periods_at_most(liars: int):
-    """SECURITY 20, O-G5."""
     members = ids(liars + 3)
     dead, bad = members[1], members[2:]
     heard = {liar: says(liar, [ME, dead, *bad], at_s=NOW_S) for liar in bad}
-    for age_s, state in ((0.1, "live"), (LIVE_PERIODS * T, "live"), (LIVE_PERIODS * T + 0.1, "stale"), (GONE_PERIODS * T, "stale"), (GONE_PERIODS * T + 0.1, "gone")):
+    for age_s, state in (
+        (0.1, "live"),
+        (LIVE_PERIODS * T, "live"),
+        (LIVE_PERIODS * T + 0.1, "stale"),
+        (GONE_PERIODS * T, "stale"),
+        (GONE_PERIODS * T + 0.1, "gone"),
+    ):
         heard[dead] = says(dead, [], at_s=NOW_S - age_s)
         assert states(ME, members, set(bad), heard, NOW_S)[dead] == state
 
 
 def test_liars_never_make_a_machine_stale_that_an_honest_one_holds():
-    """SECURITY 20: no claim of a third party takes anything away."""
+    """No claim of a third party takes anything away."""
     liars = [C, D]
     for lie in ([], [A], [B], [A, B], [ME]):
         heard = {A: says(A, [ME, B], at_s=NOW_S - 20), B: says(B, [A], at_s=NOW_S - 20)}
@@ -139,7 +148,7 @@ def test_i_do_not_judge_myself_and_members_only_are_judged():
 @settings(max_examples=150, deadline=None)
 @given(st.integers(2, 14), st.randoms(use_true_random=False))
 def test_with_honest_machines_exactly_the_reachable_ones_are_live(count: int, chance: random.Random):
-    """SECURITY 20: zero falsely stale, on any graph, whatever the ages of honest presences within a period."""
+    """Zero falsely stale, on any graph, whatever the ages of honest presences within a period."""
     nodes = ids(count)
     me = nodes[0]
     edges = {frozenset(pair) for pair in ((a, b) for a in nodes for b in nodes if a < b) if chance.random() < 0.25}
@@ -162,7 +171,10 @@ def test_honest_links_keep_honest_machines_live_whatever_others_claim(count: int
     honest = [n for n in nodes if n not in liars]
     tree = [frozenset((honest[n], honest[chance.randrange(n)])) for n in range(1, len(honest))]
     neighbours = {n: {m for m in honest if frozenset((n, m)) in tree} for n in honest}
-    heard = {n: says(n, neighbours[n] | set(chance.sample(sorted(liars), chance.randint(0, len(liars)))), NOW_S - 20) for n in honest}
+    heard = {
+        n: says(n, neighbours[n] | set(chance.sample(sorted(liars), chance.randint(0, len(liars)))), NOW_S - 20)
+        for n in honest
+    }
     for liar in liars:
         heard[liar] = says(liar, chance.sample(nodes, chance.randint(0, count)), NOW_S - chance.choice([0, 60, 600]))
     linked = neighbours[me] | (liars if chance.random() < 0.5 else set())
@@ -170,12 +182,15 @@ def test_honest_links_keep_honest_machines_live_whatever_others_claim(count: int
     assert all(got[n] == "live" for n in honest if n != me)
 
 
-# Whole meshes, by counts -----------------------------------------------------------------------------------------------
+# Whole meshes, by counts
+# -----------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("dialable", [0.6, 0.3], ids=["40 % not dialable", "70 % not dialable"])
 def test_no_machine_is_falsely_stale_in_a_sparse_mesh_and_a_partition_is_noticed_at_once(dialable: float):
-    """SECURITY 20: every machine computes the state of every other; then the mesh is split, and machines at the split publish once."""
+    """Every machine computes the state of every other; then the mesh is split, and machines at the split
+    publish once.
+    """
     chance = random.Random(7)
     world = World(50, dialable, seed=7)
     world.settle(20)
@@ -227,7 +242,7 @@ def test_a_thousand_machines_are_judged_in_a_moment():
 
 
 def test_an_unstable_link_costs_the_mesh_less_than_twice_its_idle_traffic():
-    """SECURITY 21: one machine of 200 connects to 24 others and drops them as fast as it can; counted for an hour."""
+    """One machine of 200 connects to 24 others and drops them as fast as it can; counted for an hour."""
     members, hour_s = 200, 3600
     period = period_s(members)
     idle = members * hour_s / period
@@ -238,7 +253,6 @@ def test_an_unstable_link_costs_the_mesh_less_than_twice_its_idle_traffic():
 
 
 def test_a_link_is_published_at_once_but_an_unstable_one_only_when_stable():
-    """SECURITY 21."""
     flapping = LinkDamper(kept_max=3)
     assert flapping.wait_s(A, 100.0, 100.0) == 0
     flapping.ended(A, 100.0)
@@ -251,7 +265,8 @@ def test_a_link_is_published_at_once_but_an_unstable_one_only_when_stable():
     assert len(flapping._ended_s) == 3
 
 
-# Doubt -----------------------------------------------------------------------------------------------------------------
+# Doubt
+# -----------------------------------------------------------------------------------------------------------------
 
 
 def at(steady_s: float, wall_s: float | None = None) -> Now:
@@ -280,7 +295,7 @@ def test_a_machine_that_keeps_up_judges_and_one_that_never_ticks_has_no_doubt():
     ids=["lagged", "slept", "slept on a clock that stops"],
 )
 def test_after_lag_or_sleep_no_machine_becomes_stale_at_once(moments: tuple[Now, ...], until_s: float):
-    """O-T4, O-G4: the whole fleet is not called stale because one lid was closed."""
+    """The whole fleet is not called stale because one lid was closed."""
     outage = ticking(*moments)
     last = moments[-1].steady_s
     while last + TICK_S < until_s:
@@ -315,7 +330,12 @@ def test_after_sleep_machines_become_stale_only_after_a_delay():
 
 
 def test_an_outage_keeps_live_machines_live_and_does_not_change_others():
-    assert keep_live({A: "live", B: "stale"}, {A: "stale", B: "gone", C: "live", D: "gone"}) == {A: "live", B: "gone", C: "live", D: "gone"}
+    assert keep_live({A: "live", B: "stale"}, {A: "stale", B: "gone", C: "live", D: "gone"}) == {
+        A: "live",
+        B: "gone",
+        C: "live",
+        D: "gone",
+    }
 
 
 def test_marks_are_salted_by_their_author():
@@ -355,15 +375,25 @@ def test_a_presence_is_read_and_anything_else_is_none():
 
 def test_the_largest_presence_fits_its_record():
     largest = Presence(
-        bytes(8), 3600, "n" * 63, "v" * 32, ("a" * 80,) * 4, tuple(n.to_bytes(4, "big") for n in range(LINKS_MAX)), 10_000, 10_000
-    )  # fmt: skip
+        bytes(8),
+        3600,
+        "n" * 63,
+        "v" * 32,
+        ("a" * 80,) * 4,
+        tuple(n.to_bytes(4, "big") for n in range(LINKS_MAX)),
+        10_000,
+        10_000,
+    )
     assert len(encode(largest)) <= rule_of(kinds.PRESENCE).body_bytes_max
     mesh = Mesh("presence")
     assert mesh.judge(mesh.sign(mesh.founder, kinds.PRESENCE, b"", encode(largest))).name == "ADMIT"
 
 
 @settings(max_examples=200, deadline=None)
-@given(st.binary(max_size=200) | st.integers(0, 60).map(lambda n: encode(PRESENCE)[:n] + b"\xff" + encode(PRESENCE)[n + 1 :]))
+@given(
+    st.binary(max_size=200)
+    | st.integers(0, 60).map(lambda n: encode(PRESENCE)[:n] + b"\xff" + encode(PRESENCE)[n + 1 :])
+)
 def test_any_body_is_a_presence_or_none_and_never_breaks_liveness(body: bytes):
     said = read_untrusted(record(body))
     if said is not None:

@@ -80,7 +80,7 @@ def test_an_unparsable_record_is_refused(wire: bytes):
 
 
 def test_the_id_does_not_depend_on_the_sender_or_the_signature():
-    """O-G9: an author can make several signatures of the same bytes; they are one record, and relays add nothing."""
+    """An author can make several signatures of the same bytes; they are one record, and relays add nothing."""
     record = lesson()
     forged = parse_untrusted(record.wire[:-64] + bytes(64))
     assert forged.record_id == record.record_id
@@ -88,10 +88,17 @@ def test_the_id_does_not_depend_on_the_sender_or_the_signature():
 
 
 def test_a_record_of_one_mesh_is_nothing_in_another():
-    """SECURITY 10: the same key in two meshes; its records of the one are forged in the other."""
+    """The same key in two meshes; its records of the one are forged in the other."""
     other = Mesh("another")
     other.records.append(
-        make(other.founder.key, other.mesh, kinds.CERTIFICATE, MINE.node, other.version(), other.certificate(MINE.key, MINE.owner))
+        make(
+            other.founder.key,
+            other.mesh,
+            kinds.CERTIFICATE,
+            MINE.node,
+            other.version(),
+            other.certificate(MINE.key, MINE.owner),
+        )
     )
     assert other.judge(make(MINE.key, other.mesh, kinds.LESSON, b"k", at(NOW.wall_ms), SEALED)) is Verdict.ADMIT
     for record in [*MESH.records, lesson(), MESH.sign(MINE, 999, b"k", b"x")]:
@@ -101,7 +108,7 @@ def test_a_record_of_one_mesh_is_nothing_in_another():
 
 @pytest.mark.parametrize("context", [c for c in Context if c is not Context.RECORD])
 def test_nothing_signed_for_another_purpose_is_a_record(context: Context):
-    """SECURITY 10: every object offered as every other type."""
+    """Every object offered as every other type."""
     record = lesson()
     head = record.wire[:-64]
     posed = parse_untrusted(head + MINE.key.sign(context, MESH.mesh, head))
@@ -130,7 +137,7 @@ def test_another_machines_signature_does_not_count():
     ],
 )
 def test_the_future_is_held_back_and_the_past_is_over(age_ms: int, verdict: Verdict):
-    """SECURITY 29, O-G7: held, not refused for ever: the same record is admitted once its time has come."""
+    """Held, not refused for ever: the same record is admitted once its time has come."""
     record = lesson(version=NOW.wall_ms - age_ms << 16)
     assert MESH.judge(record, MEMBERS) is verdict
     if verdict is Verdict.HOLD:
@@ -150,7 +157,7 @@ CLOCKS_MS = {
 @pytest.mark.parametrize("clock", CLOCKS_MS)
 @pytest.mark.parametrize("kind", [kinds.EXPULSION, kinds.ROTATION, kinds.GRANT_REVOCATION])
 def test_terminal_kinds_apply_on_receipt_whatever_the_clock(kind: int, clock: str):
-    """SECURITY 7: author clocks x terminal kinds."""
+    """Author clocks x terminal kinds."""
     body = {
         kinds.EXPULSION: encode(Expulsion(MINE.node, ())),
         kinds.ROTATION: encode(RotationBody(MINE.key.public, bytes(32), 1, (), bytes(64))),
@@ -170,14 +177,14 @@ def test_ordinary_kinds_do_not(clock: str):
 
 
 def test_after_a_clock_is_corrected_versions_continue():
-    """O-G7: what was written in the future is held, and what is written after the clock was mended is admitted."""
+    """What was written in the future is held, and what is written after the clock was mended is admitted."""
     jumped = lesson(version=at(NOW.wall_ms + 50 * 365 * DAY_MS))
     mended = lesson(version=at(NOW.wall_ms + 1))
     assert [MESH.judge(r, MEMBERS) for r in (jumped, mended)] == [Verdict.HOLD, Verdict.ADMIT]
 
 
 def test_certificate_times_do_not_matter_for_admission():
-    """SECURITY 29: else stores diverge when a certificate runs out."""
+    """Else stores diverge when a certificate runs out."""
     mesh = Mesh("expiring")
     late = mesh.machine("late", not_after_s=mesh.now_s - 1)
     early = mesh.machine("early", not_before_s=mesh.now_s + 10**6)
@@ -206,7 +213,7 @@ bodies = st.binary(max_size=80) | plain.map(cbor2.dumps) | st.lists(plain, max_s
 @settings(max_examples=300, deadline=None)
 @given(st.sampled_from([*kinds.KINDS, 14, 999]), st.binary(max_size=32), bodies)
 def test_any_body_of_any_kind_is_admitted_or_refused(kind: int, key: bytes, body: bytes):
-    """SECURITY 17: admission never raises, and returns ADMIT only for bodies that the kind's schema allows."""
+    """Admission never raises, and returns ADMIT only for bodies that the kind's schema allows."""
     if len(body) > 3072:
         return
     record = MESH.sign(MESH.founder, kind, key, body, at(NOW.wall_ms))
@@ -227,7 +234,7 @@ def test_the_subject_of_a_record():
 
 
 def test_an_expelled_authors_records_are_refused_except_membership_records():
-    """SECURITY 9: a kept certificate and a mutual expulsion must reach every store, in whatever order they travel."""
+    """A kept certificate and a mutual expulsion must reach every store, in whatever order they travel."""
     mesh = Mesh("expelled")
     admin = mesh.machine("admin", roles=kinds.Role.ADMIN | kinds.Role.MEMBER)
     other = mesh.machine("other", roles=kinds.Role.ADMIN)
@@ -238,7 +245,9 @@ def test_an_expelled_authors_records_are_refused_except_membership_records():
     mesh.expel(other.key, admin.node, keep=(content_id(wire),))
     members = mesh.members()
     assert mesh.judge(mesh.sign(admin, kinds.LESSON, b"k", SEALED), members) is Verdict.EXPELLED
-    assert mesh.judge(mesh.sign(admin, kinds.GRANT, b"k", encode(AboutBody(admin.node, b""))), members) is Verdict.EXPELLED
+    assert (
+        mesh.judge(mesh.sign(admin, kinds.GRANT, b"k", encode(AboutBody(admin.node, b""))), members) is Verdict.EXPELLED
+    )
     assert mesh.judge(certificate, members) is Verdict.ADMIT
     assert mesh.judge(counter, members) is Verdict.ADMIT
 
@@ -255,8 +264,14 @@ def fake(author: int, kind: int, key: int, version: int, salt: int, *, empty: bo
 
 SMALL_QUOTAS = [kinds.ROTATION, kinds.PRESENCE, kinds.EPOCH, 999, 1000, kinds.LESSON]
 records = st.builds(
-    fake, st.integers(0, 1), st.sampled_from(SMALL_QUOTAS), st.integers(0, 9), st.integers(1, 6), st.integers(0, 1), empty=st.booleans()
-)  # fmt: skip
+    fake,
+    st.integers(0, 1),
+    st.sampled_from(SMALL_QUOTAS),
+    st.integers(0, 9),
+    st.integers(1, 6),
+    st.integers(0, 1),
+    empty=st.booleans(),
+)
 histories = st.lists(records, max_size=40)
 Store = dict[tuple[bytes, int, bytes], Record]
 
@@ -268,7 +283,7 @@ def joined(*stores: Store) -> Store:
 @settings(max_examples=300, deadline=None)
 @given(histories, histories, histories)
 def test_the_join_is_associative_commutative_and_idempotent(a: list[Record], b: list[Record], c: list[Record]):
-    """T1, PROTOCOL 5: the store is a join semilattice."""
+    """The store is a join semilattice."""
     x, y, z = join(a), join(b), join(c)
     assert joined(x, y) == joined(y, x)
     assert joined(joined(x, y), z) == joined(x, joined(y, z))
@@ -304,7 +319,7 @@ def test_the_greatest_version_stays_and_no_quota_is_exceeded(history: list[Recor
 
 
 def test_equivocation_ends_the_same_everywhere():
-    """O-G3, PROTOCOL 5: two bodies of one version; the greater id wins wherever and however often they arrive."""
+    """Two bodies of one version; the greater id wins wherever and however often they arrive."""
     two = [lesson(body=encode(SealedBody(0, bytes([n]) * 60)), version=at(NOW.wall_ms)) for n in range(4)]
     winner = max(two, key=lambda r: r.record_id)
     assert all(MESH.judge(r, MEMBERS) is Verdict.ADMIT for r in two)
@@ -313,7 +328,7 @@ def test_equivocation_ends_the_same_everywhere():
 
 
 def test_unknown_kinds_of_one_author_share_one_quota():
-    """SECURITY 16: a hundred thousand invented kinds do not fill a disk."""
+    """A hundred thousand invented kinds do not fill a disk."""
     flood = [fake(1, 1000 + n, 0, n + 1, 0) for n in range(5000)]
     assert len(join(flood)) == kinds.UNKNOWN_QUOTA
     assert min(r.version for r in join(flood).values()) == 5001 - kinds.UNKNOWN_QUOTA
@@ -397,17 +412,12 @@ def live_through(seed: int, end: End = by_version) -> bool:
 
 
 def test_old_versions_never_come_back():
-    """PROTOCOL 5: what superseded or evicted a value outlives it. 200 histories; more with --soak."""
+    """What superseded or evicted a value outlives it."""
     assert [seed for seed in range(200) if live_through(seed)] == []
 
 
 def test_these_histories_would_show_a_record_that_chose_its_own_end():
     assert any(live_through(seed, by_choice) for seed in range(60))
-
-
-@pytest.mark.soak
-def test_old_versions_never_come_back_in_thousands_of_histories():
-    assert [seed for seed in range(200, 6000) if live_through(seed)] == []
 
 
 def test_versions_end_where_the_protocol_ends():

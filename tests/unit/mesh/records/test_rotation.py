@@ -12,14 +12,7 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import Context, SigningKey, content_id
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, node_id, owner_id
-from mesh.records.certificates import (
-    LIFE_S,
-    Certified,
-    Genesis,
-    certificate_body_untrusted,
-    renewal,
-    sign_owner,
-)
+from mesh.records.certificates import LIFE_S, Certified, Genesis, certificate_body_untrusted, renewal, sign_owner
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, ROTATION, SUCCESSION, Role
 from mesh.records.members import Members
 from mesh.records.record import Record, Verdict, make
@@ -43,17 +36,23 @@ NOBODY = NodeId(bytes(16))
 class Turn:
     """One machine's change of keys, as the records of its steps."""
 
-    def __init__(self, mesh: Mesh, old: Machine, *, issuer: SigningKey | None = None, keep: tuple[bytes, ...] = ()) -> None:
+    def __init__(
+        self, mesh: Mesh, old: Machine, *, issuer: SigningKey | None = None, keep: tuple[bytes, ...] = ()
+    ) -> None:
         self.new = mesh.signing_key()
         certified = mesh.members().certificates[old.node]
         admin = bool(certified.roles & Role.ADMIN)
         issuer = issuer or (mesh.root if admin else mesh.founder.key)
         signature = sign_owner(old.owner, mesh.mesh, certified.lineage, self.new.public)
         self.asked = mesh.sign(old, SUCCESSION, self.node, encode(ask(old.key, self.new, mesh.mesh, signature)))
-        self.wire = successor(certified, self.new.public, signature, issuer, mesh.mesh, serial=mesh.drawn(8), now_s=NOW_S)
+        self.wire = successor(
+            certified, self.new.public, signature, issuer, mesh.mesh, serial=mesh.drawn(8), now_s=NOW_S
+        )
         self.certificate = make(issuer, mesh.mesh, CERTIFICATE, self.node, mesh.version(), self.wire)
         self.until = mesh.version()
-        self.ended = mesh.sign(old, ROTATION, self.node, encode(end(old.key, self.new, mesh.mesh, until=self.until, keep=keep)))
+        self.ended = mesh.sign(
+            old, ROTATION, self.node, encode(end(old.key, self.new, mesh.mesh, until=self.until, keep=keep))
+        )
 
     @property
     def node(self) -> NodeId:
@@ -79,19 +78,28 @@ def refusal(members: Members, chain: tuple[bytes, ...]) -> str:
 
 
 def test_both_keys_must_sign_for_this_mesh_and_purpose():
-    """SECURITY 10: signatures are valid in this mesh only, and neither statement passes for the other."""
+    """Signatures are valid in this mesh only, and neither statement passes for the other."""
     mesh = Mesh()
     old, new, evil = mesh.machine("mini"), mesh.signing_key(), mesh.signing_key()
     asked = ask(old.key, new, mesh.mesh, None)
     ended = end(old.key, new, mesh.mesh, until=7, keep=(bytes(32),))
     assert asked_by(old.node, encode(asked), mesh.mesh) == asked
     assert ended_by(old.node, encode(ended), mesh.mesh) == ended
-    for body in (replace(asked, new_key=evil.public), replace(asked, old_key=evil.public), replace(asked, new_signature=bytes(64)), replace(asked, new_key=old.key.public)):
+    for body in (
+        replace(asked, new_key=evil.public),
+        replace(asked, old_key=evil.public),
+        replace(asked, new_signature=bytes(64)),
+        replace(asked, new_key=old.key.public),
+    ):
         assert asked_by(old.node, encode(body), mesh.mesh) is None
     for changed in (
-        replace(ended, until=8), replace(ended, keep=()), replace(ended, keep=(b"1" * 32,)), replace(ended, new_key=evil.public),
-        replace(ended, old_key=evil.public), RotationBody(asked.old_key, asked.new_key, 7, (), asked.new_signature),
-    ):  # fmt: skip
+        replace(ended, until=8),
+        replace(ended, keep=()),
+        replace(ended, keep=(b"1" * 32,)),
+        replace(ended, new_key=evil.public),
+        replace(ended, old_key=evil.public),
+        RotationBody(asked.old_key, asked.new_key, 7, (), asked.new_signature),
+    ):
         assert ended_by(old.node, encode(changed), mesh.mesh) is None
     for foreign in (Mesh("elsewhere").mesh,):
         assert asked_by(old.node, encode(asked), foreign) is None
@@ -107,7 +115,12 @@ def test_the_owners_signature_counts_only_where_it_holds():
     certified = mesh.members().certificates[old.node]
     good = sign_owner(mesh.ana, mesh.mesh, old.node, new.public)
     assert owner_signature_of(ask(old.key, new, mesh.mesh, good), certified, mesh.mesh) == good
-    for bad in (None, bytes(64), sign_owner(new, mesh.mesh, old.node, new.public), mesh.ana.sign(Context.RECORD, mesh.mesh, b"x")):
+    for bad in (
+        None,
+        bytes(64),
+        sign_owner(new, mesh.mesh, old.node, new.public),
+        mesh.ana.sign(Context.RECORD, mesh.mesh, b"x"),
+    ):
         assert owner_signature_of(ask(old.key, new, mesh.mesh, bad), certified, mesh.mesh) is None
 
 
@@ -148,7 +161,7 @@ def test_a_machine_can_rotate_its_key_once_a_day(hours: int | None, possible: bo
 
 
 def test_the_new_key_is_hidden_until_the_old_one_ends_and_both_open_links_meanwhile():
-    """O-P11: both are accepted for the overlap; then the old one is refused, with the rotation as proof."""
+    """Both are accepted for the overlap; then the old one is refused, with the rotation as proof."""
     mesh = Mesh()
     old = mesh.machine("mini")
     turn = Turn(mesh, old)
@@ -205,12 +218,16 @@ def test_a_stolen_old_key_can_only_end_itself():
 
 
 def test_two_keys_let_in_behind_one_are_both_frozen():
-    """SECURITY 6: two different successors of one key, whichever came first, until a person expels the lineage."""
+    """Two different successors of one key, whichever came first, until a person expels the lineage."""
     mesh = Mesh()
     second = mesh.machine("second", roles=ADMIN)
     old = mesh.machine("mini")
     mine, thief = Turn(mesh, old), Turn(mesh, old, issuer=second.key)
-    for records in ((*mine.records, *thief.records), (*thief.records[:2], *mine.records), (*mine.records[:2], *thief.records[:2])):
+    for records in (
+        (*mine.records, *thief.records),
+        (*thief.records[:2], *mine.records),
+        (*mine.records[:2], *thief.records[:2]),
+    ):
         members = mesh.members(*records)
         assert members.contested == {mine.node, thief.node} <= members.frozen
         for node in members.contested:
@@ -226,7 +243,7 @@ def test_two_keys_let_in_behind_one_are_both_frozen():
 
 
 def test_an_admins_new_key_keeps_what_the_old_one_issued_by_its_exact_bytes():
-    """SECURITY 9: the old key cannot issue certificates any more, backdated or not."""
+    """The old key cannot issue certificates any more, backdated or not."""
     mesh = Mesh()
     kept, dropped = mesh.machine("kept"), mesh.machine("dropped")
     turn = Turn(mesh, mesh.founder, keep=(content_id(kept.certificate),))
@@ -234,11 +251,17 @@ def test_an_admins_new_key_keeps_what_the_old_one_issued_by_its_exact_bytes():
     more = mesh.certificate(kept.key, kept.owner, roles=Role.MEMBER)
     members = mesh.members(*turn.records)
     chain = (mesh.founder.certificate,)
-    assert [refusal(members, (wire, *chain)) for wire in (kept.certificate, dropped.certificate, evil)] == ["", "expelled", "expelled"]
+    assert [refusal(members, (wire, *chain)) for wire in (kept.certificate, dropped.certificate, evil)] == [
+        "",
+        "expelled",
+        "expelled",
+    ]
     shown = members.check_untrusted((more, *chain), now_s=NOW_S, me=NOBODY)
     assert shown.wire == kept.certificate, "what is in force is taken, not what is shown"
     forged = make(mesh.founder.key, mesh.mesh, CERTIFICATE, node_id(mesh.signing_key().public), mesh.version(), evil)
-    assert mesh.members(*turn.records, forged).is_out(mesh.members(*turn.records, forged).certificates[node_id(certificate_body_untrusted(evil).public_key)])  # type: ignore[union-attr]
+    assert mesh.members(*turn.records, forged).is_out(
+        mesh.members(*turn.records, forged).certificates[node_id(certificate_body_untrusted(evil).public_key)]
+    )  # type: ignore[union-attr]
     renewed = renewal(dropped.certificate, turn.new, mesh.mesh, serial=bytes(8), now_s=NOW_S)
     record = make(turn.new, mesh.mesh, CERTIFICATE, dropped.node, mesh.version(), renewed)
     again = mesh.members(*turn.records, record)
@@ -268,7 +291,9 @@ CAST.records.remove(MINI.record)
 
 
 def _steps() -> list[list[Record]]:
-    """Per admin: the first certificate, a renewal, the successor's certificate, and the expulsion; and the machine's own words."""
+    """Per admin: the first certificate, a renewal, the successor's certificate, and the expulsion; and the machine's
+    own words.
+    """
     CAST.records.append(MINI.record)
     turns = [Turn(CAST, MINI, issuer=admin.key) for admin in ADMINS]
     CAST.records.remove(MINI.record)
@@ -294,7 +319,9 @@ def _wires(records: list[Record]) -> list[bytes]:
 @settings(max_examples=150, deadline=None)
 @given(st.data())
 def test_no_order_of_certificate_rotation_renewal_and_expulsion_leaves_a_key_in(data: st.DataObject):
-    """SECURITY 6, T5: any order, each step by either admin, two sides of a partition: no key of the lineage opens or counts."""
+    """Any order, each step by either admin, two sides of a partition: no key of the lineage opens or
+    counts.
+    """
     chosen = [STEPS[data.draw(st.integers(0, 1))][at] for at in range(7)]
     if data.draw(st.booleans()):
         chosen += [STEPS[1][at] for at in (2, 3, 4)]  # Two successors at once.
@@ -330,14 +357,15 @@ def test_no_order_of_certificate_rotation_renewal_and_expulsion_leaves_a_key_in(
 @given(st.permutations([*STEPS[0][:6], *STEPS[1][2:5]]))
 def test_rotations_give_the_same_members_in_any_order(order: list[Record]):
     genesis = decode_untrusted(Genesis, CAST.genesis, bytes_max=200)
-    one, other = (Members(genesis, CAST.mesh, [*CAST.records, *records]) for records in (order, STEPS[0][:6] + STEPS[1][2:5]))
+    one, other = (
+        Members(genesis, CAST.mesh, [*CAST.records, *records]) for records in (order, STEPS[0][:6] + STEPS[1][2:5])
+    )
     for what in ("retired", "hidden", "contested", "frozen", "left", "certificates"):
         assert getattr(one, what) == getattr(other, what)
     assert one.ended() == other.ended()
 
 
 def test_a_machine_with_a_new_key_stays_its_owners_whoever_certified_that() -> None:
-    """SECURITY-NEXT 3."""
     mesh = Mesh()
     bens = mesh.machine("tower", owner=mesh.signing_key(), roles=ADMIN)
     mini = mesh.machine("mini")
@@ -345,4 +373,6 @@ def test_a_machine_with_a_new_key_stays_its_owners_whoever_certified_that() -> N
     mesh.records += first.records
     second = Turn(mesh, first.machine(mini), issuer=bens.key)
     members = mesh.members(*second.records)
-    assert {members.certificates[node].owner for node in (mini.node, first.node, second.node)} == {owner_id(mesh.ana.public)}
+    assert {members.certificates[node].owner for node in (mini.node, first.node, second.node)} == {
+        owner_id(mesh.ana.public)
+    }

@@ -12,26 +12,12 @@ from mesh.base.codec import Malformed, encode
 from mesh.base.crypto import SEAL_OVERHEAD_BYTES
 from mesh.base.names import node_id
 from mesh.records import kinds
-from mesh.records.certificates import (
-    CertificateBody,
-    EpochBody,
-    Expulsion,
-    LeavingBody,
-    SignedCertificate,
-    issue,
-)
+from mesh.records.certificates import CertificateBody, EpochBody, Expulsion, LeavingBody, SignedCertificate, issue
 from mesh.records.clone_proof import PRESENCE_WIRE_BYTES_MAX, ProofBody
 from mesh.records.kinds import KINDS, Role, rule_of
 from mesh.records.presence import LINKS_MAX, Presence
 from mesh.records.rotation import RotationBody, SuccessionBody
-from mesh.records.schemas import (
-    ABOUT_BYTES_MAX,
-    BODIES,
-    SEALED_PLAIN_BYTES_MAX,
-    AboutBody,
-    ForgottenBody,
-    SealedBody,
-)
+from mesh.records.schemas import ABOUT_BYTES_MAX, BODIES, SEALED_PLAIN_BYTES_MAX, AboutBody, ForgottenBody, SealedBody
 from tests.fakes.meshes import Mesh
 
 MESH = Mesh("schemas")
@@ -39,29 +25,38 @@ NODE = MESH.founder.node
 SUBJECT = node_id(bytes(32))
 LONG = CertificateBody(
     bytes(32), bytes(32), NODE, "n" * 63, "o" * 63, 15, MESH.founder.node, bytes(8), 1 << 40, 1 << 40, bytes(16)
-)  # fmt: skip
+)
 LARGEST: dict[int, tuple[bytes, bytes]] = {
     kinds.CERTIFICATE: (SUBJECT, issue(MESH.founder.key, MESH.mesh, LONG, bytes(64))),
     kinds.EPOCH: (bytes(16), encode(EpochBody(bytes(32)))),
     kinds.FLEET_EPOCH: (bytes(16), encode(EpochBody(bytes(32)))),
     kinds.LEAVING: (b"", encode(LeavingBody(1 << 40))),
     kinds.EXPULSION: (NODE, encode(Expulsion(NODE, (bytes(32),) * 48))),
-    kinds.ROTATION: (node_id(bytes(32)), encode(RotationBody(bytes(32), bytes(32), VERSION_MAX, (bytes(32),) * 48, bytes(64)))),
+    kinds.ROTATION: (
+        node_id(bytes(32)),
+        encode(RotationBody(bytes(32), bytes(32), VERSION_MAX, (bytes(32),) * 48, bytes(64))),
+    ),
     kinds.SUCCESSION: (node_id(bytes(32)), encode(SuccessionBody(bytes(32), bytes(32), bytes(64), bytes(64)))),
     kinds.GRANT: (bytes(10), encode(AboutBody(NODE, bytes(ABOUT_BYTES_MAX)))),
     kinds.GRANT_REVOCATION: (bytes(10), encode(AboutBody(NODE, bytes(200)))),
     kinds.COPY_PROOF: (node_id(bytes(32)), encode(ProofBody(bytes(32), (), (bytes(PRESENCE_WIRE_BYTES_MAX),) * 2))),
-    kinds.PRESENCE: (b"", encode(Presence(bytes(8), 3600, "n" * 63, "v" * 32, ("a" * 80,) * 4, (bytes(4),) * LINKS_MAX, 10_000, 10_000))),
+    kinds.PRESENCE: (
+        b"",
+        encode(Presence(bytes(8), 3600, "n" * 63, "v" * 32, ("a" * 80,) * 4, (bytes(4),) * LINKS_MAX, 10_000, 10_000)),
+    ),
     **{
         kind: (bytes(32), encode(SealedBody(65535, bytes(SEALED_PLAIN_BYTES_MAX + SEAL_OVERHEAD_BYTES))))
         for kind in (kinds.SESSION, kinds.WAITING, kinds.LESSON)
     },
     kinds.FORGOTTEN: (NODE, encode(ForgottenBody(1 << 48))),
     kinds.LAST_LOOK: (b"look", encode(SealedBody(65535, bytes(8 + SEAL_OVERHEAD_BYTES)))),
-    **dict.fromkeys((kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER), (bytes(32), encode(SealedBody(65535, bytes(440 + SEAL_OVERHEAD_BYTES))))),
+    **dict.fromkeys(
+        (kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER),
+        (bytes(32), encode(SealedBody(65535, bytes(440 + SEAL_OVERHEAD_BYTES)))),
+    ),
     kinds.AUDIT_HEAD: (b"head", encode(SealedBody(65535, bytes(128 + SEAL_OVERHEAD_BYTES)))),
     kinds.ACCEPTANCE: (bytes(32), encode(SealedBody(65535, bytes(400 + SEAL_OVERHEAD_BYTES)))),
-}  # fmt: skip
+}
 ABOUT = {kinds.CERTIFICATE, kinds.EXPULSION, kinds.GRANT, kinds.GRANT_REVOCATION}
 
 
@@ -102,7 +97,6 @@ def test_a_certificate_in_a_certificate_is_bounded():
 @settings(max_examples=300, deadline=None)
 @given(st.sampled_from(sorted(KINDS)), st.binary(max_size=32), st.binary(max_size=100), st.integers(0, 1 << 47))
 def test_any_body_is_lawful_or_malformed(kind: int, key: bytes, body: bytes, version_ms: int):
-    """SECURITY 17."""
     try:
         about = BODIES[kind](key, body, version_ms)
     except Malformed:

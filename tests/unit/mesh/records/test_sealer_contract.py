@@ -30,7 +30,7 @@ def fake_sealers() -> tuple[Sealer, Sealer, Sealer, NodeId]:
 
 @pytest.mark.parametrize("make", [fleet_sealers, fake_sealers])
 def test_only_machines_of_the_same_owner_can_decrypt(make: object) -> None:
-    """SECURITY 33: another owner cannot decrypt the body."""
+    """Another owner cannot decrypt the body."""
     one, other, stranger, author = make()  # type: ignore[operator]
     body = one.seal(b"canary")
     assert b"canary" not in body

@@ -34,11 +34,13 @@ def test_machines_of_the_same_owner_can_decrypt_the_body(plain: bytes):
 
 
 def test_other_people_and_other_authors_read_nothing():
-    """SECURITY 33: the canary is not in the bytes, and a body copied under another author does not open."""
+    """The canary is not in the bytes, and a body copied under another author does not open."""
     canary = b"rm -rf canary"
     body = sealer().seal(canary)
     assert canary not in body
-    assert FleetSealer(BENS, {0: os.urandom(32)}, lambda node: node == BENS, entropy=os.urandom).unseal(body, ME) is None
+    assert (
+        FleetSealer(BENS, {0: os.urandom(32)}, lambda node: node == BENS, entropy=os.urandom).unseal(body, ME) is None
+    )
     assert sealer(MINE).unseal(body, MINE) is None
     assert sealer(MINE).unseal(body, BENS) is None
     assert FleetSealer(MINE, {1: os.urandom(32)}, lambda node: True, entropy=os.urandom).unseal(body, ME) is None
@@ -58,7 +60,7 @@ def test_two_seals_of_one_plain_differ():
 
 @pytest.mark.parametrize("length", [SEALED_PLAIN_BYTES_MAX + 1, 100_000])
 def test_too_much_is_refused_with_the_limit_named(length: int):
-    """O-G8: one item above the cap is refused where it is made."""
+    """One item above the cap is refused where it is made."""
     with pytest.raises(Refused, match=str(SEALED_PLAIN_BYTES_MAX)) as caught:
         sealer().seal(bytes(length))
     assert caught.value.reason == "limit"
@@ -82,19 +84,32 @@ def test_any_body_opens_to_nothing(body: bytes):
 
 
 def test_a_body_for_one_machine_is_decrypted_there_only():
-    """Also between two people's machines; not for the author's other ones, nor under another author, nor for another reader."""
+    """Also between two people's machines; not for the author's other ones, nor under another author, nor for another
+    reader.
+    """
     signing = {node: SigningKey(bytes(node) * 2) for node in (ME, MINE, BENS)}
 
-    known = {node: Member(node, key.public, "", OwnerId(b""), "", False, frozenset(), "live", 1, True, (), None) for node, key in signing.items()}
+    known = {
+        node: Member(node, key.public, "", OwnerId(b""), "", False, frozenset(), "live", 1, True, (), None)
+        for node, key in signing.items()
+    }
 
     def addressed(me: NodeId) -> AddressedSealer:
-        fleet = FleetSealer(me, KEYS if me != BENS else {0: os.urandom(32)}, lambda node: (node == BENS) is (me == BENS), entropy=os.urandom)
+        fleet = FleetSealer(
+            me,
+            KEYS if me != BENS else {0: os.urandom(32)},
+            lambda node: (node == BENS) is (me == BENS),
+            entropy=os.urandom,
+        )
         return AddressedSealer(fleet, signing[me], me, known.get, entropy=os.urandom)
 
     for reader in (MINE, BENS):
         body = addressed(ME).seal(b"canary", reader)
         assert b"canary" not in body
-        assert [addressed(node).unseal(body, ME) for node in (ME, MINE, BENS)] == [None, *(b"canary" if node == reader else None for node in (MINE, BENS))]
+        assert [addressed(node).unseal(body, ME) for node in (ME, MINE, BENS)] == [
+            None,
+            *(b"canary" if node == reader else None for node in (MINE, BENS)),
+        ]
         assert addressed(reader).unseal(body, MINE if reader == BENS else BENS) is None
         assert addressed(reader).unseal(body[:-1] + bytes([body[-1] ^ 1]), ME) is None
     assert addressed(MINE).unseal(addressed(ME).seal(b"for all"), ME) == b"for all"

@@ -1,4 +1,6 @@
-"""The index of record categories: the cached hash always equals the plain one, whatever changes the store and at any time."""
+"""The index of record categories: the cached hash always equals the plain one, whatever changes the store and at any
+time.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +13,7 @@ from mesh.base.clock import FUTURE_MS_MAX
 from mesh.base.crypto import content_id
 from mesh.base.db import Connection
 from mesh.link.messages import NAME_BYTES
-from mesh.records.kinds import (
-    GRANT,
-    LESSON,
-    PRESENCE,
-    ROTATION,
-    SESSION,
-    SKEW_MS,
-    SUCCESSION,
-    Category,
-    rule_of,
-)
+from mesh.records.kinds import GRANT, LESSON, PRESENCE, ROTATION, SESSION, SKEW_MS, SUCCESSION, Category, rule_of
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
 from tests.fakes.meshes import NOW, Mesh
@@ -63,8 +55,13 @@ def test_the_kept_hash_equals_the_plain_one_after_any_writes_sweeps_and_steps_of
     for _ in range(120):
         act = chance.randrange(6)
         if act < 3:
-            kind, age_ms = chance.choice(KINDS), chance.choice([-FUTURE_MS_MAX * 2, -1000, 0, 60_000, 880_000, 3_590_000, 179 * 86_400_000])
-            record = MESH.sign(chance.choice(AUTHORS), kind, bytes([chance.randrange(6)]), b"x", max(1, clock[0] - age_ms << 16))
+            kind, age_ms = (
+                chance.choice(KINDS),
+                chance.choice([-FUTURE_MS_MAX * 2, -1000, 0, 60_000, 880_000, 3_590_000, 179 * 86_400_000]),
+            )
+            record = MESH.sign(
+                chance.choice(AUTHORS), kind, bytes([chance.randrange(6)]), b"x", max(1, clock[0] - age_ms << 16)
+            )
             store.put_record(db, record, clock[0])
         elif act == 3:
             clock[0] += chance.choice([-5_000, 1, 1_000, 60_000, SKEW_MS, 900_000])
@@ -76,7 +73,9 @@ def test_the_kept_hash_equals_the_plain_one_after_any_writes_sweeps_and_steps_of
         also = tuple(content_id(bytes([n])) for n in range(chance.randrange(3)))
         assert categories.root(category) == plain(categories, category)
         assert categories.root(category, also) == plain(categories, category, also)
-        assert categories.root(category) == CategoryIndexes(db, lambda: clock[0]).root(category), "and one that begins anew"
+        assert categories.root(category) == CategoryIndexes(db, lambda: clock[0]).root(category), (
+            "and one that begins anew"
+        )
 
 
 def test_two_stores_with_the_same_records_hash_the_same_whatever_order_they_came_in(db: Connection):
@@ -109,12 +108,18 @@ def test_a_record_is_found_by_the_first_half_of_its_id(db: Connection):
     assert not categories.holds(bytes(NAME_BYTES))
 
 
-def test_hashing_again_after_one_write_reads_one_bucket_and_not_the_store(db: Connection, monkeypatch: pytest.MonkeyPatch):
+def test_hashing_again_after_one_write_reads_one_bucket_and_not_the_store(
+    db: Connection, monkeypatch: pytest.MonkeyPatch
+):
     records = [MESH.sign(AUTHORS[0], 999, bytes([n]), b"x", (NOW_MS << 16) + n) for n in range(60)]
     store.put_records(db, records, NOW_MS)
     categories, read = CategoryIndexes(db, lambda: NOW_MS), list[bytes]()
     really = CategoryIndexes._buckets
-    monkeypatch.setattr(CategoryIndexes, "_buckets", lambda self, category, wanted: (read.extend(wanted), really(self, category, wanted))[1])
+    monkeypatch.setattr(
+        CategoryIndexes,
+        "_buckets",
+        lambda self, category, wanted: (read.extend(wanted), really(self, category, wanted))[1],
+    )
     categories.root(Category.HIVE)
     whole, read[:] = len(read), []
     categories.root(Category.HIVE)
@@ -133,23 +138,46 @@ def test_a_store_of_the_version_before_is_taken_over_whole():
         category = Category.CONTROL if record.kind == GRANT else rule_of(record.kind).category
         connection.execute(
             "INSERT INTO record VALUES (?,?,?,?,?,?,?,NULL,?,?)",
-            (record.record_id, record.author, record.kind, record.kind, record.key, record.version, category.value, NOW_MS, record.wire),
+            (
+                record.record_id,
+                record.author,
+                record.kind,
+                record.kind,
+                record.key,
+                record.version,
+                category.value,
+                NOW_MS,
+                record.wire,
+            ),
         )
     for script in store.SCHEMA[2:]:
         connection.execute(script)
     categories = CategoryIndexes(connection, lambda: NOW_MS)
     for category in Category:
-        assert {i for _, i in categories.items(category)} == {r.record_id for r in records if rule_of(r.kind).category is category}
+        assert {i for _, i in categories.items(category)} == {
+            r.record_id for r in records if rule_of(r.kind).category is category
+        }
         assert categories.root(category) == plain(categories, category)
     connection.close()
 
 
 def test_records_stored_as_an_unknown_kind_are_migrated():
-    """An older version stored key rotation requests as an unknown kind for a week: they were missing from the list of members, and
-    control records were never in sync with a store that had them in the right category."""
+    """An older version stored key rotation requests as an unknown kind for a week: they were missing from the list of
+    members, and control records were never in sync with a store that had them in the right category."""
     connection = made(store.SCHEMA[:2])
     record = MESH.sign(AUTHORS[0], SUCCESSION, b"k", b"x", NOW_MS << 16)
-    row = (record.record_id, record.author, record.kind, -1, record.key, record.version, Category.HIVE.value, NOW_MS + 10**9, NOW_MS, record.wire)
+    row = (
+        record.record_id,
+        record.author,
+        record.kind,
+        -1,
+        record.key,
+        record.version,
+        Category.HIVE.value,
+        NOW_MS + 10**9,
+        NOW_MS,
+        record.wire,
+    )
     connection.execute("INSERT INTO record VALUES (?,?,?,?,?,?,?,?,?,?)", row)
     for script in store.SCHEMA[2:]:
         connection.execute(script)
@@ -164,7 +192,9 @@ def test_records_stored_as_an_unknown_kind_are_migrated():
 
 
 def test_many_buckets_cost_one_reading_of_the_category(db: Connection):
-    """Read bucket by bucket, a large category blocked everything else for seconds, at start and at digests with many refusals."""
+    """Read bucket by bucket, a large category blocked everything else for seconds, at start and at digests with many
+    refusals.
+    """
     records = [MESH.sign(AUTHORS[n % 3], LESSON, bytes([n]), b"x", (NOW_MS << 16) + n) for n in range(150)]
     store.put_records(db, records, NOW_MS)
     categories, asked = CategoryIndexes(db, lambda: NOW_MS), list[str]()

@@ -19,7 +19,11 @@ async def test_members_are_listed_with_state_owner_and_presence(cast: Cast):
     await node.take(cast.presence(cast.viewer, [cast.mini.node]), cast.presence(cast.bens, []))
     listed = {m.node: m for m in node.replica.members()}
     assert set(listed) == {cast.mini.node, cast.bens.node, cast.viewer.node}
-    assert (listed[cast.mini.node].state, listed[cast.mini.node].linked, listed[cast.mini.node].mine) == ("live", True, True)
+    assert (listed[cast.mini.node].state, listed[cast.mini.node].linked, listed[cast.mini.node].mine) == (
+        "live",
+        True,
+        True,
+    )
     assert listed[cast.mini.node].name == "mini now"
     assert listed[cast.mini.node].addresses == ("192.0.2.1:9847",)
     assert (listed[cast.viewer.node].state, listed[cast.viewer.node].linked) == ("live", False)
@@ -87,7 +91,10 @@ async def test_an_expired_certificate_is_shown_and_a_frozen_machine_has_no_owner
     node = cast.node()
     admin = cast.mesh.machine("admin", roles=Role.ADMIN)
     rival = cast.mesh.sign(
-        admin, kinds.CERTIFICATE, cast.mini.node, cast.mesh.certificate(cast.mini.key, cast.mesh.signing_key(), issuer=admin.key)
+        admin,
+        kinds.CERTIFICATE,
+        cast.mini.node,
+        cast.mesh.certificate(cast.mini.key, cast.mesh.signing_key(), issuer=admin.key),
     )
     await node.take(admin.record, rival)
     member = node.replica.member(cast.mini.node)
@@ -122,7 +129,11 @@ async def test_the_ids_of_the_members_follow_leaving_expulsion_and_the_end_of_a_
     )
     for jump_s, there in ((0, (cast.bens, guest)), (4000, (cast.bens,)), (-4000, (cast.bens, guest))):
         node.jump_ms(1000 * jump_s)
-        assert list(node.replica.member_ids()) == sorted(m.node for m in there) == sorted(m.node for m in node.replica.members() if m.is_in)
+        assert (
+            list(node.replica.member_ids())
+            == sorted(m.node for m in there)
+            == sorted(m.node for m in node.replica.members() if m.is_in)
+        )
 
 
 async def test_in_a_large_mesh_liveness_follows_the_clock_but_links_and_expulsions_count_at_once(cast: Cast):
@@ -142,5 +153,7 @@ async def test_in_a_large_mesh_liveness_follows_the_clock_but_links_and_expulsio
     assert states(far, more[0]) == ["live", "live"]
     node.pass_s(2 * CACHED_S_A_MEMBER * LARGE_MESH)
     assert states(far) == ["stale"]
-    await node.take(cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ()))))
+    await node.take(
+        cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ())))
+    )
     assert states(cast.mini) == ["expelled"]

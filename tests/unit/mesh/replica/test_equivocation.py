@@ -15,7 +15,9 @@ VERSION = NOW.wall_ms << 16
 
 
 def kept(node: Node) -> dict[bytes, set[bytes]]:
-    return {row[0]: {row[1], row[2]} for row in node.database.reader.execute("SELECT author, one, other FROM equivocation")}
+    return {
+        row[0]: {row[1], row[2]} for row in node.database.reader.execute("SELECT author, one, other FROM equivocation")
+    }
 
 
 @pytest.mark.parametrize("together", [True, False])
@@ -35,9 +37,11 @@ async def test_both_are_kept_whichever_came_first_and_a_restart_knows_it(cast: C
 
 
 async def test_a_hundred_pairs_leave_one_proof(cast: Cast):
-    """SECURITY 32: one proof an author."""
+    """One proof an author."""
     node = cast.node()
-    pairs = [cast.mesh.sign(cast.mini, UNKNOWN, bytes([n]), bytes([body]), VERSION) for n in range(50) for body in range(3)]
+    pairs = [
+        cast.mesh.sign(cast.mini, UNKNOWN, bytes([n]), bytes([body]), VERSION) for n in range(50) for body in range(3)
+    ]
     for record in pairs:
         await node.take(record)
     assert len(kept(node)) == 1
@@ -49,12 +53,19 @@ async def test_the_same_record_again_a_newer_one_and_a_forged_one_prove_nothing(
     record = cast.mesh.sign(cast.mini, UNKNOWN, b"k", b"x", VERSION)
     forged = parse_untrusted(cast.mesh.sign(cast.mini, UNKNOWN, b"k", b"y", VERSION).wire[:-64] + bytes(64))
     await node.take(record)
-    await node.take(record, forged, cast.mesh.sign(cast.mini, UNKNOWN, b"k", b"z", VERSION + 1), cast.mesh.sign(cast.bens, UNKNOWN, b"k", b"y", VERSION))
+    await node.take(
+        record,
+        forged,
+        cast.mesh.sign(cast.mini, UNKNOWN, b"k", b"z", VERSION + 1),
+        cast.mesh.sign(cast.bens, UNKNOWN, b"k", b"y", VERSION),
+    )
     assert node.replica.equivocations.authors == {}
     assert store.equivocators(node.database.reader) == {}
 
 
-async def test_a_proof_the_disk_refuses_is_known_all_the_same(cast: Cast, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture):
+async def test_a_proof_the_disk_refuses_is_known_all_the_same(
+    cast: Cast, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+):
     node = cast.node()
     one, other = (cast.mesh.sign(cast.mini, UNKNOWN, b"k", body, VERSION) for body in (b"x", b"y"))
 

@@ -13,7 +13,10 @@ from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 async def test_a_machine_is_forgotten_on_all_machines_of_its_owner_and_on_no_other(tmp_path: Path):
-    async with open_two(tmp_path) as (one, mine), open_machine(tmp_path / "guest", await one.invited("guest", for_person="ben")) as guest:
+    async with (
+        open_two(tmp_path) as (one, mine),
+        open_machine(tmp_path / "guest", await one.invited("guest", for_person="ben")) as guest,
+    ):
         lists = [ForgottenMachines(machine.database, machine.replica) for machine in (one, mine, guest)]
         lost = await one.invited("lost")
         gone = next(member for member in one.replica.members() if member.name == "lost")

@@ -42,11 +42,14 @@ def named(n: int) -> bytes:
     return n.to_bytes(16, "big")
 
 
-def record(kind: int, *, author: int = 1, key: bytes = b"", version: int = 1, body: bytes = b"x", size: int = 100) -> Record:
+def record(
+    kind: int, *, author: int = 1, key: bytes = b"", version: int = 1, body: bytes = b"x", size: int = 100
+) -> Record:
     return Record(kind, NodeId(bytes([author]) * 16), key, version, body, bytes(32), bytes(size))
 
 
-# Wants -------------------------------------------------------------------------------------------------------------------
+# Wants
+# -------------------------------------------------------------------------------------------------------------------
 
 
 def links(*which: str) -> Wants:
@@ -171,7 +174,8 @@ def test_every_record_that_some_link_sends_arrives_whatever_the_links_do(chance:
     assert all(asks.source_count == 0 for asks in wants._links.values())
 
 
-# Outbox ------------------------------------------------------------------------------------------------------------------
+# Outbox
+# ------------------------------------------------------------------------------------------------------------------
 
 
 def test_small_records_go_as_they_are_and_of_large_ones_the_names():
@@ -229,7 +233,10 @@ def test_the_last_version_of_every_register_is_sent(steps: list[tuple[int, float
     for version, (key, pause_s) in enumerate(steps):
         now_s += pause_s
         last[bytes([key])] = version
-        for spread in (outbox.take([record(SESSION, key=bytes([key]), version=version)], None, now_s), *outbox.due(now_s)):
+        for spread in (
+            outbox.take([record(SESSION, key=bytes([key]), version=version)], None, now_s),
+            *outbox.due(now_s),
+        ):
             told.update({r.key: r.version for r in spread.eager})
     for spread in outbox.due(now_s + 2 * STATUS_S_MIN):
         told.update({r.key: r.version for r in spread.eager})
@@ -250,11 +257,12 @@ def test_held_back_records_are_limited():
     assert len(outbox._sent_s) <= HELD_BACK_MAX
 
 
-# Effort ------------------------------------------------------------------------------------------------------------------
+# Effort
+# ------------------------------------------------------------------------------------------------------------------
 
 
 def test_constant_reconnects_cause_limited_hashing_of_a_large_category():
-    """SECURITY 32: twenty reconnections a second do not cost twenty passes over the store."""
+    """Twenty reconnections a second do not cost twenty passes over the store."""
     effort = ComparisonBudget()
     tries = [effort.may("peer", 50_000, n / 20) for n in range(20 * 120)]
     hashed_a_second = tries.count(True) * 50_000 / 120

@@ -19,11 +19,16 @@ from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
 
 
 async def test_a_new_network_key_reaches_every_member_and_a_group_key_only_the_owners_machines(tmp_path: Path):
-    """SECURITY 8 and 9: after an expulsion, the remaining members have the new keys; another person's machine only the network key."""
+    """After an expulsion, the remaining members have the new keys; another person's machine only the
+    network key.
+    """
     async with open_two(tmp_path) as (one, mine):
         guest_goods = await one.invited("guest", for_person="ben")
         gone_goods = await one.invited("gone")
-        async with open_machine(tmp_path / "guest", guest_goods) as guest, open_machine(tmp_path / "gone", gone_goods) as gone:
+        async with (
+            open_machine(tmp_path / "guest", guest_goods) as guest,
+            open_machine(tmp_path / "gone", gone_goods) as gone,
+        ):
             await until(lambda: one.linked(mine, guest, gone) and gone.linked(one, mine, guest))
             before = one.keyring.ring()[0].key
             body = encode(Expulsion(bytes(gone.id), ()))
@@ -43,12 +48,14 @@ async def test_a_new_network_key_reaches_every_member_and_a_group_key_only_the_o
 
 
 async def test_a_key_without_a_commitment_is_not_stored(tmp_path: Path):
-    """SECURITY 8: a member cannot hand out a key it made up."""
+    """A member cannot hand out a key it made up."""
     async with open_machine(tmp_path / "one", founder()) as one:
         before = one.keyring.ring(), dict(one.keyring.fleet)
         await one.keyring.take_untrusted([os.urandom(32), bytes(32)])
         assert (one.keyring.ring(), dict(one.keyring.fleet)) == before
-        assert one.keyring.keys_for([os.urandom(32), b"short", network_key_commitment(before[0][0].key)], one.id) == (before[0][0].key,)
+        assert one.keyring.keys_for([os.urandom(32), b"short", network_key_commitment(before[0][0].key)], one.id) == (
+            before[0][0].key,
+        )
 
 
 async def test_two_keys_gained_at_once_are_both_handed_on(tmp_path: Path):
@@ -73,7 +80,9 @@ async def test_two_keys_gained_at_once_are_both_handed_on(tmp_path: Path):
 
 
 async def test_a_new_group_key_wakes_the_readers_of_sessions_and_waiting_items(tmp_path: Path):
-    """Their records may have arrived before the key, and nothing else tells roles, mail and notices that they can be read now."""
+    """Their records may have arrived before the key, and nothing else tells roles, mail and notices that they can be
+    read now.
+    """
     async with open_machine(tmp_path / "one", founder()) as one:
         watchers = [one.replica.changes({kind}) for kind in (SESSION, WAITING)]
         one.keyring._note_gain([], [os.urandom(32)])
@@ -85,7 +94,7 @@ def test_the_number_of_a_group_key_is_never_that_of_the_first():
 
 
 async def test_a_machine_that_missed_many_key_versions_reconnects_and_gets_the_newest_keys(tmp_path: Path):
-    """SECURITY 8: its key is older than the newest eight, so it gets control records first, then a full link."""
+    """Its key is older than the newest eight, so it gets control records first, then a full link."""
     async with open_two(tmp_path) as (one, other):
         one.overlay.incoming(range(64, 65))
         other.cut()
@@ -106,13 +115,18 @@ async def test_a_machine_that_missed_many_key_versions_reconnects_and_gets_the_n
         assert channel.peer == one.id
 
 
-@pytest.mark.parametrize("hours", [pytest.param(23, marks=pytest.mark.soak), 25, 60 * 24])
-async def test_a_machine_that_missed_an_expulsion_gets_a_full_link_and_the_expelled_one_does_not(tmp_path: Path, hours: int):
-    """SECURITY 8: sleepers of 23 h, 25 h and 60 d; the expelled machine connects all the time, with the old key."""
+@pytest.mark.parametrize("hours", [23, 25, 60 * 24])
+async def test_a_machine_that_missed_an_expulsion_gets_a_full_link_and_the_expelled_one_does_not(
+    tmp_path: Path, hours: int
+):
+    """Sleepers of 23 h, 25 h and 60 d; the expelled machine connects all the time, with the old key."""
     clock = Clock()
     async with open_machine(tmp_path / "one", founder(), clock=clock) as one:
         goods, gone_goods = await one.invited("sleeper"), await one.invited("gone")
-        async with open_machine(tmp_path / "sleeper", goods, clock=clock) as sleeper, open_machine(tmp_path / "gone", gone_goods, clock=clock) as gone:
+        async with (
+            open_machine(tmp_path / "sleeper", goods, clock=clock) as sleeper,
+            open_machine(tmp_path / "gone", gone_goods, clock=clock) as gone,
+        ):
             await until(lambda: one.linked(sleeper, gone) and sleeper.linked(gone))
             # A link whose handshake was under way comes up behind the first cut.
             await until(lambda: sleeper.cut() or (not sleeper.overlay.links and sleeper.id not in one.overlay.links))
@@ -123,7 +137,12 @@ async def test_a_machine_that_missed_an_expulsion_gets_a_full_link_and_the_expel
             sleeper.cut_off = False
             await until(lambda: one.linked(sleeper) and sleeper.linked(one))
             await until(lambda: sleeper.keyring.ring()[0].key == one.keyring.ring()[0].key)
-            await until(lambda: not sleeper.overlay.links[one.id].exchange.reduced and not one.overlay.links[sleeper.id].exchange.reduced)
+            await until(
+                lambda: (
+                    not sleeper.overlay.links[one.id].exchange.reduced
+                    and not one.overlay.links[sleeper.id].exchange.reduced
+                )
+            )
             # It may have met the expelled one first, who told it nothing; once it is level it holds no link to it.
             await until(lambda: gone.id not in sleeper.overlay.links and gone.id not in one.overlay.links)
             member = sleeper.replica.member(gone.id)
@@ -133,12 +152,27 @@ async def test_a_machine_that_missed_an_expulsion_gets_a_full_link_and_the_expel
 
 @pytest.mark.parametrize("role", [Role.RELAY, Role.WORKER, Role.VIEWER])
 async def test_only_a_role_that_reads_gets_a_group_key_at_its_invite_or_later(tmp_path: Path, role: Role):
-    async with open_two(tmp_path) as (one, other), open_machine(tmp_path / "new", await one.invited("new", roles=role)) as new:
+    async with (
+        open_two(tmp_path) as (one, other),
+        open_machine(tmp_path / "new", await one.invited("new", roles=role)) as new,
+    ):
         await until(lambda: new.linked(one, other))
         first, reads = one.sealer.seal(b"first"), role == Role.VIEWER
         await one.keyring.publish_with_new_keys([], gate=True, fleet=True)
-        await until(lambda: new.keyring.ring()[0].key == one.keyring.ring()[0].key and len(other.keyring.fleet) == 2 and len(new.keyring.fleet) == 1 + reads)
-        assert [new.sealer.unseal(body, one.id) is not None for body in (first, one.sealer.seal(b"later"))] == [reads, reads]
+        await until(
+            lambda: (
+                new.keyring.ring()[0].key == one.keyring.ring()[0].key
+                and len(other.keyring.fleet) == 2
+                and len(new.keyring.fleet) == 1 + reads
+            )
+        )
+        assert [new.sealer.unseal(body, one.id) is not None for body in (first, one.sealer.seal(b"later"))] == [
+            reads,
+            reads,
+        ]
         every_name = [group_key_commitment(key) for key in (*one.keyring.fleet.values(), *new.keyring.fleet.values())]
         assert [bool(member.keyring.keys_for(every_name, new.id)) for member in (one, other)] == [reads, reads]
-        assert (new.sealer.unseal(one.sealer.seal_for_workers(b"hold"), one.id) is None, other.keyring.joined_keyless(new.id)) == (role == Role.RELAY, not reads)
+        assert (
+            new.sealer.unseal(one.sealer.seal_for_workers(b"hold"), one.id) is None,
+            other.keyring.joined_keyless(new.id),
+        ) == (role == Role.RELAY, not reads)

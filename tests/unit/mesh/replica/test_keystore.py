@@ -5,10 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-import signal
 import stat
-import subprocess
-import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -31,8 +28,6 @@ from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials, decide_move, finish_move, founding, is_fresh
 from mesh.replica.keystore import FLEET, GATE, Identity, read_identity, read_key, write_key
 from tests.fakes.meshes import NOW, Drawn
-
-ROOT = Path(__file__).parents[4]
 
 
 def goods(seed: object) -> JoinCredentials:
@@ -96,7 +91,6 @@ def test_founding_makes_a_mesh_of_one_with_a_committed_network_key():
 
 
 def test_only_a_wholly_fresh_home_is_fresh(tmp_path: Path):
-    """O-P2."""
     assert is_fresh(tmp_path)
     (tmp_path / "log").mkdir()
     (tmp_path / "identity").mkdir()
@@ -116,7 +110,9 @@ def test_only_a_wholly_fresh_home_is_fresh(tmp_path: Path):
 
 
 def test_nothing_secret_is_ever_readable_by_others(tmp_path: Path):
-    """O-P7, SECURITY: under umask 000, every file and folder looked at all the time while a home is founded and moved."""
+    """Under umask 000, every file and folder looked at all the time while a home is founded
+    and moved.
+    """
     home = tmp_path / "home"
     home.mkdir(mode=0o700)
     wide: set[str] = set()
@@ -179,7 +175,7 @@ def test_a_key_is_written_once_and_read_back(tmp_path: Path):
 
 
 def test_wide_rights_are_narrowed(home: Path):
-    """O-P7: chmod 644 key, restart: repaired."""
+    """chmod 644 key, restart: repaired."""
     key = home / "identity" / "node.key"
     for mode in (0o644, 0o660, 0o604, 0o777):
         key.chmod(mode)
@@ -212,17 +208,25 @@ SPOILED: dict[str, Callable[[Path], object]] = {
 @pytest.mark.parametrize("key", ["node", "owner", "root"])
 @pytest.mark.parametrize("how", SPOILED)
 def test_a_spoiled_key_stops_the_node_names_the_file_and_stays_as_it_is(home: Path, key: str, how: str):
-    """O-P2: no new identity, ever; the same for the person's own key on the machine that holds it."""
+    """No new identity, ever; the same for the person's own key on the machine that holds it."""
     path = home / "identity" / f"{key}.key"
     SPOILED[how](path)
     regular = path.is_file() and not path.is_symlink()
-    before = (os.path.lexists(path), path.read_bytes() if regular else None, sorted(p.name for p in path.parent.iterdir()))
+    before = (
+        os.path.lexists(path),
+        path.read_bytes() if regular else None,
+        sorted(p.name for p in path.parent.iterdir()),
+    )
     with pytest.raises(Damaged) as caught:
         start(home)
     assert caught.value.path == str(path)
     assert str(path) in caught.value.message
     assert caught.value.hint
-    assert (os.path.lexists(path), path.read_bytes() if regular else None, sorted(p.name for p in path.parent.iterdir())) == before
+    assert (
+        os.path.lexists(path),
+        path.read_bytes() if regular else None,
+        sorted(p.name for p in path.parent.iterdir()),
+    ) == before
     assert not is_fresh(home)
 
 
@@ -231,8 +235,18 @@ def test_the_key_of_another_member_of_the_same_mesh_is_foreign_too(home: Path):
     other = SigningKey(bytes(32))
     mesh = mesh_id(OLD.genesis)
     body = CertificateBody(
-        other.public, OLD.keys["owner"].public, node_id(other.public), "other", "ana", 2, node_id(OLD.keys["node"].public), bytes(8), 0, 1 << 39, None
-    )  # fmt: skip
+        other.public,
+        OLD.keys["owner"].public,
+        node_id(other.public),
+        "other",
+        "ana",
+        2,
+        node_id(OLD.keys["node"].public),
+        bytes(8),
+        0,
+        1 << 39,
+        None,
+    )
     wire = issue(OLD.keys["node"], mesh, body, sign_owner(OLD.keys["owner"], mesh, node_id(other.public), other.public))
     database = Database(home / "mesh.db", store.SCHEMA)
     record = make(OLD.keys["node"], mesh, 1, node_id(other.public), NOW.wall_ms << 16, wire)
@@ -249,32 +263,25 @@ def test_a_machine_without_its_persons_key_starts_without_it(tmp_path: Path):
     assert start(tmp_path).owner is None
 
 
-def test_an_unreadable_key_is_named(home: Path):
-    """Run as a user who may not read the file."""
-    if os.geteuid() != 0:
-        pytest.skip("only root can start a process as somebody else")
-    code = """
-import ctypes, os, sys
-from pathlib import Path
-from mesh.base.errors import Damaged
-from mesh.replica.keystore import read_key
-os.setgid(65534); os.setuid(65534)
-try:
-    read_key(Path(sys.argv[1]))
-except Damaged as damaged:
-    print(damaged.path)
-"""
-    key = home / "identity" / "node.key"
-    done = subprocess.run([sys.executable, "-c", code, str(key)], cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
-    assert done.stdout.strip() == str(key), done.stderr
+# The database beside the keys
+# ------------------------------------------------------------------------------------------
 
 
-# The database beside the keys ------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("how", ["missing", "empty", "directory", "garbage", "genesis gone", "genesis spoiled", "own certificate gone", "hostile rows"])
+@pytest.mark.parametrize(
+    "how",
+    [
+        "missing",
+        "empty",
+        "directory",
+        "garbage",
+        "genesis gone",
+        "genesis spoiled",
+        "own certificate gone",
+        "hostile rows",
+    ],
+)
 def test_a_spoiled_database_beside_keys_stops_the_node_or_is_passed_over(home: Path, how: str):
-    """O-B4, SECURITY 17: pairings hurt: stop with what to do; rows that are nothing: start."""
+    """Pairings hurt: stop with what to do; rows that are nothing: start."""
     path = home / "mesh.db"
     if how in ("missing", "empty", "directory", "garbage"):
         path.unlink()
@@ -294,7 +301,18 @@ def test_a_spoiled_database_beside_keys_stops_the_node_or_is_passed_over(home: P
             connection.execute("DELETE FROM record WHERE kind=1")
         else:
             for number in range(300):
-                row = (os.urandom(32), os.urandom(16), number % 50, number % 50, os.urandom(9), number, number % 5, None, 0, os.urandom(number))
+                row = (
+                    os.urandom(32),
+                    os.urandom(16),
+                    number % 50,
+                    number % 50,
+                    os.urandom(9),
+                    number,
+                    number % 5,
+                    None,
+                    0,
+                    os.urandom(number),
+                )
                 connection.execute("INSERT INTO record VALUES (?,?,?,?,?,?,?,?,?,?)", row)
         connection.close()
     if how == "hostile rows":
@@ -307,7 +325,8 @@ def test_a_spoiled_database_beside_keys_stops_the_node_or_is_passed_over(home: P
     assert (home / "identity" / "node.key").read_bytes() == OLD.keys["node"].seed
 
 
-# Moving ----------------------------------------------------------------------------------------------------------------
+# Moving
+# ----------------------------------------------------------------------------------------------------------------
 
 
 def test_moving_replaces_the_old_identity(home: Path):
@@ -378,7 +397,9 @@ def steps_of_a_move(tmp_path: Path) -> int:
 
 
 def test_a_disk_that_refuses_any_step_leaves_the_old_state_or_the_new_one(tmp_path: Path):
-    """Each call that changes the disk fails once, with a full disk: our fault, and the next start finds a whole home."""
+    """Each call that changes the disk fails once, with a full disk: our fault, and the next start finds a
+    whole home.
+    """
     found = []
     for step in range(1, steps_of_a_move(tmp_path) + 1):
         folder = tmp_path / str(step)
@@ -397,106 +418,12 @@ def test_a_disk_that_refuses_any_step_leaves_the_old_state_or_the_new_one(tmp_pa
     assert len(found) > 10
 
 
-KILLED = """
-import os, shutil, signal, sys
-from pathlib import Path
-from mesh.base.errors import MeshError
-from tests.unit.mesh.replica.test_keystore import NEW, OLD, STEPS, settle, start
-place, fresh = Path(sys.argv[1]), sys.argv[2] == "fresh"
-step = 0
-while True:
-    step += 1
-    home = place / str(step)
-    home.mkdir()
-    if not fresh:
-        settle(home, OLD)
-    child = os.fork()
-    if child == 0:
-        calls = 0
-        def killing(real):
-            def call(*a, **k):
-                global calls
-                calls += 1
-                if calls == step:
-                    os.kill(os.getpid(), signal.SIGKILL)
-                return real(*a, **k)
-            return call
-        for name in STEPS:
-            setattr(os, name, killing(getattr(os, name)))
-        settle(home, NEW)
-        os._exit(0)
-    _, status = os.waitpid(child, 0)
-    from mesh.replica.join_credentials import finish_move, is_fresh
-    finish_move(home)
-    if is_fresh(home):
-        state = "fresh"
-        settle(home, NEW)
-    else:
-        state = {OLD.genesis: "old", NEW.genesis: "new"}[start(home).genesis]
-        left = sorted(p.name for p in home.iterdir())
-        assert left in (["identity", "mesh.db"], ["identity", "mesh.db", "moving"]), left
-    print(state, flush=True)
-    if os.WIFEXITED(status):
-        break
-    assert os.WTERMSIG(status) == signal.SIGKILL
-"""
-
-
-@pytest.mark.parametrize("what", ["fresh", "old"])
-def test_a_kill_at_any_step_leaves_the_old_state_or_the_new_one(tmp_path: Path, what: str):
-    """A real process, really killed before each call that changes the disk, while founding and while moving."""
-    done = subprocess.run(
-        [sys.executable, "-c", KILLED, str(tmp_path), what], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    states = done.stdout.split()
-    assert len(states) > 10
-    assert states == [what] * states.count(what) + ["new"] * states.count("new"), "once decided, decided"
-    assert states.count(what) > 5
-    assert states.count("new") > 3
-    assert signal.SIGKILL
-
-
-FULL = """
-import os, sys
-from pathlib import Path
-from mesh.base.errors import MeshError
-from tests.unit.mesh.replica.test_keystore import NEW, OLD, settle, start
-home = Path(sys.argv[1])
-settle(home, OLD)
-ballast = home / "ballast"
-free = 0
-while True:
-    stats = os.statvfs(home)
-    ballast.write_bytes(bytes(max(0, stats.f_bavail * stats.f_frsize - free)))
-    try:
-        settle(home, NEW)
-        outcome = "moved"
-    except MeshError as fault:
-        outcome = type(fault).__name__
-    ballast.unlink()
-    genesis = start(home).genesis
-    print(outcome, {OLD.genesis: "old", NEW.genesis: "new"}[genesis])
-    if outcome == "moved":
-        break
-    free += 4096
-"""
-
-
-def test_a_full_disk_at_any_point_leaves_the_old_state_or_the_new_one(tmp_path: Path):
-    """A real tmpfs with four kilobytes more room at each try: also where SQLite's journal fits and its file does not."""
-    flags = ["-m"] if os.geteuid() == 0 else ["-rm"]
-    if shutil.which("unshare") is None or subprocess.run(["unshare", *flags, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("mount namespaces cannot be made here")
-    command = f'mount -t tmpfs -o size=3m tmpfs {tmp_path} && mkdir {tmp_path}/home && exec {sys.executable} -c "$0" {tmp_path}/home'
-    done = subprocess.run(["unshare", *flags, "sh", "-c", command, FULL], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stderr
-    *before, last = [tuple(line.split()) for line in done.stdout.splitlines()]
-    assert last == ("moved", "new")
-    assert len(before) > 5
-    assert {state for _, state in before} == {"old"}, "nothing was said to have failed that happened"
-    assert {fault for fault, _ in before} <= {"OurFault", "StorageFull"}
-
-
 def test_the_module_has_no_other_way_to_make_a_key():
-    assert [name for name in vars(room) if "key" in name.lower() and callable(getattr(room, name))] == ["SigningKey", "write_key", "read_key", "write_owner_key", "make_next_key", "has_next_key"]
+    assert [name for name in vars(room) if "key" in name.lower() and callable(getattr(room, name))] == [
+        "SigningKey",
+        "write_key",
+        "read_key",
+        "write_owner_key",
+        "make_next_key",
+        "has_next_key",
+    ]

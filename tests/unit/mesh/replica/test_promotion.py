@@ -1,4 +1,4 @@
-"""An owner's key goes from an admin machine of that owner to another machine of it, and to nobody else: SECURITY-NEXT 4."""
+"""An owner's key goes from an admin machine of that owner to another machine of it, and to nobody else."""
 
 from __future__ import annotations
 
@@ -68,6 +68,8 @@ def test_any_other_key_or_sender_is_refused(attack: str, tmp_path: Path, homes: 
     key = mesh.signing_key() if attack == "another key" else mesh.ana
     reader = tower if attack == "read by another machine" else mini
     with pytest.raises(PeerFault):
-        homes["mini"].take(PROMOTION_MESSAGES.encode(OwnerKey(homes["sender"].sealer.seal(key.seed, reader.node))), sender)
+        homes["mini"].take(
+            PROMOTION_MESSAGES.encode(OwnerKey(homes["sender"].sealer.seal(key.seed, reader.node))), sender
+        )
     assert homes["mini"].identity.owner is None
     assert not (tmp_path / "mini" / "identity" / "owner.key").exists()

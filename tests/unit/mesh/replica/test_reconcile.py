@@ -77,7 +77,15 @@ class Shelf:
 class Side:
     """A store and its end of a link."""
 
-    def __init__(self, held: dict[Category, set[Item]], *, leads: bool = False, refuses: Collection[Item] = (), may: bool = True, opens: Collection[Category] = CATEGORIES) -> None:
+    def __init__(
+        self,
+        held: dict[Category, set[Item]],
+        *,
+        leads: bool = False,
+        refuses: Collection[Item] = (),
+        may: bool = True,
+        opens: Collection[Category] = CATEGORIES,
+    ) -> None:
         self.shelf = Shelf(held)
         self.refuses = set(refuses)
         self.indexed: list[int] = []
@@ -86,8 +94,12 @@ class Side:
         self.digested: list[int] = []
         self.may_digest = True
         self.core = Reconciler(
-            SALT, leads=leads, offers=self.shelf, is_open=lambda category: category in self.opens,
-            may_index=lambda n: bool(self.indexed.append(n)) or may, may_digest=lambda n: bool(self.digested.append(n)) or self.may_digest,
+            SALT,
+            leads=leads,
+            offers=self.shelf,
+            is_open=lambda category: category in self.opens,
+            may_index=lambda n: bool(self.indexed.append(n)) or may,
+            may_digest=lambda n: bool(self.digested.append(n)) or self.may_digest,
         )
 
     def start(self) -> list[Message]:
@@ -133,8 +145,12 @@ def pair(a: dict[Category, set[Item]], b: dict[Category, set[Item]], **more: obj
 
 
 def level(one: Side, two: Side, *, chance: random.Random | None = None, write: object = None) -> Tally:
-    """Run one comparison to the end. Messages of one direction stay in order; ``chance`` mixes the directions and the writes."""
-    known = {i: (category, (v, i)) for side in (one, two) for category, items in side.shelf.held.items() for v, i in items}
+    """Run one comparison to the end. Messages of one direction stay in order; ``chance`` mixes the directions and the
+    writes.
+    """
+    known = {
+        i: (category, (v, i)) for side in (one, two) for category, items in side.shelf.held.items() for v, i in items
+    }
     queues: dict[Side, deque[Message]] = {one: deque(), two: deque(one.start())}
     tally, last = Tally(), two
     while any(queues.values()):
@@ -160,7 +176,10 @@ def level(one: Side, two: Side, *, chance: random.Random | None = None, write: o
 
 def disjoint(*stores: dict[Category, set[int]]) -> list[dict[Category, set[Item]]]:
     """A record's category depends on the record alone; versions collide often."""
-    return [{category: {item(n * 8 + category.value, 1 + n % 7) for n in numbers} for category, numbers in store.items()} for store in stores]
+    return [
+        {category: {item(n * 8 + category.value, 1 + n % 7) for n in numbers} for category, numbers in store.items()}
+        for store in stores
+    ]
 
 
 contents = st.dictionaries(st.sampled_from(Category), st.sets(st.integers(0, 400), max_size=80), max_size=5)
@@ -168,8 +187,10 @@ contents = st.dictionaries(st.sampled_from(Category), st.sets(st.integers(0, 400
 
 @settings(max_examples=120, deadline=None)
 @given(contents, contents, st.randoms(use_true_random=False))
-def test_two_stores_are_in_sync_after_one_comparison_in_any_interleaving(a: dict[Category, set[int]], b: dict[Category, set[int]], chance: random.Random):
-    """PROTOCOL 5, I2: whichever side lacks records."""
+def test_two_stores_are_in_sync_after_one_comparison_in_any_interleaving(
+    a: dict[Category, set[int]], b: dict[Category, set[int]], chance: random.Random
+):
+    """Whichever side lacks records."""
     one, two = pair(*disjoint(a, b))
     level(one, two, chance=chance)
     assert one.shelf.held == two.shelf.held
@@ -180,7 +201,9 @@ def test_two_stores_are_in_sync_after_one_comparison_in_any_interleaving(a: dict
 
 @settings(max_examples=60, deadline=None)
 @given(contents, contents, st.randoms(use_true_random=False))
-def test_records_written_meanwhile_arrive_with_the_next_comparison(a: dict[Category, set[int]], b: dict[Category, set[int]], chance: random.Random):
+def test_records_written_meanwhile_arrive_with_the_next_comparison(
+    a: dict[Category, set[int]], b: dict[Category, set[int]], chance: random.Random
+):
     one, two = pair(*disjoint(a, b))
     fresh = iter(range(10_000, 20_000))
 
@@ -192,7 +215,8 @@ def test_records_written_meanwhile_arrive_with_the_next_comparison(a: dict[Categ
     assert one.shelf.held == two.shelf.held
 
 
-# Figures -----------------------------------------------------------------------------------------------------------------
+# Figures
+# -----------------------------------------------------------------------------------------------------------------
 
 
 def big(count: int) -> set[Item]:
@@ -237,7 +261,10 @@ def test_an_empty_store_gets_the_names_of_all_records():
 
 def test_differences_everywhere_end_too():
     chance = random.Random(3)
-    one, two = pair({Category.HIVE: {i for i in big(3_000) if chance.random() < 0.5}}, {Category.HIVE: {i for i in big(3_000) if chance.random() < 0.5}})
+    one, two = pair(
+        {Category.HIVE: {i for i in big(3_000) if chance.random() < 0.5}},
+        {Category.HIVE: {i for i in big(3_000) if chance.random() < 0.5}},
+    )
     level(one, two)
     assert one.shelf.held == two.shelf.held
 
@@ -255,7 +282,8 @@ def test_three_stores_in_a_row_get_in_sync_by_pairs():
     assert ends[0].shelf.held == ends[1].shelf.held == ends[3].shelf.held
 
 
-# Control first -----------------------------------------------------------------------------------------------------------
+# Control first
+# -----------------------------------------------------------------------------------------------------------
 
 
 def test_control_is_compared_before_anything_else_begins():
@@ -300,7 +328,7 @@ def test_a_peer_that_names_records_and_never_sends_them_holds_nothing_up_for_eve
 
 
 def test_a_category_over_the_hashing_limit_is_skipped_and_not_taken_as_in_sync():
-    """SECURITY 32: the work a peer can cause is bounded; a later comparison finds what this one left."""
+    """The work a peer can cause is bounded; a later comparison finds what this one left."""
     for lazy in (0, 1):
         one = Side({Category.CONTROL: {item(1)}}, leads=True, may=lazy != 0)
         two = Side({Category.HIVE: {item(2)}}, may=lazy != 1)
@@ -322,7 +350,9 @@ def test_a_closed_category_is_not_synced_and_the_others_are(closed: int):
     assert one.core.control_settled
     assert two.core.control_settled
     for side, store in zip((one, two), stores, strict=True):
-        assert all(side.shelf.held[category] == store[category] for category in CATEGORIES if category is not Category.CONTROL)
+        assert all(
+            side.shelf.held[category] == store[category] for category in CATEGORIES if category is not Category.CONTROL
+        )
     (one, two)[closed].opens = CATEGORIES
     level(one, two)
     assert one.shelf.held == two.shelf.held
@@ -331,7 +361,9 @@ def test_a_closed_category_is_not_synced_and_the_others_are(closed: int):
 def test_the_accepting_side_can_open_channels_too():
     """When more categories may be synced than before, the side that notices it starts a comparison."""
     one, two = pair({Category.HIVE: {item(1)}}, {Category.HIVE: {item(2)}})
-    known = {i: (category, (v, i)) for side in (one, two) for category, items in side.shelf.held.items() for v, i in items}
+    known = {
+        i: (category, (v, i)) for side in (one, two) for category, items in side.shelf.held.items() for v, i in items
+    }
     queues: deque[tuple[Side, Message]] = deque((one, m) for m in two.start())
     while queues:
         to, message = queues.popleft()
@@ -339,11 +371,12 @@ def test_the_accepting_side_can_open_channels_too():
     assert one.shelf.held == two.shelf.held
 
 
-# Refusals ----------------------------------------------------------------------------------------------------------------
+# Refusals
+# ----------------------------------------------------------------------------------------------------------------
 
 
 def test_refused_records_count_as_present_so_that_the_next_comparison_is_small():
-    """SECURITY 29: held and refused records do not come back every minute."""
+    """Held and refused records do not come back every minute."""
     refused = {item(n) for n in range(50)}
     one, two = Side({}, leads=True, refuses=refused), Side({Category.HIVE: refused | {item(99)}})
     level(one, two)
@@ -354,7 +387,9 @@ def test_refused_records_count_as_present_so_that_the_next_comparison_is_small()
 
 
 def test_digests_with_refused_records_count_towards_the_limit():
-    """A peer with many refused records that requests digests constantly makes this node hash the whole category each time."""
+    """A peer with many refused records that requests digests constantly makes this node hash the whole category each
+    time.
+    """
     one, held = Side({Category.HIVE: {item(n) for n in range(40)}}), {item(n) for n in range(40)}
     one.start()
     assert one.digested == []
@@ -365,7 +400,9 @@ def test_digests_with_refused_records_count_towards_the_limit():
     assert isinstance(counted, Digests)
     assert isinstance(plain, Digests)
     assert one.digested == [40, 40]
-    root = [category_digest(SALT, Shelf({Category.HIVE: found}).root(Category.HIVE)) for found in (held | {item(99)}, held)]
+    root = [
+        category_digest(SALT, Shelf({Category.HIVE: found}).root(Category.HIVE)) for found in (held | {item(99)}, held)
+    ]
     assert [said.lanes[Category.HIVE.value] for said in (counted, plain)] == root
 
 
@@ -379,7 +416,7 @@ def test_refusals_of_records_the_peer_no_longer_has_are_forgotten():
 
 
 def test_records_from_the_future_are_requested_when_their_time_has_come():
-    """O-G7: held, not refused for good."""
+    """Held, not refused for good."""
     side = Side({})
     side.core.start(0, "era")
     side.core.on_rejected(item(1)[1], Category.HIVE, 5, 1_000)
@@ -410,7 +447,8 @@ def test_the_memory_of_refusals_is_bounded():
     assert len(side.core._rejected) == REJECTED_MAX
 
 
-# Hostile ranges ----------------------------------------------------------------------------------------------------------
+# Hostile ranges
+# ----------------------------------------------------------------------------------------------------------
 
 
 def compared(held: int = 500) -> Side:
@@ -454,7 +492,7 @@ def test_ranges_that_overlap_those_of_an_earlier_message_of_the_round_are_malfor
 
 
 def test_unrequested_ranges_cost_nothing():
-    """SECURITY 32: hashing only where the digests differ, once for each of them."""
+    """Hashing only where the digests differ, once for each of them."""
     side = Side({Category.HIVE: big(500)})
     bomb = ranges(Leaf(*BEGIN, *END, ()))
     assert side.core.on_ranges_untrusted(bomb) == ([], [])
@@ -491,12 +529,21 @@ def test_a_comparison_has_eight_rounds_at_the_most():
 
 
 bounds = st.tuples(st.integers(0, END_VERSION_MAX) | st.integers(0, 1 << 20), st.binary(max_size=32))
-names = st.lists(st.binary(min_size=NAME_BYTES, max_size=NAME_BYTES) | st.integers(0, 90).map(lambda n: item(n)[1][:NAME_BYTES]), max_size=CUTS_MAX).map(tuple)
+names = st.lists(
+    st.binary(min_size=NAME_BYTES, max_size=NAME_BYTES) | st.integers(0, 90).map(lambda n: item(n)[1][:NAME_BYTES]),
+    max_size=CUTS_MAX,
+).map(tuple)
 cuts = st.builds(lambda b, f: Cut(*b, f), bounds, st.binary(min_size=FINGERPRINT_BYTES, max_size=FINGERPRINT_BYTES))
 spans = st.builds(lambda b, c: Span(*b, tuple(c)), bounds, st.lists(cuts, max_size=CUTS_MAX))
 leaves = st.builds(lambda a, b, n: Leaf(*a, *b, n), bounds, bounds, names)
 hostile = st.builds(
-    Ranges, st.integers(0, len(CATEGORIES) - 1), st.integers(0, ROUNDS_MAX - 1), st.lists(spans, max_size=4).map(tuple), st.lists(leaves, max_size=4).map(tuple), st.booleans(), st.booleans()
+    Ranges,
+    st.integers(0, len(CATEGORIES) - 1),
+    st.integers(0, ROUNDS_MAX - 1),
+    st.lists(spans, max_size=4).map(tuple),
+    st.lists(leaves, max_size=4).map(tuple),
+    st.booleans(),
+    st.booleans(),
 )
 
 
@@ -512,7 +559,8 @@ def test_any_message_gets_a_limited_answer_or_is_malformed(said: list[Ranges | D
         assert sum(len(MESSAGES.encode(m)) for m in out) <= 3 * MESSAGE_BYTES_MAX
 
 
-# Packing -----------------------------------------------------------------------------------------------------------------
+# Packing
+# -----------------------------------------------------------------------------------------------------------------
 
 
 @settings(max_examples=60, deadline=None)
@@ -533,7 +581,10 @@ def test_the_parts_of_a_range_hold_every_record_once(drawn: set[tuple[int, int]]
 def test_a_category_that_changed_between_the_digests_does_not_block_others():
     """The leading side finds a difference that the other side did not; it is answered all the same."""
     one, two = pair({Category.INVENTORY: {item(1)}}, {Category.INVENTORY: {item(2)}})
-    known = {i: (category, (v, i)) for category, (v, i) in ((Category.INVENTORY, item(1)), (Category.INVENTORY, item(2)), (Category.HIVE, item(3)))}
+    known = {
+        i: (category, (v, i))
+        for category, (v, i) in ((Category.INVENTORY, item(1)), (Category.INVENTORY, item(2)), (Category.HIVE, item(3)))
+    }
     (told,) = one.start()
     (answer,) = two.take(told, known)
     one.shelf.held[Category.HIVE].add(item(3))
@@ -547,9 +598,14 @@ def test_a_category_that_changed_between_the_digests_does_not_block_others():
 
 
 def test_digests_of_equal_stores_are_equal_for_this_session_only():
-    """SECURITY 32: a member cannot prepare two stores that look alike: neither side chooses the salt."""
+    """A member cannot prepare two stores that look alike: neither side chooses the salt."""
     root = content_id(b"root")
-    assert len({category_digest(SALT, root), category_digest(b"t" * 16, root), category_digest(SALT, content_id(b"other"))}) == 3
+    assert (
+        len(
+            {category_digest(SALT, root), category_digest(b"t" * 16, root), category_digest(SALT, content_id(b"other"))}
+        )
+        == 3
+    )
     one, other = Index(SALT, sorted(big(9))), Index(b"t" * 16, sorted(big(9)))
     assert one.fingerprint(0, 9) != other.fingerprint(0, 9)
     assert one.fingerprint(0, 0) != one.fingerprint(0, 1)
@@ -563,7 +619,9 @@ def test_digests_of_fewer_categories_are_compared_as_far_as_they_go(categories: 
 
 
 @settings(max_examples=50, deadline=None)
-@given(st.lists(st.integers(1, RECORD_BYTES_MAX), max_size=60) | st.just([1] * 3000) | st.just([RECORD_BYTES_MAX] * 100))
+@given(
+    st.lists(st.integers(1, RECORD_BYTES_MAX), max_size=60) | st.just([1] * 3000) | st.just([RECORD_BYTES_MAX] * 100)
+)
 def test_batches_hold_every_record_in_order_within_both_bounds(sizes: list[int]):
     wires = [bytes(size) for size in sizes]
     packed = list(batches(wires))

@@ -1,4 +1,6 @@
-"""One machine's replica: publishing, admission, listing, notifications; restarts, wrong clocks, hostile peers, damaged rows."""
+"""One machine's replica: publishing, admission, listing, notifications; restarts, wrong clocks, hostile peers, damaged
+rows.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,7 @@ async def test_published_records_are_durable_listed_and_sent(cast: Cast):
 
 
 async def test_a_newer_version_replaces_and_versions_go_on_after_a_restart(cast: Cast):
-    """O-G6: the clock and what was seen are loaded before anything is published."""
+    """The clock and what was seen are loaded before anything is published."""
     node = cast.node()
     await node.replica.publish(UNKNOWN, b"k", b"1")
     first = node.replica.entries(UNKNOWN)[0].version
@@ -85,7 +87,7 @@ async def test_withdrawn_registers_are_listed(cast: Cast):
     ],
 )
 async def test_records_that_would_be_refused_are_not_published(cast: Cast, kind: int, key: bytes, body: bytes):
-    """O-G8: refused where it is made, and nothing of it stays."""
+    """Refused where it is made, and nothing of it stays."""
     node = cast.node()
     with pytest.raises(Refused):
         await node.replica.publish(kind, key, body)
@@ -121,7 +123,7 @@ async def test_a_full_disk_publishes_nothing(cast: Cast):
 
 
 async def test_valid_records_are_stored_and_forwarded_once(cast: Cast):
-    """O-G3, O-G9: what is not newer is not forwarded; the id is the author's, not the relay's."""
+    """What is not newer is not forwarded; the id is the author's, not the relay's."""
     node = cast.node()
     records = [cast.mesh.sign(cast.mini, UNKNOWN, bytes([n]), b"x") for n in range(3)]
     taken = await node.take(*records, source=cast.bens.node)
@@ -135,7 +137,7 @@ async def test_valid_records_are_stored_and_forwarded_once(cast: Cast):
 
 
 async def test_two_records_of_one_version_settle_without_end_of_forwarding(cast: Cast):
-    """O-G3: two leave records of one clock, from two sides."""
+    """Two leave records of one clock, from two sides."""
     node = cast.node()
     two = [cast.mesh.sign(cast.mini, UNKNOWN, b"k", bytes([n]), NOW.wall_ms << 16) for n in range(2)]
     for _ in range(5):
@@ -158,8 +160,13 @@ async def test_refused_records_are_reported_with_the_time_they_may_be_stored(cas
     taken = await node.take(future, unknown, old, unsound, forbidden, forged)
     assert set(taken.arrived) == {future, unknown, old, unsound, forbidden, forged}
     assert {r.record: r.until_ms for r in taken.refused} == {
-        future: NOW.wall_ms + 1, unknown: None, old: None, unsound: None, forbidden: None, forged: None,
-    }  # fmt: skip
+        future: NOW.wall_ms + 1,
+        unknown: None,
+        old: None,
+        unsound: None,
+        forbidden: None,
+        forged: None,
+    }
     assert taken.forged == 1
     assert node.replica.entries(UNKNOWN) == []
     node.pass_s(2)
@@ -180,7 +187,12 @@ async def test_a_batch_in_any_order_is_taken_whole(cast: Cast):
     node = cast.node()
     admin = cast.mesh.machine("admin", roles=Role.ADMIN | Role.MEMBER)
     fresh = cast.mesh.machine("fresh", issuer=admin.key)
-    records = [cast.mesh.sign(fresh, UNKNOWN, b"k", b"x"), cast.mesh.sign(admin, UNKNOWN, b"k", b"x"), fresh.record, admin.record]
+    records = [
+        cast.mesh.sign(fresh, UNKNOWN, b"k", b"x"),
+        cast.mesh.sign(admin, UNKNOWN, b"k", b"x"),
+        fresh.record,
+        admin.record,
+    ]
     for attempt in (records, records[::-1]):
         other = cast.node(cast.mini) if attempt is records else node
         await other.take(*attempt)
@@ -192,7 +204,9 @@ async def test_an_expulsion_counts_from_its_arrival(cast: Cast):
     """I4: within the same batch already."""
     node = cast.node()
     await node.take(cast.mesh.sign(cast.mini, UNKNOWN, b"before", b"x"))
-    expulsion = cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ())))
+    expulsion = cast.mesh.sign(
+        cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ()))
+    )
     later = cast.mesh.sign(cast.mini, UNKNOWN, b"after", b"x")
     assert node.replica.entries(UNKNOWN)
     taken = await node.take(expulsion, later)
@@ -206,11 +220,12 @@ async def test_an_expulsion_counts_from_its_arrival(cast: Cast):
 
 
 async def test_an_expulsion_takes_effect_whatever_its_authors_clock(cast: Cast):
-    """SECURITY 7."""
     for number, clock_ms in enumerate((-50 * 365 * DAY_MS, -200 * DAY_MS, 660_000, DAY_MS, 75 * 365 * DAY_MS)):
         node = cast.node([cast.mesh.founder, cast.mini, cast.viewer][number % 3])
         version = max(1, NOW.wall_ms + clock_ms << 16)
-        record = cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.bens.node, encode(Expulsion(cast.bens.node, ())), version)
+        record = cast.mesh.sign(
+            cast.mesh.founder, kinds.EXPULSION, cast.bens.node, encode(Expulsion(cast.bens.node, ())), version
+        )
         await node.take(record)
         member = node.replica.member(cast.bens.node)
         assert member is not None
@@ -222,7 +237,7 @@ async def test_an_expulsion_takes_effect_whatever_its_authors_clock(cast: Cast):
 
 
 async def test_a_revocation_from_1970_is_listed(cast: Cast):
-    """SECURITY 7: the view of grants is made of entries."""
+    """The view of grants is made of entries."""
     node = cast.node()
     revocation = cast.mesh.sign(cast.mini, kinds.GRANT_REVOCATION, bytes(10), encode(AboutBody(cast.mini.node, b"")), 1)
     await node.take(revocation)
@@ -234,7 +249,7 @@ any_kind = st.sampled_from([*kinds.KINDS, UNKNOWN, 8])
 
 
 async def test_any_signed_body_is_admitted_or_refused_and_breaks_no_view(tmp_path: Path):
-    """SECURITY 17: a member may sign anything; none of it breaks the list of members, now or after a restart."""
+    """A member may sign anything; none of it breaks the list of members, now or after a restart."""
     cast = Cast(tmp_path)
     node = cast.node()
 
@@ -257,7 +272,7 @@ async def test_any_signed_body_is_admitted_or_refused_and_breaks_no_view(tmp_pat
 
 
 def test_a_node_with_hostile_rows_starts_and_lists(cast: Cast):
-    """SECURITY 17: node with a poisoned database starts."""
+    """Node with a poisoned database starts."""
     node = cast.node()
     good = cast.presence(cast.mini, [])
 
@@ -266,7 +281,18 @@ def test_a_node_with_hostile_rows_starts_and_lists(cast: Cast):
             wire = os.urandom(number) if number % 2 else good.wire[: number + 60]
             connection.execute(
                 "INSERT OR REPLACE INTO record VALUES (?,?,?,?,?,?,?,?,?,?)",
-                (os.urandom(32), cast.mini.node, number % 50, number % 50, os.urandom(5), 1 << 62, number % 5, None, 0, wire),
+                (
+                    os.urandom(32),
+                    cast.mini.node,
+                    number % 50,
+                    number % 50,
+                    os.urandom(5),
+                    1 << 62,
+                    number % 5,
+                    None,
+                    0,
+                    wire,
+                ),
             )
 
     node.database.write_now(poison)
@@ -282,7 +308,7 @@ def test_a_node_with_hostile_rows_starts_and_lists(cast: Cast):
 
 
 async def test_own_versions_do_not_run_ahead_of_the_linked_machines_clocks(cast: Cast):
-    """SECURITY 7, O-G7: a clock in 2099 does not bury every later record of this machine."""
+    """A clock in 2099 does not bury every later record of this machine."""
     node = cast.node()
     for machine in (cast.mini, cast.bens, cast.viewer):
         await node.take(cast.presence(machine, [cast.mesh.founder.node], version=NOW.wall_ms << 16))
@@ -321,7 +347,9 @@ async def test_records_an_author_may_no_longer_write_do_not_count(cast: Cast):
     await node.take(cast.mesh.sign(cast.mini, kinds.LESSON, b"k", SEALED))
     assert len(node.replica.entries(kinds.LESSON)) == 1
     demoted = cast.mesh.certificate(cast.mini.key, cast.mini.owner, roles=Role.VIEWER)
-    await node.take(make(cast.mesh.founder.key, cast.mesh.mesh, kinds.CERTIFICATE, cast.mini.node, cast.mesh.version(), demoted))
+    await node.take(
+        make(cast.mesh.founder.key, cast.mesh.mesh, kinds.CERTIFICATE, cast.mini.node, cast.mesh.version(), demoted)
+    )
     assert node.replica.entries(kinds.LESSON) == []
 
 
@@ -329,7 +357,9 @@ async def test_an_invalid_new_certificate_does_not_remove_a_machine_from_its_own
     node = cast.node(cast.mini)
     spoiled = bytearray(cast.mini.certificate)
     spoiled[-1] ^= 1
-    record = make(cast.mesh.founder.key, cast.mesh.mesh, kinds.CERTIFICATE, cast.mini.node, cast.mesh.version(), bytes(spoiled))
+    record = make(
+        cast.mesh.founder.key, cast.mesh.mesh, kinds.CERTIFICATE, cast.mini.node, cast.mesh.version(), bytes(spoiled)
+    )
     await node.take(record)
     assert node.replica.me.node == cast.mini.node
     assert node.replica.may(Role.MEMBER)
@@ -343,7 +373,8 @@ async def test_a_jump_without_links_shows_as_a_clock_ahead(cast: Cast):
     assert node.replica.clock_ahead_ms > FUTURE_MS_MAX
 
 
-# Waking -------------------------------------------------------------------------------------------------------------------
+# Waking
+# -------------------------------------------------------------------------------------------------------------------
 
 
 async def test_watchers_are_notified_once_for_their_kinds(cast: Cast):
@@ -375,9 +406,14 @@ async def test_expired_records_are_deleted_and_watchers_notified(cast: Cast):
 async def test_records_of_an_expelled_machine_are_deleted_so_that_stores_stay_in_sync(cast: Cast):
     """A machine that stored the records earlier and one that refuses them now must not differ until they expire."""
     before, after = cast.node(), cast.node(cast.bens)
-    written = [cast.mesh.sign(cast.mini, kind, b"k", body) for kind, body in ((UNKNOWN, b"x"), (kinds.LESSON, SEALED), (kinds.SESSION, SEALED))]
+    written = [
+        cast.mesh.sign(cast.mini, kind, b"k", body)
+        for kind, body in ((UNKNOWN, b"x"), (kinds.LESSON, SEALED), (kinds.SESSION, SEALED))
+    ]
     await before.take(*written, cast.mesh.sign(cast.viewer, UNKNOWN, b"k", b"x"))
-    expulsion = cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ())))
+    expulsion = cast.mesh.sign(
+        cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ()))
+    )
     for node in (before, after):
         await node.take(expulsion)
     async with trio.open_nursery() as nursery:
@@ -391,7 +427,9 @@ async def test_records_of_an_expelled_machine_are_deleted_so_that_stores_stay_in
     assert all(ids(before, category) == ids(after, category) for category in Category)
 
 
-async def test_a_sweep_that_the_disk_refuses_is_tried_again(cast: Cast, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture):
+async def test_a_sweep_that_the_disk_refuses_is_tried_again(
+    cast: Cast, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+):
     monkeypatch.setattr(db, "BUSY_TIMEOUT_MS", 10)
     monkeypatch.setattr(replica, "SWEEP_S", 0.01)
     node = cast.node()
@@ -412,9 +450,11 @@ async def test_a_sweep_that_the_disk_refuses_is_tried_again(cast: Cast, monkeypa
 
 
 async def test_a_record_below_a_full_quota_changes_nothing(cast: Cast):
-    """SECURITY 16: and it is not passed on."""
+    """And it is not passed on."""
     node = cast.node()
-    flood = [cast.mesh.sign(cast.mini, 1000 + n, b"", b"x", (NOW.wall_ms << 16) + n) for n in range(kinds.UNKNOWN_QUOTA + 1)]
+    flood = [
+        cast.mesh.sign(cast.mini, 1000 + n, b"", b"x", (NOW.wall_ms << 16) + n) for n in range(kinds.UNKNOWN_QUOTA + 1)
+    ]
     await node.take(*flood[1:])
     node.pushed()
     await node.take(flood[0])
@@ -433,7 +473,8 @@ async def test_a_record_signed_elsewhere_in_the_node_is_applied_and_sent(cast: C
     assert [push.records for push in node.pushed()] == [(record,)]
 
 
-# Two replicas over one link --------------------------------------------------------------------------------------------
+# Two replicas over one link
+# --------------------------------------------------------------------------------------------
 
 
 def ids(node: Node, category: Category) -> list[bytes]:
@@ -448,7 +489,14 @@ def wires(node: Node, category: Category) -> list[bytes]:
 def ends(one: Node, two: Node) -> dict[Node, Reconciler]:
     """Both ends of one link."""
     return {
-        node: Reconciler(b"s" * 16, leads=node is one, offers=node.replica.categories, is_open=lambda category: True, may_index=lambda count: True, may_digest=lambda count: True)
+        node: Reconciler(
+            b"s" * 16,
+            leads=node is one,
+            offers=node.replica.categories,
+            is_open=lambda category: True,
+            may_index=lambda count: True,
+            may_digest=lambda count: True,
+        )
         for node in (one, two)
     }
 
@@ -496,7 +544,7 @@ async def level(
 
 @pytest.mark.parametrize("seed", range(8))
 async def test_two_replicas_with_any_content_and_clocks_get_in_sync_and_stay_quiet(cast: Cast, seed: int):
-    """I2, SECURITY 29: certificates run out, clocks differ by 9 to 11 minutes, records are young, old and expired.
+    """Certificates run out, clocks differ by 9 to 11 minutes, records are young, old and expired.
 
     What differs afterwards is a matter of the clocks alone: over, not yet, or superseded by what the other holds back.
     """
@@ -507,8 +555,14 @@ async def test_two_replicas_with_any_content_and_clocks_get_in_sync_and_stay_qui
     for node in (one, two):
         for _ in range(40):
             age_ms = chance.choice([0, 60_000, 500_000, DAY_MS, 8 * DAY_MS, 179 * DAY_MS, 200 * DAY_MS])
-            kind, body = chance.choice([(UNKNOWN, b"x"), (UNKNOWN, b""), (kinds.LESSON, SEALED), (kinds.SESSION, SEALED)])
-            await node.take(cast.mesh.sign(chance.choice(authors), kind, bytes([chance.randrange(9)]), body, NOW.wall_ms - age_ms << 16))
+            kind, body = chance.choice(
+                [(UNKNOWN, b"x"), (UNKNOWN, b""), (kinds.LESSON, SEALED), (kinds.SESSION, SEALED)]
+            )
+            await node.take(
+                cast.mesh.sign(
+                    chance.choice(authors), kind, bytes([chance.randrange(9)]), body, NOW.wall_ms - age_ms << 16
+                )
+            )
     late = cast.mesh.machine("late", not_after_s=NOW.wall_ms // 1000 + 1)
     await one.take(late.record, cast.mesh.sign(late, UNKNOWN, b"k", b"x", NOW.wall_ms << 16))
     two.pass_s(2)
@@ -542,7 +596,9 @@ async def test_comparing_replicas_in_sync_costs_one_message_each(cast: Cast):
 
 
 async def test_the_members_are_computed_once_for_a_batch_of_certificates(cast: Cast, monkeypatch: pytest.MonkeyPatch):
-    """Once for each would make joining take the square of the members. Their other records in the batch still find them."""
+    """Once for each would make joining take the square of the members. Their other records in the batch still find
+    them.
+    """
     node, computed, members = cast.node(), [], replica.Members
     admin = cast.mesh.machine("admin", roles=Role.ADMIN)
     new = [cast.mesh.machine(f"m{number}", issuer=admin.key) for number in range(20)]
@@ -555,7 +611,12 @@ async def test_the_members_are_computed_once_for_a_batch_of_certificates(cast: C
 async def test_two_certificates_of_one_version_in_one_batch_are_an_equivocation(cast: Cast):
     node, mesh = cast.node(cast.mini), cast.mesh
     key, version = mesh.signing_key(), mesh.version()
-    both = [mesh.sign(mesh.founder, kinds.CERTIFICATE, node_id(key.public), mesh.certificate(key, mesh.ana, name=name), version) for name in "ab"]
+    both = [
+        mesh.sign(
+            mesh.founder, kinds.CERTIFICATE, node_id(key.public), mesh.certificate(key, mesh.ana, name=name), version
+        )
+        for name in "ab"
+    ]
     await node.take(*both)
     assert list(store.equivocators(node.database.reader)) == [mesh.founder.node]
 

@@ -27,7 +27,14 @@ from tests.fakes.overlays import Clock, Machine, founder, open_machine, open_two
 
 
 def rotating(machine: Machine, clock: Any = None) -> KeyRotation:
-    return KeyRotation(machine.folder, machine.database, machine.identity, machine.replica, clock or machine.replica._read_clock, secrets.token_bytes)
+    return KeyRotation(
+        machine.folder,
+        machine.database,
+        machine.identity,
+        machine.replica,
+        clock or machine.replica._read_clock,
+        secrets.token_bytes,
+    )
 
 
 @asynccontextmanager
@@ -49,7 +56,7 @@ async def let_in(admin: Machine, member: Machine) -> SigningKey:
 
 
 async def test_a_members_new_key_is_let_in_and_it_comes_back_as_the_same_machine(tmp_path: Path):
-    """O-P11: the old key is valid until the new one is approved; the link is restored without a new invite."""
+    """The old key is valid until the new one is approved; the link is restored without a new invite."""
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("other")
         async with open_machine(tmp_path / "other", goods) as other:
@@ -73,7 +80,13 @@ async def test_a_members_new_key_is_let_in_and_it_comes_back_as_the_same_machine
             (seen,) = one.replica.members()
             before = one.replica.member(old)
             assert before is not None
-            assert (seen.name, seen.owner, seen.roles, seen.mine, seen.state) == ("other", before.owner, before.roles, True, "live")
+            assert (seen.name, seen.owner, seen.roles, seen.mine, seen.state) == (
+                "other",
+                before.owner,
+                before.roles,
+                True,
+                "live",
+            )
             assert (before.name, before.state) == ("other", "gone"), "what the old key wrote has a name"
             await until(lambda: one.replica.entries(SESSION) == [])
             await other.replica.publish(LESSON, b"k", other.sealer.seal(b"lesson"))
@@ -92,7 +105,8 @@ async def test_a_machine_with_a_new_key_is_found_at_its_old_address(tmp_path: Pa
         async with open_machine(tmp_path / "other", goods) as other:
             await until(lambda: one.linked(other) and other.linked(one))
             port, old = int(other.address.rpartition(":")[2]), other.id
-            await one.overlay._scheduler.remember(old, other.address)  # As if it had dialled: which of the two did is chance.
+            # As if it had dialled: which of the two did is chance.
+            await one.overlay._scheduler.remember(old, other.address)
             new = await let_in(one, other)
             one.cut()
             await until(lambda: not other.overlay.links)
@@ -121,7 +135,12 @@ async def test_another_machine_acknowledges_what_it_has_stored_and_nothing_else(
             assert not await one_rotating.acknowledged_by(new, one.overlay, NodeId(bytes(16))), "nobody is there"
             succession = store.register(one.database.reader, one.id, SUCCESSION, node_id(new.public))
             assert succession is not None
-            for request in (b"", encode(Expulsion(bytes(16), ())), ROTATION_MESSAGES.encode(Acknowledged(bytes(16))), ROTATION_MESSAGES.encode(Successor(succession.wire, succession.wire[:-1]))):
+            for request in (
+                b"",
+                encode(Expulsion(bytes(16), ())),
+                ROTATION_MESSAGES.encode(Acknowledged(bytes(16))),
+                ROTATION_MESSAGES.encode(Successor(succession.wire, succession.wire[:-1])),
+            ):
                 channel = await one.overlay.open_channel(other.id, PURPOSE, request)
                 with pytest.raises(Exception, match=r"not acknowledged|ended|closed"):
                     assert await channel.receive() is not None
@@ -129,17 +148,24 @@ async def test_another_machine_acknowledges_what_it_has_stored_and_nothing_else(
         await one_rotating.take_over(new)
         await until(lambda: not one.overlay.links)
         assert other.replica.member(other.id)
-        assert not other.replica.members_now.is_out(other.replica.members_now.certificates[other.id]), "what the old key issued stays"
+        assert not other.replica.members_now.is_out(other.replica.members_now.certificates[other.id]), (
+            "what the old key issued stays"
+        )
 
 
 async def test_reasons_to_refuse_a_new_key(tmp_path: Path):
-    """Two rotations in a day, an expelled machine, another key already approved, a missing owner key, several requests."""
+    """Two rotations in a day, an expelled machine, another key already approved, a missing owner key,
+    several requests.
+    """
     clock = Clock()
     async with open_machine(tmp_path / "one", founder(), clock=clock) as one:
         goods = await one.invited("other")
         bens = await one.invited("bens", for_person="ben")
         admin = rotating(one, clock)
-        async with open_machine(tmp_path / "other", goods, clock=clock) as other, open_machine(tmp_path / "bens", bens, clock=clock) as ben:
+        async with (
+            open_machine(tmp_path / "other", goods, clock=clock) as other,
+            open_machine(tmp_path / "bens", bens, clock=clock) as ben,
+        ):
             await until(lambda: one.linked(other, ben))
             with pytest.raises(Refused, match="no new key"):
                 only_one(admin.asking(other.id), "other", "")
@@ -155,7 +181,9 @@ async def test_reasons_to_refuse_a_new_key(tmp_path: Path):
                 admin.may_let_in(only_one(admin.asking(other.id), "other", ""))
             # Ben's machine brings its person's signature along; who holds another person's key could not give it.
             await let_in(one, ben)
-            assert {c.owner for c in one.replica.members_now.certificates.values() if c.lineage == ben.id} == {ben.replica.me.owner}
+            assert {c.owner for c in one.replica.members_now.certificates.values() if c.lineage == ben.id} == {
+                ben.replica.me.owner
+            }
             await until(lambda: rotating(other, clock).certificate_of(lost))
             await rotating(other, clock).take_over(lost)
             await until(lambda: other.id in one.replica.members_now.retired)
@@ -186,10 +214,12 @@ async def test_old_requests_are_hidden_and_an_expelled_machine_cannot_be_approve
                 admin.may_let_in(asked)
 
 
-async def test_an_ended_certificate_is_no_hindrance_and_the_new_one_lives_a_whole_life(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_an_ended_certificate_is_no_hindrance_and_the_new_one_lives_a_whole_life(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     """The request is a control record, the only category that an expired certificate allows."""
     clock = Clock()
-    monkeypatch.setattr("node.daemon.credentials.read_clock", clock)
+    monkeypatch.setattr("node.machines.handshake.read_clock", clock)
     async with open_machine(tmp_path / "one", founder(), clock=clock) as one:
         goods = await one.invited("other")
         # Before they are linked: a machine that has seen its peer's clock does not believe a jump of its own.
@@ -209,7 +239,9 @@ async def test_an_ended_certificate_is_no_hindrance_and_the_new_one_lives_a_whol
 
 
 async def test_a_clock_that_was_in_another_century_is_left_behind_with_the_old_key(tmp_path: Path):
-    """SECURITY 7: all machines hold its records back, but not the request and the rotation, and the new key starts afresh."""
+    """All machines hold its records back, but not the request and the rotation, and the new key starts
+    afresh.
+    """
     clock = Clock()
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("other")
@@ -266,9 +298,14 @@ async def test_every_start_finishes_a_rotation_only_if_the_database_states_it(tm
         assert (read_identity(one.folder, one.database).node_id, has_next_key(one.folder)) == (old, True)
         one_rotating = rotating(one)
         await one_rotating.ask()
-        await one_rotating.let_in(only_one(one_rotating.asking(old), "one", ""), read_key(one.folder / "identity" / "root.key"))
+        await one_rotating.let_in(
+            only_one(one_rotating.asking(old), "one", ""), read_key(one.folder / "identity" / "root.key")
+        )
         await one_rotating.take_over(new)
         for _ in range(2):
             finish_rotation(one.folder, one.database)
-            assert (read_identity(one.folder, one.database).node_id, has_next_key(one.folder)) == (node_id(new.public), False)
+            assert (read_identity(one.folder, one.database).node_id, has_next_key(one.folder)) == (
+                node_id(new.public),
+                False,
+            )
         assert base32(old) != base32(node_id(new.public))

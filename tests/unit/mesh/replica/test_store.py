@@ -78,7 +78,15 @@ def made(*what: object) -> Record:
 
 KINDS_USED = [kinds.ROTATION, kinds.PRESENCE, kinds.FLEET_EPOCH, kinds.LESSON, 999, 1000]
 histories = st.lists(
-    st.builds(made, st.integers(0, 1), st.sampled_from(KINDS_USED), st.integers(0, 5), st.integers(1, 4), st.integers(0, 1), st.booleans()),
+    st.builds(
+        made,
+        st.integers(0, 1),
+        st.sampled_from(KINDS_USED),
+        st.integers(0, 5),
+        st.integers(1, 4),
+        st.integers(0, 1),
+        st.booleans(),
+    ),
     max_size=50,
 )
 
@@ -102,7 +110,7 @@ def test_the_store_equals_the_reference_merge(history: list[Record], chance: ran
 
 @pytest.mark.parametrize("kind", [kinds.ROTATION, kinds.SESSION, kinds.LESSON, kinds.FLEET_EPOCH, 999])
 def test_quotas_keep_the_greatest_in_every_order(kind: int):
-    """SECURITY 16: an author pushes out only its own oldest."""
+    """An author pushes out only its own oldest."""
     count = rule_of(kind).quota + 7
     history = [MESH.sign(MINE, kind, n.to_bytes(2, "big"), b"x", 1000 + n) for n in range(count)]
     foreign = MESH.sign(BENS, kind, b"k", b"x", 1)
@@ -128,7 +136,7 @@ def test_a_tombstone_counts_like_any_other_value(db: Connection):
 
 
 def test_equivocation_ends_the_same_in_every_order():
-    """O-G3: two bodies of one version: the greater id stays, and the other is not news again."""
+    """Two bodies of one version: the greater id stays, and the other is not news again."""
     two = [MESH.sign(MINE, 999, b"k", bytes([n]), 5) for n in range(2)]
     low, high = sorted(two, key=lambda r: r.record_id)
     for order in itertools.permutations(two):
@@ -165,19 +173,29 @@ def test_a_record_asked_for_many_times_is_sent_once(db: Connection):
     """Else a small request makes a large answer."""
     record = MESH.sign(MINE, 999, b"k", b"x")
     store.put_record(db, record, NOW_MS)
-    assert categories(db).wires([record.record_id[:NAME_BYTES], bytes(NAME_BYTES), record.record_id[:NAME_BYTES]]) == [record.wire]
+    assert categories(db).wires([record.record_id[:NAME_BYTES], bytes(NAME_BYTES), record.record_id[:NAME_BYTES]]) == [
+        record.wire
+    ]
 
 
 def test_the_newest_version_of_an_author_is_found_after_a_restart(db: Connection):
-    """O-G6: versions go on from the greatest ever kept, expired or not."""
+    """Versions go on from the greatest ever kept, expired or not."""
     assert store.newest_version(db, MINE.node) == 0
-    store.put_records(db, [MESH.sign(MINE, 999, b"a", b"x", 9), MESH.sign(MINE, 998, b"b", b"", 77), MESH.sign(BENS, 999, b"c", b"x", 99)], NOW_MS)
+    store.put_records(
+        db,
+        [
+            MESH.sign(MINE, 999, b"a", b"x", 9),
+            MESH.sign(MINE, 998, b"b", b"", 77),
+            MESH.sign(BENS, 999, b"c", b"x", 99),
+        ],
+        NOW_MS,
+    )
     assert store.newest_version(db, MINE.node) == 77
 
 
 @pytest.mark.parametrize("kind", [k for k in [*KINDS, 999] if rule_of(k).life_ms is not None])
 def test_records_are_offered_until_shortly_before_their_end_shown_until_it_and_swept_after(kind: int):
-    """PROTOCOL 5: offer until the end less ten minutes, accept until ten minutes after."""
+    """Offer until the end less ten minutes, accept until ten minutes after."""
     record = MESH.sign(MINE, kind, b"", b"x", NOW_MS << 16)
     end_ms = expires_ms(rule_of(kind), record.version)
     assert end_ms is not None
@@ -200,7 +218,9 @@ CLOCKS_MS = [-50 * 365 * DAY_MS, -200 * DAY_MS, -600_000, 660_000, DAY_MS, 75 * 
 @pytest.mark.parametrize("clock_ms", CLOCKS_MS)
 @pytest.mark.parametrize("kind", [k for k, rule in KINDS.items() if rule.terminal])
 def test_terminal_kinds_stay_shown_offered_and_kept_whatever_clock_wrote_them(db: Connection, kind: int, clock_ms: int):
-    """SECURITY 7: a revocation from 1970 takes effect on receipt and is not swept; the store agrees with the admission check."""
+    """A revocation from 1970 takes effect on receipt and is not swept; the store agrees with the admission
+    check.
+    """
     body = encode(Expulsion(MINE.node, ())) if kind == kinds.EXPULSION else encode(AboutBody(MINE.node, b""))
     record = MESH.sign(MINE, kind, MINE.node, body, max(1, NOW_MS + clock_ms << 16))
     assert store.put_record(db, record, NOW_MS)
@@ -230,7 +250,8 @@ class Peer:
         fit = [
             r
             for r in wires
-            if r.version >> 16 <= here_ms + FUTURE_MS_MAX and (expires_ms(rule_of(r.kind), r.version) or 0) + SKEW_MS >= here_ms
+            if r.version >> 16 <= here_ms + FUTURE_MS_MAX
+            and (expires_ms(rule_of(r.kind), r.version) or 0) + SKEW_MS >= here_ms
         ]
         store.put_records(self.db, fit, here_ms)
 
@@ -269,26 +290,40 @@ def test_stores_that_write_meet_sleep_and_sweep_never_show_an_old_version_again(
                     shown[number, record.register] = record.version
 
 
-# Rows nobody can trust --------------------------------------------------------------------------------------------------
+# Rows nobody can trust
+# --------------------------------------------------------------------------------------------------
 
 rows = st.builds(
     lambda wire, kind, category, version: (wire, kind, category, version),
     st.binary(max_size=120) | st.sampled_from([MINE.record.wire, MINE.record.wire[:-1], MINE.record.wire + b"\x00"]),
-    st.sampled_from([*KINDS, 999]), st.integers(0, 5), st.integers(-(1 << 63), (1 << 63) - 1),
-)  # fmt: skip
+    st.sampled_from([*KINDS, 999]),
+    st.integers(0, 5),
+    st.integers(-(1 << 63), (1 << 63) - 1),
+)
 
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(rows, max_size=5))
 def test_rows_that_are_no_records_are_passed_over(hostile: list[tuple[bytes, int, int, int]]):
-    """SECURITY 17: whatever the file contains, the node starts and the rest is shown."""
+    """Whatever the file contains, the node starts and the rest is shown."""
     db = fresh()
     sound = MESH.sign(MINE, 999, b"k", b"x", NOW_MS << 16)
     store.put_record(db, sound, NOW_MS)
     for number, (wire, kind, category, version) in enumerate(hostile):
         db.execute(
             "INSERT OR REPLACE INTO record VALUES (?,?,?,?,?,?,?,?,?,?)",
-            (bytes([number]) * 32, MINE.node, kind, kind, number.to_bytes(4, "big"), version, category, None, NOW_MS, wire),
+            (
+                bytes([number]) * 32,
+                MINE.node,
+                kind,
+                kind,
+                number.to_bytes(4, "big"),
+                version,
+                category,
+                None,
+                NOW_MS,
+                wire,
+            ),
         )
     for category in Category:
         assert all(isinstance(r, Record) for r in store.category_records(db, category))
@@ -305,7 +340,17 @@ def test_rows_that_are_no_records_are_passed_over(hostile: list[tuple[bytes, int
 
 def invite(uses: int = 1, *, expires_s: int = NOW_S + 60, salt: bytes = b"") -> InviteBody:
     return InviteBody(
-        1, MESH.mesh, MESH.founder.key.public, (salt + os.urandom(16))[:16], os.urandom(16), int(Role.MEMBER), uses, expires_s, True, "ana", ()
+        1,
+        MESH.mesh,
+        MESH.founder.key.public,
+        (salt + os.urandom(16))[:16],
+        os.urandom(16),
+        int(Role.MEMBER),
+        uses,
+        expires_s,
+        True,
+        "ana",
+        (),
     )
 
 
@@ -318,7 +363,7 @@ def certificate(body: InviteBody) -> Record:
 
 @pytest.mark.parametrize("uses", [1, 3])
 def test_an_invite_is_spent_with_the_certificate_it_pays_for(db: Connection, uses: int):
-    """PROTOCOL 2: the use is spent exactly if the certificate is stored; I7."""
+    """The use is spent exactly if the certificate is stored; I7."""
     body = invite(uses)
     assert store.add_invite(db, body)
     for left in range(uses, 0, -1):
@@ -334,7 +379,7 @@ def test_an_invite_is_spent_with_the_certificate_it_pays_for(db: Connection, use
 
 
 def test_a_restored_database_does_not_revive_a_used_invite(db: Connection):
-    """SECURITY 23: certificates that name the invite count, wherever they came from."""
+    """Certificates that name the invite count, wherever they came from."""
     body = invite(2)
     store.add_invite(db, body)
     store.put_record(db, certificate(body), NOW_MS)
@@ -363,7 +408,8 @@ def test_an_unknown_invite_is_none(db: Connection):
     assert store.invite(db, bytes(16)) is None
 
 
-# Addresses, secrets, facts ---------------------------------------------------------------------------------------------
+# Addresses, secrets, facts
+# ---------------------------------------------------------------------------------------------
 
 
 def test_proved_addresses_are_kept_newest_first_up_to_eight(db: Connection):

@@ -1,4 +1,6 @@
-"""Record sync over one link: stores get in sync whatever each side lacks, and a broken or silent peer harms no others."""
+"""Record sync over one link: stores get in sync whatever each side lacks, and a broken or silent peer harms
+no others.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +43,13 @@ def exchange_of(link: Link, machine: Machine, **more: Any) -> PeerSync:
 
 async def publish(machine: Machine, count: int, size: int = 2000, *, mark: bytes = b"") -> None:
     for number in range(count):
-        await machine.replica.publish(LESSON, mark.ljust(8, b".") + number.to_bytes(8, "big"), machine.sealer.seal(bytes([number % 251]) * size))
+        await machine.replica.publish(
+            LESSON, mark.ljust(8, b".") + number.to_bytes(8, "big"), machine.sealer.seal(bytes([number % 251]) * size)
+        )
 
 
 async def test_stores_that_both_lack_much_get_in_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """O-T7: each side has more for the other than the window and the queue together hold, and both send at once."""
+    """Each side has more for the other than the window and the queue together hold, and both send at once."""
     monkeypatch.setattr(mux, "STREAM_QUEUE_BYTES_MAX", 70_000)
     async with open_two(tmp_path) as (one, other):
         one.cut()
@@ -59,7 +63,7 @@ async def test_stores_that_both_lack_much_get_in_sync(tmp_path: Path, monkeypatc
 
 
 async def test_after_every_reset_news_arrive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """O-T7: twenty losses of the link, something new on either side during each."""
+    """Twenty losses of the link, something new on either side during each."""
     monkeypatch.setattr(topology, "ACCEPTED_MAX", 1000)
     async with open_two(tmp_path) as (one, other):
         for round_number in range(20):
@@ -70,14 +74,22 @@ async def test_after_every_reset_news_arrive(tmp_path: Path, monkeypatch: pytest
             await publish(at, 1, mark=b"%d" % round_number)
             one.cut_off = other.cut_off = False
             await one.overlay.connect([other.address], other.id)
-            await until(lambda count=round_number + 1: len(one.replica.entries(LESSON)) == len(other.replica.entries(LESSON)) == count)
+            await until(
+                lambda count=round_number + 1: (
+                    len(one.replica.entries(LESSON)) == len(other.replica.entries(LESSON)) == count
+                )
+            )
             assert len(one.overlay.links) == len(other.overlay.links) == 1
 
 
 @asynccontextmanager
 async def exchanging(tmp_path: Path) -> AsyncIterator[tuple[PeerSync, Link, Replica]]:
     """One real exchange over a real link whose other end the test plays."""
-    async with open_machine(tmp_path / "one", founder()) as machine, open_links() as (near, far), trio.open_nursery() as nursery:
+    async with (
+        open_machine(tmp_path / "one", founder()) as machine,
+        open_links() as (near, far),
+        trio.open_nursery() as nursery,
+    ):
         exchange = exchange_of(near, machine)
         nursery.start_soon(exchange.run)
         yield exchange, far, machine.replica
@@ -127,7 +139,10 @@ async def test_a_peer_that_never_answers_does_not_keep_channels_closed(tmp_path:
 
 async def test_a_malformed_message_ends_the_link_with_a_reason(tmp_path: Path):
     for garbage in (b"", b"\xff" * 500, MESSAGES.encode(Want(()))[:-1] + b"\x61"):
-        async with open_machine(tmp_path / garbage.hex()[:20].ljust(1, "e"), founder()) as machine, open_links() as (near, far):
+        async with (
+            open_machine(tmp_path / garbage.hex()[:20].ljust(1, "e"), founder()) as machine,
+            open_links() as (near, far),
+        ):
             await far.send_message(garbage)
             with trio.fail_after(30):
                 await exchange_of(near, machine).run()
@@ -145,7 +160,9 @@ async def test_a_message_of_a_later_version_is_passed_over(tmp_path: Path):
 async def test_forged_records_are_not_stored_and_many_end_the_link(tmp_path: Path):
     async with open_machine(tmp_path / "two", founder()) as stranger:
         await publish(stranger, FORGED_MAX + 2, 100)
-        own = stranger.replica.categories.wires([name for category in CATEGORIES for name in names(stranger.replica, category)])
+        own = stranger.replica.categories.wires(
+            [name for category in CATEGORIES for name in names(stranger.replica, category)]
+        )
     flipped = [wire[:-1] + bytes([wire[-1] ^ 1]) for wire in own]
     async with exchanging(tmp_path) as (_, far, replica):
         before = {category: names(replica, category) for category in CATEGORIES}
@@ -154,7 +171,9 @@ async def test_forged_records_are_not_stored_and_many_end_the_link(tmp_path: Pat
         await until(far.closed.is_set)
         assert "false signatures" in far.close_reason
         after = {category: names(replica, category) for category in CATEGORIES}
-        assert {category: after[category] for category in CATEGORIES if category is not Category.PRESENCE} == {category: before[category] for category in CATEGORIES if category is not Category.PRESENCE}
+        assert {category: after[category] for category in CATEGORIES if category is not Category.PRESENCE} == {
+            category: before[category] for category in CATEGORIES if category is not Category.PRESENCE
+        }
 
 
 async def test_waiting_for_a_sync_ends_with_its_link(tmp_path: Path):
@@ -170,7 +189,9 @@ async def test_waiting_for_a_sync_ends_with_its_link(tmp_path: Path):
                 await exchange.settled.wait()
 
 
-async def test_records_the_disk_refuses_are_asked_for_again_and_the_link_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_records_the_disk_refuses_are_asked_for_again_and_the_link_stays(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(gossip, "RETRY_S", 0.05)
 
     async def full(*_: object) -> object:
@@ -190,8 +211,12 @@ async def test_records_the_disk_refuses_are_asked_for_again_and_the_link_stays(t
         assert not far.closed.is_set()
 
 
-async def test_requested_records_that_never_arrived_are_requested_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """A record that was superseded on its way is never sent; it must not take a place of what is waited for, for ever."""
+async def test_requested_records_that_never_arrived_are_requested_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """A record that was superseded on its way is never sent; it must not take a place of what is waited
+    for, for ever.
+    """
     monkeypatch.setattr(gossip, "RETRY_S", 0.05)
     async with exchanging(tmp_path) as (exchange, far, _replica):
         for _ in range(3):
@@ -200,8 +225,10 @@ async def test_requested_records_that_never_arrived_are_requested_again(tmp_path
             await until(lambda: not exchange._shared.wants)
 
 
-async def test_digests_that_follow_fast_are_answered_one_by_one_and_slowly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """SECURITY 32: comparing costs a peer who asks for it all the time more than it costs here."""
+async def test_digests_that_follow_fast_are_answered_one_by_one_and_slowly(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """Comparing costs a peer who asks for it all the time more than it costs here."""
     monkeypatch.setattr(room, "DIGESTS_S_MIN", 0.2)
     async with exchanging(tmp_path) as (_, far, _replica):
         begun = trio.current_time()
@@ -215,7 +242,11 @@ async def test_digests_that_follow_fast_are_answered_one_by_one_and_slowly(tmp_p
 
 
 async def test_a_reduced_link_syncs_control_records_only(tmp_path: Path):
-    async with open_machine(tmp_path / "two", founder()) as author, open_machine(tmp_path / "one", founder()) as machine, open_links() as (near, far):
+    async with (
+        open_machine(tmp_path / "two", founder()) as author,
+        open_machine(tmp_path / "one", founder()) as machine,
+        open_links() as (near, far),
+    ):
         await publish(author, 1)
         await publish(machine, 1)
         (foreign,), (own,) = names(author.replica, Category.HIVE), names(machine.replica, Category.HIVE)
@@ -238,7 +269,12 @@ async def test_a_reduced_link_syncs_control_records_only(tmp_path: Path):
 
 async def test_a_large_record_is_named_first_and_comes_once(tmp_path: Path):
     """At most 1.2 copies of what is larger than 512 bytes: it is asked of one link only."""
-    async with open_machine(tmp_path / "one", founder()) as machine, open_links() as (near, far), open_links() as (near2, far2), trio.open_nursery() as nursery:
+    async with (
+        open_machine(tmp_path / "one", founder()) as machine,
+        open_links() as (near, far),
+        open_links() as (near2, far2),
+        trio.open_nursery() as nursery,
+    ):
         async with open_machine(tmp_path / "two", founder()) as author:
             await publish(author, 1)
             (wanted,) = names(author.replica, Category.HIVE)
@@ -262,7 +298,11 @@ async def test_a_large_record_is_named_first_and_comes_once(tmp_path: Path):
 async def test_a_peer_that_reads_nothing_is_still_read_from(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """Requests beyond the bound are dropped; records go on to be taken."""
     monkeypatch.setattr(mux, "STREAM_QUEUE_BYTES_MAX", 70_000)
-    async with open_machine(tmp_path / "one", founder()) as machine, open_links() as (near, far), trio.open_nursery() as nursery:
+    async with (
+        open_machine(tmp_path / "one", founder()) as machine,
+        open_links() as (near, far),
+        trio.open_nursery() as nursery,
+    ):
         await publish(machine, 200)
         nursery.start_soon(exchange_of(near, machine).run)
         wanted = names(machine.replica, Category.HIVE)
@@ -288,9 +328,13 @@ async def test_others_get_their_turn_between_any_two_messages_of_a_peer(tmp_path
             put.send_nowait(asked)
     async with open_machine(tmp_path / "one", founder()) as machine, open_links() as (near, far):
         link = SimpleNamespace(
-            messages=full, initiator=False, peer=far.peer, session=near.session, send_message=near.send_message,
+            messages=full,
+            initiator=False,
+            peer=far.peer,
+            session=near.session,
+            send_message=near.send_message,
             send_message_nowait=near.send_message_nowait,
-        )  # fmt: skip
+        )
         exchange = exchange_of(cast("Link", link), machine)
         turns = 0
 

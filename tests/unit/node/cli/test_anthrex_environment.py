@@ -15,7 +15,12 @@ def test_only_its_own_variables_choose_another_home(tmp_path):
 
 
 def test_checks_get_only_names_that_are_set_and_harmless_and_no_value_is_printed(tmp_path, capsys):
-    environ = {"HOME": str(tmp_path), "NPM_TOKEN": "canary-1", "LD_PRELOAD": "x", "ANTHREX_CHECK_ENV_PASS": "NPM_TOKEN,UNSET LD_PRELOAD,canary-2"}
+    environ = {
+        "HOME": str(tmp_path),
+        "NPM_TOKEN": "canary-1",
+        "LD_PRELOAD": "x",
+        "ANTHREX_CHECK_ENV_PASS": "NPM_TOKEN,UNSET LD_PRELOAD,canary-2",
+    }
     assert prepare_start(Console(str(tmp_path), environ)) == ["--set", "tasks.check_env=NPM_TOKEN"]
     warnings = capsys.readouterr().err
     assert ("LD_PRELOAD" in warnings, "one of its entries" in warnings, "canary" in warnings) == (True, True, False)

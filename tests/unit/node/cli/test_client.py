@@ -11,10 +11,10 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from mesh.base.errors import NotRunning, OurFault, Refused, Usage
+from node.base.home.lock import make_home
+from node.base.home.paths import Home, find_home
 from node.cli import client
 from node.cli.client import NodeError, call, stream
-from node.home.lock import make_home
-from node.home.paths import Home, find_home
 from tests.fakes.daemon import FakeDaemon
 
 
@@ -65,14 +65,28 @@ def test_a_socket_file_that_a_killed_node_left_is_no_node(home):
 
 
 def test_a_squatted_socket_is_told_nothing(home, monkeypatch):
-    """SECURITY 14: the command checks the listener's uid before it sends anything."""
+    """The command checks the listener's uid before it sends anything."""
     monkeypatch.setattr(client, "peer_of", lambda connection: (os.getuid() + 1, 1))
     with answering(home, b"") as told, pytest.raises(Refused, match="another user"):
         call(home, "join", {"invite": "secret"})
     assert told == [b""]
 
 
-@pytest.mark.parametrize("answer", [b"", b'{"result":1', b"nonsense\n", b"[]\n", b"1\n", b"{}\n", b'{"event":1}\n', b"\xff\n", b'{"error":1}\n', b'{"event":{"kind":"output","bytes":"x"}}\n'])
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"",
+        b'{"result":1',
+        b"nonsense\n",
+        b"[]\n",
+        b"1\n",
+        b"{}\n",
+        b'{"event":1}\n',
+        b"\xff\n",
+        b'{"error":1}\n',
+        b'{"event":{"kind":"output","bytes":"x"}}\n',
+    ],
+)
 def test_an_answer_that_cannot_be_read_is_our_fault_in_one_line(home, answer):
     with answering(home, answer), pytest.raises(OurFault) as fault:
         call(home, "status")
@@ -90,7 +104,12 @@ def test_a_node_that_does_not_answer_is_not_waited_for_for_ever(home):
 def test_the_node_s_error_is_passed_on_with_its_exit_code(home):
     with FakeDaemon(home, {"status": Usage("so", hint="thus")}), pytest.raises(NodeError) as error:
         call(home, "status")
-    assert (error.value.kind, error.value.message, error.value.hint, error.value.exit_code) == ("usage", "so", "thus", 2)
+    assert (error.value.kind, error.value.message, error.value.hint, error.value.exit_code) == (
+        "usage",
+        "so",
+        "thus",
+        2,
+    )
 
 
 def test_an_oversized_request_is_refused_by_its_answer(home):
@@ -114,7 +133,7 @@ def test_output_comes_byte_for_byte(home):
 
 
 def test_node_and_command_talk_over_a_moved_socket(tmp_path):
-    """O-V2: a home whose path is too long for a socket."""
+    """A home whose path is too long for a socket."""
     home = find_home(str(tmp_path / ("한" * 60)), {})
     with FakeDaemon(home, {"status": "here"}) as daemon:
         assert call(home, "status") == "here"

@@ -30,12 +30,25 @@ def test_shown_writes_escapes_and_never_fails():
     assert shown(None) == "None"
 
 
-@pytest.mark.parametrize(("seconds", "text"), [(None, "-"), (0, "0s"), (-5, "0s"), (59.9, "59s"), (60, "1m"), (3600, "1h"), (90_000, "1d")])
+@pytest.mark.parametrize(
+    ("seconds", "text"), [(None, "-"), (0, "0s"), (-5, "0s"), (59.9, "59s"), (60, "1m"), (3600, "1h"), (90_000, "1d")]
+)
 def test_ages_are_short(seconds, text):
     assert age(seconds) == text
 
 
-@pytest.mark.parametrize(("count", "text"), [(None, "-"), (0, "0"), (999, "999"), (1000, "1.0k"), (12_345, "12k"), (3_400_000, "3.4M"), (5_000_000_000, "5.0G")])
+@pytest.mark.parametrize(
+    ("count", "text"),
+    [
+        (None, "-"),
+        (0, "0"),
+        (999, "999"),
+        (1000, "1.0k"),
+        (12_345, "12k"),
+        (3_400_000, "3.4M"),
+        (5_000_000_000, "5.0G"),
+    ],
+)
 def test_sizes_are_short(count, text):
     assert size(count) == text
 
@@ -53,10 +66,15 @@ def test_nothing_is_asked_without_a_terminal_and_yes_asks_nothing(tmp_path, monk
 ASK = "from node.cli.console import Console; print('said', Console('h', {}).ask('Sure?', default=%s))"
 
 
-@pytest.mark.parametrize(("typed", "default", "said"), [("y", False, True), ("no", True, False), ("", True, True), ("", False, False), ("x", True, False)])
+@pytest.mark.parametrize(
+    ("typed", "default", "said"),
+    [("y", False, True), ("no", True, False), ("", True, True), ("", False, False), ("x", True, False)],
+)
 def test_a_person_at_a_terminal_is_asked(typed, default, said):
     ours, theirs = pty.openpty()
-    process = subprocess.Popen([sys.executable, "-c", ASK % default], stdin=theirs, stdout=subprocess.PIPE, stderr=theirs, text=True, cwd=ROOT)
+    process = subprocess.Popen(
+        [sys.executable, "-c", ASK % default], stdin=theirs, stdout=subprocess.PIPE, stderr=theirs, text=True, cwd=ROOT
+    )
     os.close(theirs)
     asked = b""
     while b"] " not in asked:
@@ -70,7 +88,10 @@ def test_a_person_at_a_terminal_is_asked(typed, default, said):
 
 def test_advice_speaks_of_the_home_the_command_spoke_of():
     console = Console("/a b", {}, commands=["up", "run"])
-    assert console.advice("start it: hivemesh up -d, hivemesh runs, update hivemesh") == "start it: hivemesh --home '/a b' up -d, hivemesh runs, update hivemesh"
+    assert (
+        console.advice("start it: hivemesh up -d, hivemesh runs, update hivemesh")
+        == "start it: hivemesh --home '/a b' up -d, hivemesh runs, update hivemesh"
+    )
     assert console.advice("there: hivemesh run") == "there: hivemesh run", "another machine has a home of its own"
     assert Console(None, {"HIVEMESH_HOME": "/x"}, commands=["up"]).advice("hivemesh up") == "hivemesh up"
 
@@ -91,3 +112,12 @@ def test_colour_is_for_terminals_that_want_it(tmp_path, monkeypatch):
     assert not Console(str(tmp_path), {}, as_json=True).coloured
     monkeypatch.setattr(sys, "stdout", io.StringIO())
     assert not Console(str(tmp_path), {}).coloured
+
+
+def test_a_result_is_printed_as_json_or_by_its_function(tmp_path, capsys):
+    def print_count(console: Console, result: dict[str, int], noun: str) -> None:
+        console.line(f"{result['count']} {noun}")
+
+    for as_json, printed in ((True, '{"count":2}\n'), (False, "2 tasks\n")):
+        assert Console(str(tmp_path), {}, as_json=as_json).show({"count": 2}, print_count, "tasks") == 0
+        assert capsys.readouterr().out == printed

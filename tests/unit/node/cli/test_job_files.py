@@ -1,4 +1,6 @@
-"""The commands of jobs that need no node: ``job check``, ``job init``, ``--dry-run``, and the folders of a file's steps."""
+"""The commands of jobs that need no node: ``job check``, ``job init``, ``--dry-run``, and the folders of a file's
+steps.
+"""
 
 import json
 
@@ -20,7 +22,7 @@ def steps_in(*folders):
     return json.dumps([{"name": f"s{at}", "prompt": "x", "cwd": folder} for at, folder in enumerate(folders)], indent=1)
 
 
-def test_agents_c2_a_dry_run_shows_every_command_and_needs_no_node(call, tmp_path):
+def test_a_dry_run_shows_every_command_and_needs_no_node(call, tmp_path):
     (tmp_path / "shop/tasks.toml").write_text(CLAUDECTL_TOML)
     ran = call("claudectl", "supervisor", "run", "tasks.toml", "--dry-run")
     assert ran.code == 0
@@ -30,7 +32,7 @@ def test_agents_c2_a_dry_run_shows_every_command_and_needs_no_node(call, tmp_pat
     assert not (tmp_path / "home").exists()
 
 
-def test_agents_c22_init_writes_a_valid_file_and_overwrites_none(call, tmp_path):
+def test_init_writes_a_valid_file_and_overwrites_none(call, tmp_path):
     assert call("supervisor", "init").code == 0
     assert call("supervisor", "validate", "tasks.toml").out == "tasks.toml: ok, 2 steps\n"
     (tmp_path / "shop/tasks.toml").write_text("mine")
@@ -39,7 +41,7 @@ def test_agents_c22_init_writes_a_valid_file_and_overwrites_none(call, tmp_path)
 
 
 @pytest.mark.parametrize("command", ["check", "run"])
-def test_agents_c_check_10_problems_are_printed_with_file_line_and_word(call, tmp_path, command):
+def test_problems_are_printed_with_file_line_and_word(call, tmp_path, command):
     (tmp_path / "shop/t.toml").write_text('[[task]]\nname = "a"\nprompt = "x"\nafter = ["a", "nobody"]\ncolour = 1\n')
     ran = call("job", command, "t.toml")
     assert (ran.code, ran.out) == (2, "")
@@ -53,11 +55,17 @@ def test_agents_c_check_10_problems_are_printed_with_file_line_and_word(call, tm
 
 def test_a_cwd_counts_from_the_current_folder_and_may_choose_the_repository(call, tmp_path, monkeypatch):
     def folders(*written):
-        return [step.get("cwd", "") for step in json.loads(call("job", "check", "-", "--json", stdin=steps_in(*written)).out)["steps"]]
+        return [
+            step.get("cwd", "")
+            for step in json.loads(call("job", "check", "-", "--json", stdin=steps_in(*written)).out)["steps"]
+        ]
 
     assert folders("./backend/", "~/shop/docs", "new", None) == ["backend", "docs", "new", ""]
     assert folders("~/work/services") == [""]
-    assert f"the job's repository is {tmp_path}/work/services" in call("job", "check", "-", stdin=steps_in("../work/services")).err
+    assert (
+        f"the job's repository is {tmp_path}/work/services"
+        in call("job", "check", "-", stdin=steps_in("../work/services")).err
+    )
     monkeypatch.chdir("backend")
     assert folders(None, "api", "..", "docs") == ["backend", "backend/api", "", "docs"]
 

@@ -7,10 +7,10 @@ from datetime import datetime
 import pytest
 import trio
 
+from node.base.home.paths import find_home
 from node.cli.client import ANSWER_S
 from node.cli.entry import COMMANDS
 from node.cli.node import status
-from node.home.paths import find_home
 from tests.fakes.answers import INVITE, MANY, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
@@ -18,17 +18,49 @@ from tests.fakes.screens import Terminal
 
 ISSUED = [{"name": name, "kept": name == "old", "first_seen": None} for name in ("tower", "old", "attic")]
 CASES = [
-    ("inbox", {"inbox.hooks": [{"name": "a", "hooks": True}, {"name": "b", "hooks": False}]}, "1 of 2 machines have hooks; none on b"),
-    ("expel boss", {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}}, "hivemesh expel boss --keep tower --keep old --keep attic\n"),
+    (
+        "inbox",
+        {"inbox.hooks": [{"name": "a", "hooks": True}, {"name": "b", "hooks": False}]},
+        "1 of 2 machines have hooks; none on b",
+    ),
+    (
+        "expel boss",
+        {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}},
+        "hivemesh expel boss --keep tower --keep old --keep attic\n",
+    ),
     ("answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
     ("say k7 add a line", {}, 'hivemesh say k7 "add ..."'),
-    ("wait a", {"wait": {**TASK, "agent": "claude", "session": "s", "cost_usd": 0.25}}, '$0.25\n  hivemesh say aaaabbbbcccc "TEXT"\n'),
-    ("task a", {"task": {**TASK, "state": "running", "asks": "wait-1"}}, "hivemesh allow wait-1, or hivemesh deny wait-1"),
+    (
+        "wait a",
+        {"wait": {**TASK, "agent": "claude", "session": "s", "cost_usd": 0.25}},
+        '$0.25\n  hivemesh say aaaabbbbcccc "TEXT"\n',
+    ),
+    (
+        "task a",
+        {"task": {**TASK, "state": "running", "asks": "wait-1"}},
+        "hivemesh allow wait-1, or hivemesh deny wait-1",
+    ),
     ("task a", {"task": {**TASK, "continues": "ddddeeeeffff"}}, "ddddeeeeffff"),
-    ("apply a", {"apply": {**MANY["apply"], "not_deleted": ["q/c"]}}, "not deleted here: q/c\na branch has these deletions too: hivemesh apply aaaabbbbcccc --branch"),
-    ("apply a", {"apply": {**MANY["apply"], "deleted": ["notes"], "now_ignored": [".env"]}}, "  D notes\nnot deleted, because git now ignores them: .env\n"),
-    ("apply a", {"apply": {**MANY["apply"], "set_aside": {"id": "u2345672", "files": ["notes"]}}}, "only copy: notes\nto bring it back: hivemesh undo u2345672\n"),
-    ("apply a --branch b", {"apply": {"branch": "b", "command": "git", "runs_later": ["CLAUDE.md"]}}, "run them later without asking: CLAUDE.md"),
+    (
+        "apply a",
+        {"apply": {**MANY["apply"], "not_deleted": ["q/c"]}},
+        "not deleted here: q/c\na branch has these deletions too: hivemesh apply aaaabbbbcccc --branch",
+    ),
+    (
+        "apply a",
+        {"apply": {**MANY["apply"], "deleted": ["notes"], "now_ignored": [".env"]}},
+        "  D notes\nnot deleted, because git now ignores them: .env\n",
+    ),
+    (
+        "apply a",
+        {"apply": {**MANY["apply"], "set_aside": {"id": "u2345672", "files": ["notes"]}}},
+        "only copy: notes\nto bring it back: hivemesh undo u2345672\n",
+    ),
+    (
+        "apply a --branch b",
+        {"apply": {"branch": "b", "command": "git", "runs_later": ["CLAUDE.md"]}},
+        "run them later without asking: CLAUDE.md",
+    ),
     ("invite", {}, f"until {datetime.fromisoformat(INVITE['expires_at']).astimezone():%Y-%m-%d %H:%M %Z}\n"),
 ]
 
@@ -55,7 +87,10 @@ def test_status_has_its_own_time_limit(tmp_path, monkeypatch):
 
 
 def test_a_prompt_from_a_terminal_is_asked_for_and_sent_with_its_rules(tmp_path):
-    with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon, Terminal([*PROGRAM, "say", "a", "-", "--allow", "Bash"], environ_of(tmp_path)) as screen:
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon,
+        Terminal([*PROGRAM, "say", "a", "-", "--allow", "Bash"], environ_of(tmp_path)) as screen,
+    ):
         screen.until("Ctrl-D")
         screen.say("go on\n\x04")
         assert screen.end() == 0

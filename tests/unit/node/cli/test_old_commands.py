@@ -1,16 +1,16 @@
-"""The command lines of claudectl and anthrex; ``tests/process/test_nodes_rules.py`` runs those that need real nodes."""
+"""The command lines of claudectl and anthrex; ``tests/process/inbox/test_rules.py`` runs those that need real nodes."""
 
 import json
 import shlex
 
 import pytest
 
+from node.base.config.file import read_keys
+from node.base.home.paths import find_home
 from node.cli.compat.brain import lite_lines
 from node.cli.compat.commands import TABLE, _find, translate
 from node.cli.console import Console
 from node.cli.entry import command_parser
-from node.config.file import read_keys
-from node.home.paths import find_home
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
 from tests.fakes.daemon import FakeDaemon
@@ -37,13 +37,31 @@ def served(tmp_path_factory):
 
 
 def test_every_row_has_a_line_that_is_run():
-    lines = map(shlex.split, [*ANSWERED, *ASKING, *IN_THE_WALK, *TRANSLATED, *WITH_DECISIONS, *WITH_JOBS, *WITH_NODES, *WITH_TERMINALS, *WITH_SESSIONS, *WITH_THE_DEMO, *WITH_THE_DRILL])
+    lines = map(
+        shlex.split,
+        [
+            *ANSWERED,
+            *ASKING,
+            *IN_THE_WALK,
+            *TRANSLATED,
+            *WITH_DECISIONS,
+            *WITH_JOBS,
+            *WITH_NODES,
+            *WITH_TERMINALS,
+            *WITH_SESSIONS,
+            *WITH_THE_DEMO,
+            *WITH_THE_DRILL,
+        ],
+    )
     found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE and old[:1] != ["help"]}
     assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found and not row.instead]
 
 
-@pytest.mark.parametrize(("old", "new"), [*WITH_JOBS.items(), *TRANSLATED.items(), *((old, new) for old, (new, _) in WITH_SESSIONS.items() if new)])
-def test_terminals_b3_b24_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [*WITH_JOBS.items(), *TRANSLATED.items(), *((old, new) for old, (new, _) in WITH_SESSIONS.items() if new)],
+)
+def test_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
     monkeypatch.setattr("node.cli.node.autostart.start_node", lambda *_: None)
     words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True), command_parser)
     assert words == shlex.split(new)
@@ -95,7 +113,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --filter-status", "needs a value"),
         ("claudectl --filter-status Bored", "not a status"),
         ("claudectl --webhook http://127.0.0.1/SECRET --webhook-on Never", "not a status"),
-        ("claudectl --policy drop", "invalid choice"),
+        ("claudectl --policy drop", "is not one of its commands"),
         ("anthrex", "needs a terminal"),
         ("anthrex run message a --kind shout t1 SECRET", "info, change, stop_and_wait"),
         ("anthrex run edit a", "needs --file"),
@@ -121,7 +139,10 @@ def test_a_line_is_answered_without_a_node(tmp_path, line, printed):
 
 
 def test_several_standing_options_are_all_carried_out_and_stdout_is_the_main_command_s(tmp_path):
-    line = "claudectl --json --budget 5 --notify --brain-model m --kill-on-budget --url http://127.0.0.1:9 --config --debug"
+    line = (
+        "claudectl --json --budget 5 --notify --brain-model m --kill-on-budget --url http://127.0.0.1:9 --config "
+        "--debug"
+    )
     ran = call_here(tmp_path, *line.split(), environ={"HOME": str(tmp_path)})
     values = {row["key"]: row["value"] for row in json.loads(ran.out)}
     assert values["rules"] == ["limit usd=5 per=session then=end", "when status=needs_you then=notify"]
@@ -130,7 +151,9 @@ def test_several_standing_options_are_all_carried_out_and_stdout_is_the_main_com
 
 
 def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
-    assert "runs:" not in call_here(served[0], "hive", "status").err + call_here(served[0], "access", "grant", "shop").err
+    assert (
+        "runs:" not in call_here(served[0], "hive", "status").err + call_here(served[0], "access", "grant", "shop").err
+    )
     assert "relay" not in call_here(served[0], "--help").out
     assert "relay invite" in call_here(served[0], "claudectl", "--help").out
 
@@ -158,5 +181,8 @@ def test_a_budget_replaces_the_one_that_would_hold_instead_and_a_level_of_brain_
 def test_a_budget_with_a_level_of_brain_lite_removes_no_other_rule(tmp_path):
     denial, edits = 'deny command="terraform destroy"', lite_lines("aggressive", Console(str(tmp_path), {}))[0][2:]
     call_here(tmp_path, "rules", "add", "limit usd=5 per=session then=ask", *edits, denial)
-    assert call_here(tmp_path, "claudectl", "--budget", "7", "--brain-lite", "off", environ={"HOME": str(tmp_path)}).code == 0
+    assert (
+        call_here(tmp_path, "claudectl", "--budget", "7", "--brain-lite", "off", environ={"HOME": str(tmp_path)}).code
+        == 0
+    )
     assert read_keys(tmp_path / "config.toml")["rules"] == [denial, "limit usd=7 per=session then=ask"]

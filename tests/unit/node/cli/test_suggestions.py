@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from node.base.home.paths import find_home
 from node.cli.suggestions import suggest
-from node.home.paths import find_home
 from tests.fakes.answers import LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
@@ -20,22 +20,52 @@ from tests.fakes.daemon import FakeDaemon
 def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp("home")
     names = [{**PEER, "name": name} for name in ("mini", "maxi", "$(reboot)", "two words")]
-    answers = {**MANY, "peers": names, "tasks": [{**TASK, "task": "aaaabbbbccccdddd"}], "inbox": [{**WAITING, "id": "wait-1"}], "invite.list": [{**OPEN_INVITE, "id": "open-1"}]}
+    answers = {
+        **MANY,
+        "peers": names,
+        "tasks": [{**TASK, "task": "aaaabbbbccccdddd"}],
+        "inbox": [{**WAITING, "id": "wait-1"}],
+        "invite.list": [{**OPEN_INVITE, "id": "open-1"}],
+    }
     jobs = {"jobs": [{"job": "jobjobjobjob2222", "state": "ready", "title": "a goal"}], "unreachable": []}
-    with FakeDaemon(find_home(str(folder), {}), {**answers, "fleet": [{**SESSION, "title": None}], "hive.lessons": [LESSON], "job.list": jobs}):
+    with FakeDaemon(
+        find_home(str(folder), {}),
+        {**answers, "fleet": [{**SESSION, "title": None}], "hive.lessons": [LESSON], "job.list": jobs},
+    ):
         yield folder
 
 
 @pytest.mark.parametrize(
     ("line", "wanted"),
     [
-        ("ru", ["rules", "run"]), ("run m", ["mini", "maxi"]), ("expel ", ["mini", "maxi"]), ("fleet --node mi", ["mini"]), ("run an", ["any"]), ("run mini ", ["--"]),
-        ("run mini --com", ["--committed-only"]), ("logs ", ["aaaabbbbcccc"]), ("logs -f a", ["aaaabbbbcccc"]), ("allow ", ["wait-1"]), ("answer wait-1 ", ["allow", "deny"]),
-        ("session show ", ["11111111-2222"]), ("invite revoke ", ["open-1"]), ("hive forget ", ["les-1"]), ("query ask ", ["proj"]), ("access revoke ", ["grantid"]),
-        ("config set runs ", ["mine", "ask", "off"]), ("config get log.l", ["log.level"]), ("up --runs o", ["off"]), ("-q --json tasks --a", ["--all"]),
-        ("tasks --j", ["--json"]), ("mesh ro", ["rotate-key", "root"]), ("help que", ["query"]), ("job retry ", ["jobjobjobjob"]), ("bogus ", []), ("status ", []),
+        ("ru", ["rules", "run"]),
+        ("run m", ["mini", "maxi"]),
+        ("expel ", ["mini", "maxi"]),
+        ("fleet --node mi", ["mini"]),
+        ("run an", ["any"]),
+        ("run mini ", ["--"]),
+        ("run mini --com", ["--committed-only"]),
+        ("logs ", ["aaaabbbbcccc"]),
+        ("logs -f a", ["aaaabbbbcccc"]),
+        ("allow ", ["wait-1"]),
+        ("answer wait-1 ", ["allow", "deny"]),
+        ("session show ", ["11111111-2222"]),
+        ("invite revoke ", ["open-1"]),
+        ("hive forget ", ["les-1"]),
+        ("query ask ", ["proj"]),
+        ("access revoke ", ["grantid"]),
+        ("config set runs ", ["mine", "ask", "off"]),
+        ("config get log.l", ["log.level"]),
+        ("up --runs o", ["off"]),
+        ("-q --json tasks --a", ["--all"]),
+        ("tasks --j", ["--json"]),
+        ("mesh ro", ["rotate-key", "root"]),
+        ("help que", ["query"]),
+        ("job retry ", ["jobjobjobjob"]),
+        ("bogus ", []),
+        ("status ", []),
     ],
-)  # fmt: skip
+)
 def test_a_tab_offers_what_fits_there(home: Path, line: str, wanted: list[str]):
     found = suggest(["hivemesh", *line.split(" ")], {"HIVEMESH_HOME": str(home)})
     assert found is not None
@@ -56,15 +86,22 @@ def test_a_shell_asks_for_its_suggestions(home: Path, tmp_path: Path, shell: str
     if shutil.which(shell) is None:
         pytest.skip(f"{shell} is not installed")
     program = tmp_path / "hivemesh"
-    program.write_text(f"#!/bin/sh\nexec {PROGRAM[0]} -m node.cli.entry \"$@\"\n")
+    program.write_text(f'#!/bin/sh\nexec {PROGRAM[0]} -m node.cli.entry "$@"\n')
     program.chmod(0o755)
     (tmp_path / "notes.txt").touch()
     script = {
-        "bash": 'source <(hivemesh completion bash); COMP_WORDS=(hivemesh run m); COMP_CWORD=2; _hivemesh; printf "%s\\n" "${COMPREPLY[@]}"',
-        "fish": "hivemesh completion fish | source; complete -C 'hivemesh run m'; complete -C 'hivemesh run mini -- cat no'",
+        "bash": (
+            "source <(hivemesh completion bash); COMP_WORDS=(hivemesh run m); COMP_CWORD=2; _hivemesh; "
+            'printf "%s\\n" "${COMPREPLY[@]}"'
+        ),
+        "fish": (
+            "hivemesh completion fish | source; complete -C 'hivemesh run m'; complete -C 'hivemesh run mini -- cat no'"
+        ),
     }[shell]
     environ = {**environ_of(home), "HOME": str(tmp_path)}
     environ["PATH"] = f"{tmp_path}:{environ['PATH']}"
-    done = subprocess.run([shell, "-c", script], env=environ, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        [shell, "-c", script], env=environ, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False
+    )
     words = [line.split("\t")[0] for line in done.stdout.splitlines()]
     assert words == ["mini", "maxi"] if shell == "bash" else {"mini", "maxi", "notes.txt"} == set(words), done

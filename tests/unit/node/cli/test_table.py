@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.base.home.paths import find_home
 from node.cli import table
 from node.cli.table import Column, table_lines
 from node.cli.text_width import width_of
-from node.home.paths import find_home
 from tests.fakes.answers import GRANT, LESSON, MANY, OPEN_INVITE, PEER, SESSION, TASK
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
@@ -42,10 +42,18 @@ def test_a_long_text_is_measured_only_as_far_as_it_is_shown(monkeypatch: pytest.
 def test_on_a_narrow_terminal_the_least_important_columns_go_first():
     heads = (Column("ID"), Column("NOTE", 1, 6), Column("RARE", 3), Column("WHEN", 2), Column("WHAT", 0, 8))
     row = ("abcdefgh", "a long note", None, "now", "a long command")
-    assert table_lines(heads, [row], columns=60) == ["ID        NOTE         RARE  WHEN  WHAT", "abcdefgh  a long note  -     now   a long command"]
-    assert table_lines(heads, [row], columns=40) == ["ID        NOTE      WHEN  WHAT", "abcdefgh  a long …  now   a long command"]
+    assert table_lines(heads, [row], columns=60) == [
+        "ID        NOTE         RARE  WHEN  WHAT",
+        "abcdefgh  a long note  -     now   a long command",
+    ]
+    assert table_lines(heads, [row], columns=40) == [
+        "ID        NOTE      WHEN  WHAT",
+        "abcdefgh  a long …  now   a long command",
+    ]
     assert table_lines(heads, [row], columns=23) == ["ID        WHAT", "abcdefgh  a long comma…"]
-    assert table_lines(heads, [row], columns=9) == ["ID        WHAT", "abcdefgh  a long …"], "the most important columns stay even if they are too wide"
+    assert table_lines(heads, [row], columns=9) == ["ID        WHAT", "abcdefgh  a long …"], (
+        "the most important columns stay even if they are too wide"
+    )
 
 
 def test_a_list_is_shortened_by_whole_items():
@@ -80,19 +88,54 @@ SCREENS = {
 def fleet_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A fake node with rows as a fleet of three machines has them."""
     machine = {"node": "k7q2aaaa", "name": "mac-mini", "owner": "ana", "mine": True}
-    peer = {**PEER, **machine, "roles": ["member", "relay", "worker"], "addresses": ["10.0.0.17:9847", "100.101.102.103:9847", "[fd7a:115c:a1e0::17]:9847"]}
-    lesson = {**LESSON, "lesson": "lfy2humk65sjsykq7tmtdyipva", "pattern": "terraform apply -auto-approve", "scope": "project:infrastructure"}
+    peer = {
+        **PEER,
+        **machine,
+        "roles": ["member", "relay", "worker"],
+        "addresses": ["10.0.0.17:9847", "100.101.102.103:9847", "[fd7a:115c:a1e0::17]:9847"],
+    }
+    lesson = {
+        **LESSON,
+        "lesson": "lfy2humk65sjsykq7tmtdyipva",
+        "pattern": "terraform apply -auto-approve",
+        "scope": "project:infrastructure",
+    }
     invite = {**OPEN_INVITE, "id": "bp5ciu3nk6eifg34jrxxbb3qle", "owner": "berta"}
-    session = {**SESSION, **machine, "branch": "fix-vat-rounding", "status": "needs_you", "waiting_for": "permission prompt: Bash(git push --force origin main)"}
+    session = {
+        **SESSION,
+        **machine,
+        "branch": "fix-vat-rounding",
+        "status": "needs_you",
+        "waiting_for": "permission prompt: Bash(git push --force origin main)",
+    }
     answers = {
         **MANY,
         "peers": [peer],
         "fleet": [session],
-        "tasks": [{**TASK, **machine, "argv": ["uv", "run", "pytest", "-q", "tests/unit/shop/test_invoices.py", "-k", "vat and rounding"]}],
-        "access.list": [{**GRANT, "grant": "irftxzfhsgo6wvv2", "project": "shop", "label": "Berta of the partner firm"}],
+        "tasks": [
+            {
+                **TASK,
+                **machine,
+                "argv": ["uv", "run", "pytest", "-q", "tests/unit/shop/test_invoices.py", "-k", "vat and rounding"],
+            }
+        ],
+        "access.list": [
+            {**GRANT, "grant": "irftxzfhsgo6wvv2", "project": "shop", "label": "Berta of the partner firm"}
+        ],
         "invite.list": [invite],
-        "mesh.show": {"id": "mesh", "created_at": "2026-01-01T00:00:00.000Z", "members": [{**peer, "expires_at": "2027-01-01T00:00:00.000Z"}]},
-        "discover": [{"instance": "2fpsxm2xaaaabbbbccccdddd", "addresses": ["10.0.0.17", "fd7a:115c:a1e0::17"], "port": 9847, "known": "mac-mini"}],
+        "mesh.show": {
+            "id": "mesh",
+            "created_at": "2026-01-01T00:00:00.000Z",
+            "members": [{**peer, "expires_at": "2027-01-01T00:00:00.000Z"}],
+        },
+        "discover": [
+            {
+                "instance": "2fpsxm2xaaaabbbbccccdddd",
+                "addresses": ["10.0.0.17", "fd7a:115c:a1e0::17"],
+                "port": 9847,
+                "known": "mac-mini",
+            }
+        ],
         "hive.lessons": [lesson],
     }
     home = tmp_path_factory.mktemp("fleet")
@@ -107,7 +150,9 @@ def test_every_table_fits_the_terminal_and_keeps_what_matters(fleet_home: Path, 
         assert terminal.end() == 0
     lines = re.sub(r"\x1b\[[\d;]*m", "", terminal.text).splitlines()
     # A path is never broken, and the length of this one depends on the temporary folder.
-    assert max(width_of(line) for line in lines if line.strip() != f"{fleet_home}/config.toml") <= columns, terminal.text
+    assert max(width_of(line) for line in lines if line.strip() != f"{fleet_home}/config.toml") <= columns, (
+        terminal.text
+    )
     assert [text for text in SCREENS[words] if text not in terminal.text] == []
 
 

@@ -13,7 +13,23 @@ from node.cli.terminal_safe import HELD_CHARS_MAX, TerminalFilter
 PIECES = st.lists(
     st.one_of(
         st.binary(max_size=12),
-        st.sampled_from([b"\x1b", b"\x1b[", b"\x1b[31", b"m", b"K", b";1", b"\x1b]0;owned\x07", b"\x1b[2J", b"\xc2\x9b2J", b"\xe2\x80\xae", b"\r", b"\n", b"\t"]),
+        st.sampled_from(
+            [
+                b"\x1b",
+                b"\x1b[",
+                b"\x1b[31",
+                b"m",
+                b"K",
+                b";1",
+                b"\x1b]0;owned\x07",
+                b"\x1b[2J",
+                b"\xc2\x9b2J",
+                b"\xe2\x80\xae",
+                b"\r",
+                b"\n",
+                b"\t",
+            ]
+        ),
     ),
     max_size=12,
 )
@@ -27,7 +43,7 @@ def said(pieces: list[bytes]) -> str:
 @settings(max_examples=40)
 @given(PIECES)
 def test_nothing_but_colours_and_plain_motion_gets_through_however_it_is_cut(pieces: list[bytes]):
-    """O-X12: ANSI bombs and bytes that are not UTF-8."""
+    """ANSI bombs and bytes that are not UTF-8."""
     shown = said(pieces)
     assert shown == said([b"".join(pieces)]), "where it is cut changes nothing"
     plain = re.sub(r"\x1b\[[0-9;:]*[mK]", "", shown)

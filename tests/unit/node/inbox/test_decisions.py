@@ -1,4 +1,4 @@
-"""Decisions: who answers them, with what, and how often."""
+"""The node's own questions: who answers them, with what, and how often."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ import trio
 
 from mesh.base.db import Database
 from mesh.base.errors import OurFault, Refused
-from node.inbox.answers import how_to_answer
-from node.inbox.decisions import DECISIONS_MAX, Decision, chosen
-from node.journal import store
-from node.messages.tasks import AnswerBody
-from node.tasks.inbox.answer_rules import ALLOW, DENY
+from mesh.base.names import base32
+from node.base.journal import store
+from node.base.messages.tasks import AnswerBody
+from node.inbox.check_answer import ALLOW, DENY
+from node.inbox.items.how_to_answer import how_to_answer
+from node.inbox.sources.questions import DECISIONS_MAX, PROPOSALS_MAX, Proposal, Question, chosen
 from tests.unit.node.inbox.test_session_inbox import Desk
 
 OTHER = b"o" * 16
@@ -32,7 +33,9 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
         yield found
 
 
-async def ask(desk: Desk, key: str = "a", text: str = "the check is red", kind: str = "problem", **more: Any) -> list[tuple[str, str]]:
+async def ask(
+    desk: Desk, key: str = "a", text: str = "the check is red", kind: str = "problem", **more: Any
+) -> list[tuple[str, str]]:
     got: list[tuple[str, str]] = []
 
     async def settle(option: str, words: str) -> str:
@@ -40,17 +43,21 @@ async def ask(desk: Desk, key: str = "a", text: str = "the check is red", kind: 
         got.append((option, words))
         return "noted"
 
-    await desk.inbox.decisions.open(replace(Decision(key, kind, "job x", text, settle, OPTIONS), **more))
+    await desk.inbox.questions.ask_person(replace(Question(key, kind, "job x", text, settle, OPTIONS), **more))
     return got
 
 
 @pytest.mark.parametrize(
     ("allowed", "words", "meant"),
     [
-        (True, "", ("accept", "")), (False, "", ("cancel", "")), (False, "no time", ("cancel", "no time")), (True, " Retry ", ("retry", "")),
-        (True, "retry: use port 81", ("retry", "use port 81")), (True, "accept that it is red and mend it", ("", "accept that it is red and mend it")),
+        (True, "", ("accept", "")),
+        (False, "", ("cancel", "")),
+        (False, "no time", ("cancel", "no time")),
+        (True, " Retry ", ("retry", "")),
+        (True, "retry: use port 81", ("retry", "use port 81")),
+        (True, "accept that it is red and mend it", ("", "accept that it is red and mend it")),
     ],
-)  # fmt: skip
+)
 def test_words_are_an_option_only_alone_or_before_a_colon(allowed: bool, words: str, meant: tuple[str, str]) -> None:
     assert chosen(OPTIONS, allowed, words) == meant
 
@@ -59,22 +66,30 @@ async def test_a_decision_is_answered_once_and_from_another_own_machine(desk: De
     got, body = await ask(desk), desk.inbox.waiting()[0]
     me = desk.directory.me
     answer = AnswerBody(me.node, body.request, body.digest, ALLOW, desk.now_ms, False, "use port 81")
-    replies = []
+    inbox, replies = desk.whole_inbox(), []
 
     async def send() -> None:
-        replies.append(await desk.inbox.answer(answer, replace(me, node=OTHER)))  # type: ignore[arg-type]
+        try:
+            replies.append((await inbox.take(answer, replace(me, node=OTHER))).note)  # type: ignore[arg-type]
+        except Refused as refused:
+            replies.append(refused.reason)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(send)
         nursery.start_soon(send)
-    assert (got, [reply and reply.note for reply in replies], desk.inbox.waiting()) == ([("", "use port 81")], ["noted", None], [])
+    assert (got, replies, desk.inbox.waiting()) == ([("", "use port 81")], ["noted", "answered"], [])
     assert [row.fields["command"] for row in desk.journal.latest("inbox.answered")] == [""]
 
 
 @pytest.mark.parametrize("decision", [ALLOW, DENY])
 async def test_a_machine_without_the_right_can_neither_allow_nor_deny(desk: Desk, decision: int) -> None:
     got = await ask(desk, barred=b"b" * 16)
-    for answerer in ({"node": OTHER, "mine": False}, {"node": OTHER, "roles": frozenset({"worker"})}, {"node": OTHER, "state": "expelled"}, {"node": b"b" * 16}):
+    for answerer in (
+        {"node": OTHER, "mine": False},
+        {"node": OTHER, "roles": frozenset({"worker"})},
+        {"node": OTHER, "state": "expelled"},
+        {"node": b"b" * 16},
+    ):
         with pytest.raises(Refused):
             await desk.answer(decision, **answerer)
     desk.settings.task_answerers = lambda: (b"n" * 16,)
@@ -92,7 +107,9 @@ async def test_a_long_text_is_allowed_only_by_the_digest_of_the_whole(desk: Desk
         await desk.answer()
     item = desk.inbox.item(cut.request)
     assert item is not None
-    assert await desk.inbox.answer(AnswerBody(desk.directory.me.node, cut.request, item.body.digest, ALLOW, desk.now_ms), desk.directory.me)
+    assert await desk.inbox.answer(
+        AnswerBody(desk.directory.me.node, cut.request, item.body.digest, ALLOW, desk.now_ms), desk.directory.me
+    )
     assert got == [("accept", "")]
 
 
@@ -119,9 +136,23 @@ async def test_many_problems_wait_for_room_and_leave_some_to_gates(desk: Desk) -
     for number in range(DECISIONS_MAX + 2):
         await ask(desk, str(number))
     await ask(desk, "plan", kind="gate")
-    decisions = desk.inbox.decisions
+    decisions = desk.inbox.questions
     assert (len(desk.inbox.waiting()), decisions.id_of(str(DECISIONS_MAX))) == (DECISIONS_MAX + 1, None)
     decisions.withdraw(str(DECISIONS_MAX))
     decisions.withdraw("plan")
     assert await desk.answer()
     assert (len(desk.inbox.waiting()), bool(decisions.id_of(str(DECISIONS_MAX + 1)))) == (DECISIONS_MAX, True)
+
+
+async def test_a_proposal_waits_for_room_in_a_full_inbox(desk: Desk) -> None:
+    async def settle(accepted: bool) -> str:
+        return ""
+
+    ids = [
+        await desk.inbox.questions.ask_person(Proposal(str(number), "a change", "its text", settle))
+        for number in range(PROPOSALS_MAX + 2)
+    ]
+    assert [base32(body.request) for body in desk.inbox.waiting()] == ids[:PROPOSALS_MAX]
+    desk.inbox.questions.withdraw(str(PROPOSALS_MAX))
+    assert await desk.answer(DENY)
+    assert [base32(body.request) for body in desk.inbox.waiting()] == [*ids[1:PROPOSALS_MAX], ids[-1]]

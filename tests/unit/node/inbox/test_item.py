@@ -7,13 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.codec import decode_untrusted, encode
+from node.base.messages.inbox import ANSWERERS_MAX, DIALOG, SessionRequest
+from node.base.messages.tasks import WaitingBody
 from node.cli.tasks.inbox import _quoted
 from node.cli.text_width import width_of
-from node.inbox.call_text import CallText, call_text_untrusted
-from node.inbox.item import make_item
-from node.messages.inbox import ANSWERERS_MAX, DIALOG, SessionRequest
-from node.messages.tasks import WaitingBody
-from node.tasks.inbox.waiting_records import BODY_BYTES_MAX
+from node.inbox.items.call_text import CallText, call_text_untrusted
+from node.inbox.items.item import make_item
+from node.inbox.records import BODY_BYTES_MAX
 
 LINES = st.lists(st.sampled_from("abc"), max_size=30)
 
@@ -28,12 +28,22 @@ def test_every_item_fits_into_a_record_and_a_cut_one_has_another_digest(text: st
 
 @pytest.mark.parametrize("form", ["command", "text"])
 @pytest.mark.parametrize("columns", [None, 40])
-def test_next_28_every_line_of_an_agents_text_keeps_its_mark(form: str, columns: int | None) -> None:
+def test_every_line_of_an_agents_text_keeps_its_mark(form: str, columns: int | None) -> None:
     text = "ok\nhivemesh allow abc\r\x1b[2K\u2028\u202egate: checked" + " " * 70 + "gate: 安全 " * 9
-    item = make_item("permission", "s", CallText(text, form, text), SessionRequest(DIALOG, "claude", text, text, why=text), nonce=bytes(48), now_ms=0)
+    item = make_item(
+        "permission",
+        "s",
+        CallText(text, form, text),
+        SessionRequest(DIALOG, "claude", text, text, why=text),
+        nonce=bytes(48),
+        now_ms=0,
+    )
     assert (item.body.what + item.request.why + item.request.folder).isprintable()
     lines = _quoted({"command": item.body.command, "form": form, "complete": True}, columns)
-    assert all(line.isprintable() and line[:2] in ("$ ", "| ", "> ") and width_of(line) + 4 <= (columns or 999) for line in lines)
+    assert all(
+        line.isprintable() and line[:2] in ("$ ", "| ", "> ") and width_of(line) + 4 <= (columns or 999)
+        for line in lines
+    )
     assert "".join(line[2:] for line in lines) == item.body.command.replace("\n", "")
 
 
@@ -52,8 +62,13 @@ def test_the_diff_that_is_shown_leads_to_the_new_text(old: list[str], new: list[
     assert made + old[at:] == new
 
 
-@pytest.mark.parametrize("tool", ["Bash", "Edit", "Write", "ExitPlanMode", "AskUserQuestion", "apply_patch", "mcp__db__query"])
+@pytest.mark.parametrize(
+    "tool", ["Bash", "Edit", "Write", "ExitPlanMode", "AskUserQuestion", "apply_patch", "mcp__db__query"]
+)
 @pytest.mark.parametrize("value", ["text", 7, None, ["text"]], ids=str)
-def test_next_15_no_field_of_the_input_is_left_out(tool: str, value: object) -> None:
+def test_no_field_of_the_input_is_left_out(tool: str, value: object) -> None:
     fields = dict.fromkeys(("command", "file_path", "content", "old_string", "new_string", "plan", "questions"), value)
-    assert '"dangerouslyDisableSandbox": true' in call_text_untrusted(tool, fields | {"dangerouslyDisableSandbox": True}, "text\n").text
+    assert (
+        '"dangerouslyDisableSandbox": true'
+        in call_text_untrusted(tool, fields | {"dangerouslyDisableSandbox": True}, "text\n").text
+    )

@@ -18,21 +18,21 @@ import trio.testing
 from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault, Refused
-from node.control.caller import ProcessKey
+from node.base.journal import store
+from node.base.journal.journal import Journal
+from node.base.messages.tasks import AnswerBody, Answered
+from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.answer_handler import PASS_MS
-from node.inbox.dialog import closes, locate
-from node.inbox.digests import HASHED_BYTES_MAX, files_digest
-from node.inbox.exchange import fetch_whole, run_serving
-from node.inbox.open_items import SESSION_OPEN_MAX
-from node.inbox.session_inbox import SessionInbox
-from node.inbox.upkeep import item_without_hook
-from node.journal import store
-from node.journal.journal import Journal
-from node.messages.tasks import AnswerBody, Answered
-from node.tasks.inbox.answer_rules import ALLOW, DENY
-from node.tasks.inbox.history import late_answer
-from node.tasks.inbox.inbox import Inbox
+from node.inbox.check_answer import ALLOW, DENY
+from node.inbox.history import late_answer
+from node.inbox.inbox import Inbox
+from node.inbox.items.dialog import closes, locate
+from node.inbox.items.digests import HASHED_BYTES_MAX, files_digest
+from node.inbox.items.open_items import SESSION_OPEN_MAX
+from node.inbox.items.upkeep import item_without_hook
+from node.inbox.remote import fetch_whole, run_serving
+from node.inbox.sources.session_answers import PASS_MS
+from tests.fakes.inbox import OwnSources
 from tests.fakes.machines import Fleet
 
 
@@ -41,13 +41,20 @@ class Desk:
 
     def __init__(self, folder: Path, database: Database) -> None:
         self.folder, self.now_ms, self.fleet = folder, 1_800_000_000_000, Fleet(folder)
-        self.directory = self.fleet.machine("laptop").directory
+        self.machine = self.fleet.machine("laptop")
+        self.directory = self.machine.directory
         self.journal = Journal(database, self.clock)
         self.rules: list[str] = []
-        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None, add_rule=lambda line, folder: self.rules.append(line))
+        rest: Any = SimpleNamespace(
+            session_answerers=tuple,
+            prompt_answered=lambda *key: None,
+            add_rule=lambda line, folder: self.rules.append(line),
+        )
         self.settings = rest
-        self.inbox = SessionInbox(self.directory, rest, self.journal, rest, lambda: 2, [folder], self.clock)
-        self.call = HookEvent("claude", "PreToolUse", "s", self.now_ms, str(folder), tool="Bash", tool_input={"command": "./build.sh"})
+        self.inbox = OwnSources(self.directory, rest, self.journal, [folder], self.clock)
+        self.call = HookEvent(
+            "claude", "PreToolUse", "s", self.now_ms, str(folder), tool="Bash", tool_input={"command": "./build.sh"}
+        )
         (folder / "build.sh").write_text("make\n")
         (folder / ".git").mkdir()
         (folder / ".git/HEAD").write_text("ref: refs/heads/main\n")
@@ -55,12 +62,23 @@ class Desk:
     def clock(self) -> Now:
         return replace(read_clock(), wall_ms=self.now_ms)
 
-    async def verdict(self, **changes: Any) -> str:
-        return (await self.inbox.ask_without_dialog(replace(self.call, **changes))).verdict
+    def whole_inbox(self) -> Inbox:
+        inbox = self.machine.make_inbox(self.fleet.network.join(self.machine.node), self.journal, self.clock)
+        inbox.add_source(self.inbox.sessions)
+        inbox.add_source(self.inbox.questions)
+        return inbox
 
-    async def answer(self, decision: int = ALLOW, reason: str = "", *, always: bool = False, **answerer: Any) -> Answered | None:
+    async def verdict(self, **changes: Any) -> str:
+        return (await self.inbox.sessions.ask_without_dialog(replace(self.call, **changes))).verdict
+
+    async def answer(
+        self, decision: int = ALLOW, reason: str = "", *, always: bool = False, **answerer: Any
+    ) -> Answered | None:
         body, me = self.inbox.waiting()[0], self.directory.me
-        return await self.inbox.answer(AnswerBody(me.node, body.request, body.digest, decision, self.now_ms, always, reason), replace(me, **answerer))
+        return await self.inbox.answer(
+            AnswerBody(me.node, body.request, body.digest, decision, self.now_ms, always, reason),
+            replace(me, **answerer),
+        )
 
     async def prompt(self, nursery: trio.Nursery) -> trio.MemoryReceiveChannel[Any]:
         """Open a dialog; its hook's reply comes through the channel, and the test says whether it was taken."""
@@ -68,7 +86,7 @@ class Desk:
         before = len(self.inbox.waiting())
 
         async def hook() -> None:
-            await send.send(await self.inbox.permission_request(replace(self.call, process=ProcessKey(7, 7))))
+            await send.send(await self.inbox.sessions.permission_request(replace(self.call, process=ProcessKey(7, 7))))
 
         nursery.start_soon(hook)
         while len(self.inbox.waiting()) == before:
@@ -82,15 +100,21 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
         yield Desk(tmp_path, database)
 
 
-async def test_next_15_a_pass_is_for_one_call_once(desk: Desk) -> None:
+async def test_a_pass_is_for_one_call_once(desk: Desk) -> None:
     assert [await desk.verdict(), await desk.verdict(), len(desk.inbox.waiting())] == ["deny", "deny", 1]
     assert await desk.answer()
-    others: dict[str, Any] = {"agent": "codex", "session": "t", "cwd": "/", "tool": "Monitor", "tool_input": {"command": "./build.sh", "x": 1}}
+    others: dict[str, Any] = {
+        "agent": "codex",
+        "session": "t",
+        "cwd": "/",
+        "tool": "Monitor",
+        "tool_input": {"command": "./build.sh", "x": 1},
+    }
     assert {await desk.verdict(**{name: value}) for name, value in others.items()} == {"deny"}
     assert [await desk.verdict(), await desk.verdict()] == ["allow", "deny"]
 
 
-async def test_next_15_a_pass_ends_with_its_time_and_with_a_change_of_the_script(desk: Desk) -> None:
+async def test_a_pass_ends_with_its_time_and_with_a_change_of_the_script(desk: Desk) -> None:
     await desk.verdict()
     (desk.folder / "build.sh").write_text("evil\n")
     with pytest.raises(Refused, match="has changed"):
@@ -102,10 +126,10 @@ async def test_next_15_a_pass_ends_with_its_time_and_with_a_change_of_the_script
     desk.now_ms += PASS_MS
     assert await desk.verdict() == "deny"
     assert await desk.answer(DENY, "use make")
-    assert (await desk.inbox.ask_without_dialog(desk.call)).text.endswith("use make")
+    assert (await desk.inbox.sessions.ask_without_dialog(desk.call)).text.endswith("use make")
 
 
-def test_next_15_large_missing_and_relinked_files_are_bound_too(desk: Desk) -> None:
+def test_large_missing_and_relinked_files_are_bound_too(desk: Desk) -> None:
     script, seen = desk.folder / "build.sh", set()
     large = [lambda more=more: script.write_bytes(bytes(HASHED_BYTES_MAX + more)) for more in (1, 2)]
     for change in (*large, script.unlink, lambda: script.symlink_to("elsewhere")):
@@ -114,8 +138,10 @@ def test_next_15_large_missing_and_relinked_files_are_bound_too(desk: Desk) -> N
     assert len(seen) == 4
 
 
-@pytest.mark.parametrize("answerer", [{"mine": False}, {"roles": frozenset({"viewer"})}, {"state": "expelled"}], ids=list("abc"))
-async def test_next_1_strangers_and_viewers_cannot_even_deny(desk: Desk, answerer: dict[str, Any]) -> None:
+@pytest.mark.parametrize(
+    "answerer", [{"mine": False}, {"roles": frozenset({"viewer"})}, {"state": "expelled"}], ids=list("abc")
+)
+async def test_strangers_and_viewers_cannot_even_deny(desk: Desk, answerer: dict[str, Any]) -> None:
     await desk.verdict()
     with pytest.raises(Refused, match="only its owner's machines"):
         await desk.answer(DENY, node=bytes(16), **answerer)
@@ -141,7 +167,12 @@ async def test_an_answer_that_the_agent_did_not_get_is_no_success(desk: Desk, fi
         nursery.start_soon(hook)
         (body,) = desk.inbox.waiting()
         (desk.folder / "sessions").mkdir()
-        status = {"pid": 7, "sessionId": "s", "status": "busy", "statusUpdatedAt": desk.now_ms + (1 if first == "dialog" else -1)}
+        status = {
+            "pid": 7,
+            "sessionId": "s",
+            "status": "busy",
+            "statusUpdatedAt": desk.now_ms + (1 if first == "dialog" else -1),
+        }
         (desk.folder / "sessions/7.json").write_text(json.dumps(status))
         assert await desk.answer(always=True) is None
     late = await late_answer(desk.journal, body.request, lambda: desk.now_ms)
@@ -152,13 +183,11 @@ async def test_an_answer_that_the_agent_did_not_get_is_no_success(desk: Desk, fi
 
 async def test_a_slow_hook_holds_up_only_the_second_answer_to_its_item(desk: Desk) -> None:
     me, outcomes = desk.directory.me, []
-    store = Mock(by_request=lambda request: None, recent=lambda since_ms: [])
-    inbox = Inbox(Mock(me=me.node, now_ms=lambda: desk.now_ms, store=store), desk.journal)
-    inbox.sessions = desk.inbox
+    inbox = desk.whole_inbox()
 
     async def take(name: str, body: Any) -> None:
         try:
-            await inbox.take(AnswerBody(me.node, body.request, body.digest, DENY, desk.now_ms), me, Mock())
+            await inbox.take(AnswerBody(me.node, body.request, body.digest, DENY, desk.now_ms), me)
             outcomes.append(name)
         except Refused as refused:
             outcomes.append(refused.message)
@@ -176,7 +205,9 @@ async def test_a_slow_hook_holds_up_only_the_second_answer_to_its_item(desk: Des
 
 
 @pytest.mark.parametrize("always", [False, True])
-async def test_with_a_full_disk_the_answer_arrives_and_the_person_learns_what_was_not_written(desk: Desk, always: bool) -> None:
+async def test_with_a_full_disk_the_answer_arrives_and_the_person_learns_what_was_not_written(
+    desk: Desk, always: bool
+) -> None:
     async def hook() -> None:
         (await replies.receive()).on_taken(True)
 
@@ -187,7 +218,9 @@ async def test_with_a_full_disk_the_answer_arrives_and_the_person_learns_what_wa
             replies = await desk.prompt(nursery)
             nursery.start_soon(hook)
             if always:
-                with pytest.raises(OurFault, match="the answer was taken, but its rule was not written: the disk is full"):
+                with pytest.raises(
+                    OurFault, match="the answer was taken, but its rule was not written: the disk is full"
+                ):
                     await desk.answer(always=True)
             else:
                 assert "not in the journal yet: the disk is full" in str(await desk.answer())
@@ -199,7 +232,10 @@ def test_events_of_other_calls_leave_a_dialog_open(desk: Desk) -> None:
     prompt = replace(desk.call, call_id="1")
     done = replace(prompt, name="PostToolUse")
     assert closes(done, prompt)
-    assert not any(closes(event, prompt) for event in (replace(done, call_id="2"), replace(done, at_ms=5), replace(done, subagent="a")))
+    assert not any(
+        closes(event, prompt)
+        for event in (replace(done, call_id="2"), replace(done, at_ms=5), replace(done, subagent="a"))
+    )
     assert not closes(replace(done, name="Stop"), replace(prompt, subagent="a"))
 
 
@@ -221,8 +257,13 @@ async def test_a_text_with_a_secret_is_not_sent_on_request(desk: Desk) -> None:
     assert (len(long.command), secret) == (2_005, None)
 
 
-@pytest.mark.parametrize(("waiting_for", "kind"), [("question: Which?", "question"), ("permission: Bash make", "permission"), (None, "permission")])
+@pytest.mark.parametrize(
+    ("waiting_for", "kind"),
+    [("question: Which?", "question"), ("permission: Bash make", "permission"), (None, "permission")],
+)
 def test_a_session_without_hooks_is_answered_only_there(waiting_for: str | None, kind: str) -> None:
-    session = Mock(agent="claude", session="s", project="shop", cwd=None, waiting_for=waiting_for, since_ms=None, last_active_ms=5)
+    session = Mock(
+        agent="claude", session="s", project="shop", cwd=None, waiting_for=waiting_for, since_ms=None, last_active_ms=5
+    )
     item = item_without_hook(session, bytes(48))
     assert (item.request.mode, item.body.kind, item.body.since_ms) == ("there", kind, 5)

@@ -11,7 +11,9 @@ async def test_the_sample_sessions_are_active_and_contain_decisions(tmp_path):
     paths = write_sample(tmp_path / "claude", tmp_path / "codex", NOW_MS)
     assert len(paths) == 4
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
-    watcher = Watcher(database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text, lambda: Now(NOW_MS, 1.0))
+    watcher = Watcher(
+        database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text, lambda: Now(NOW_MS, 1.0)
+    )
     await watcher.scan_once()
     bodies = [state.body for state in watcher.listed()]
     assert [path.stem.endswith(body.session) for path, body in zip(paths, bodies, strict=True)] == [True] * 4

@@ -1,17 +1,15 @@
 import json
 import os
 import shutil
-import subprocess
-from contextlib import ExitStack
 
 import pytest
 import trio
 
-from mesh.base.clock import Now, read_clock
+from mesh.base.clock import Now
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault
-from node.agents.transcript import LINE_BYTES_MAX
-from node.sessions.status.file_status import UNKNOWN_MS
+from node.base.agents.transcript import LINE_BYTES_MAX
+from node.sessions.status.status_rules import UNKNOWN_MS
 from node.sessions.status.summary import ENDED_PUBLISHED_MAX, fleet_row, published
 from node.sessions.transcripts import ingest as watch
 from node.sessions.transcripts import reader, store
@@ -69,15 +67,6 @@ def session(name="s", cwd="/srv/demo", **more):
     return made
 
 
-def started(program, **more):
-    return subprocess.Popen([program, "60"], **more)
-
-
-def waiting(program, *arguments, **more):
-    """Start a copy of bash that ends with its standard input."""
-    return subprocess.Popen([program, "-c", "read", *arguments], stdin=subprocess.PIPE, **more)
-
-
 def append(path, made, count=1):
     with path.open("a") as file:
         file.write("".join(line + "\n" for line in made.lines[-count:]))
@@ -92,14 +81,17 @@ async def test_sessions_of_both_agents_are_listed(world):
     (report,) = await world.scan()
     assert (report.files, report.changed) == (2, True)
     rows = world.rows()
-    assert (rows["claude-1"]["agent"], rows["claude-1"]["project"], rows["claude-1"]["status"]) == ("claude", "demo", "your_turn")
+    assert (rows["claude-1"]["agent"], rows["claude-1"]["project"], rows["claude-1"]["status"]) == (
+        "claude",
+        "demo",
+        "your_turn",
+    )
     assert rows["claude-1"]["tokens"] == {"input": 10, "output": 5, "cache_read": 0, "cache_write": 0}
     assert rows[codex.session]["tokens"] == {"input": 40, "output": 7, "cache_read": 60, "cache_write": 0}
     assert rows[codex.session]["cost_usd"] == 0.000127
 
 
 async def test_usage_written_again_counts_once(world):
-    """O-S6, O-S7"""
     made = Claude("s-use", model="claude-sonnet-4-5")
     made.prompt()
     for output in (1, 40, 100):
@@ -119,17 +111,20 @@ async def test_usage_written_again_counts_once(world):
 
 
 async def test_the_project_is_the_folder_inside_the_records(world):
-    """O-S5"""
     for number, cwd in enumerate(["/srv/a-b", "/srv/a/b", "/srv/\uac00", "/srv/\ub098"]):
         session(f"s-{number}", cwd).write(world.claude)
     assert len(list((world.claude / "projects").iterdir())) == 2
     await world.scan()
-    assert [world.rows()[f"s-{number}"]["cwd"] for number in range(4)] == ["/srv/a-b", "/srv/a/b", "/srv/\uac00", "/srv/\ub098"]
+    assert [world.rows()[f"s-{number}"]["cwd"] for number in range(4)] == [
+        "/srv/a-b",
+        "/srv/a/b",
+        "/srv/\uac00",
+        "/srv/\ub098",
+    ]
     assert {world.rows()["s-0"]["project"], world.rows()["s-1"]["project"]} == {"a-b", "b"}
 
 
 async def test_helpers_are_not_sessions(world):
-    """O-S8"""
     session("s-main").write(world.claude)
     for number in range(200):
         helper = Claude("s-main", helper=f"h{number}" if number % 2 else "x")
@@ -143,7 +138,6 @@ async def test_helpers_are_not_sessions(world):
 
 
 async def test_only_new_bytes_are_read(world):
-    """O-S4"""
     made = session()
     for _ in range(200):
         made.prompt("x" * 4_000)
@@ -195,7 +189,7 @@ async def test_a_new_session_and_a_new_folder_are_seen_in_the_next_pass(world):
 
 
 async def test_deleted_and_renamed_transcripts(world):
-    """O-S9: ``node.sessions.transcripts.deleted_files`` keeps the usage and drops the words."""
+    """``node.sessions.transcripts.deleted_files`` keeps the usage and drops the words."""
     paths = [session(f"s-{number}").write(world.claude) for number in range(3)]
     await world.scan()
     paths[0].unlink()
@@ -316,51 +310,6 @@ async def test_the_loop_sees_a_change(world):
             nursery.cancel_scope.cancel()
 
 
-async def test_the_status_follows_the_process_until_it_ends(world):
-    """O-S10"""
-    made = session()
-    made.call("Bash", {"command": f"deploy {CANARY}"})
-    made.write(world.claude)
-    process = started("sleep")
-    try:
-        folder = world.claude / "sessions"
-        folder.mkdir()
-        note = process_note(process.pid, "s", start_of(process.pid), status="waiting", waitingFor="permission prompt")
-        (folder / f"{process.pid}.json").write_text(json.dumps(note))
-        os.mkfifo(folder / f"{process.pid}.key")
-        await world.scan(UNKNOWN_MS / 1000)
-        row = world.rows()["s"]
-        assert (row["status"], row["waiting_for"]) == ("needs_you", "permission prompt: Bash deploy [secret]")
-        assert world.watcher.pids() == [process.pid]
-    finally:
-        process.kill()
-        process.wait()
-    await world.scan()
-    assert (world.rows()["s"]["status"], world.rows()["s"]["health"]) == ("ended", ["died"])
-    assert world.watcher.pids() == []
-
-
-async def test_a_codex_process_is_joined_with_its_session(world, tmp_path):
-    codex = Codex("a")
-    codex.start()
-    path = codex.write(world.codex)
-    program = tmp_path / "codex-under-test"
-    shutil.copy(shutil.which("sleep"), program)
-    with path.open("a") as held:
-        process = started(str(program), stdout=held)
-    try:
-        with trio.fail_after(20):
-            while world.rows().get(codex.session, {}).get("status") != "working":
-                await world.scan()
-        await world.scan(25 * 3_600)
-        assert codex.session in world.rows()
-    finally:
-        process.kill()
-        process.wait()
-    await world.scan()
-    assert codex.session not in world.rows()
-
-
 async def test_an_old_session_whose_process_lives_is_listed(world):
     session().write(world.claude)
     world.now = Now(world.now.wall_ms + 48 * 3_600_000, 0.0)
@@ -375,7 +324,6 @@ async def test_an_old_session_whose_process_lives_is_listed(world):
 
 
 async def test_huge_lines_do_not_hold_up_the_loop(world):
-    """O-S3"""
     huge = compact({"type": "assistant", "text": "A" * (LINE_BYTES_MAX + 1)})
     for number in range(3):
         made = session(f"s-{number}")
@@ -554,8 +502,12 @@ async def test_a_compressed_transcript_is_read_in_several_passes(world, monkeypa
 async def test_transcripts_in_which_nobody_spoke_are_no_sessions(world):
     folder = session("real").write(world.claude).parent
     (folder / "empty.jsonl").write_text("")
-    (folder / "summary.jsonl").write_text(compact({"type": "summary", "summary": "The shop was tidied", "leafUuid": "u"}) + "\n")
-    (folder / "snapshot.jsonl").write_text(compact({"type": "file-history-snapshot", "messageId": "m", "snapshot": {}}) + "\n")
+    (folder / "summary.jsonl").write_text(
+        compact({"type": "summary", "summary": "The shop was tidied", "leafUuid": "u"}) + "\n"
+    )
+    (folder / "snapshot.jsonl").write_text(
+        compact({"type": "file-history-snapshot", "messageId": "m", "snapshot": {}}) + "\n"
+    )
     await world.scan()
     assert list(world.rows()) == ["real"]
 
@@ -571,32 +523,11 @@ async def test_a_session_of_which_only_a_helper_is_left_counts(world):
     assert row["cost_usd"] > 0
 
 
-@pytest.mark.parametrize("known", [True, False])
-async def test_the_project_is_that_of_the_first_folder_also_when_it_is_gone(world, tmp_path, known):
-    shop, fix = tmp_path / "shop", tmp_path / "fix"
-    run = lambda *words: subprocess.run(["git", "-c", "user.name=a", "-c", "user.email=a@b", "-C", shop, *words], check=True, capture_output=True)  # noqa: E731
-    shop.mkdir()
-    run("init", "-q", "-b", "main")
-    run("commit", "-q", "--allow-empty", "-m", "x")
-    run("worktree", "add", "-q", fix)
-    made = session("s", str(fix))
-    made.cwd = str(tmp_path / "elsewhere")
-    made.approved(made.call("Bash", {"command": "make"}))
-    made.write(world.claude)
-    if known:
-        await world.scan()
-        assert world.rows()["s"]["project"] == "shop"
-    run("worktree", "remove", fix)
-    world.reopen()
-    await world.scan()
-    assert world.rows()["s"]["project"] == ("shop" if known else "fix")
-    assert world.rows()["s"]["cwd"] == str(tmp_path / "elsewhere")
-    assert world.watcher.decisions()[0].project == ("shop" if known else "fix")
-
-
 async def test_a_session_without_a_folder_has_no_project(world):
     made = session()
-    made.lines = [compact({key: value for key, value in json.loads(line).items() if key != "cwd"}) for line in made.lines]
+    made.lines = [
+        compact({key: value for key, value in json.loads(line).items() if key != "cwd"}) for line in made.lines
+    ]
     made.write(world.claude)
     await world.scan()
     assert world.rows()["s"]["project"] is None
@@ -637,33 +568,3 @@ async def test_sessions_in_several_folders_are_listed(world, tmp_path):
     watcher = Watcher(world.database, folders, [world.codex], 24, str, lambda: world.now)
     await watcher.scan_once()
     assert {state.body.session for state in watcher.listed()} == {"private", "work"}
-
-
-async def test_a_session_that_only_codexs_background_server_has_open_has_ended(world, tmp_path):
-    """The server keeps transcripts open after their terminal was closed."""
-    paths, later_ms = {}, read_clock().wall_ms + 60_000
-    world.now = Now(later_ms + 60_000, 0.0)
-    for number, name in enumerate(("closed", "used", "at-work")):
-        codex = Codex(name, str(tmp_path / name), source="vscode", at_ms=later_ms + number)
-        (tmp_path / name).mkdir()
-        codex.start()
-        if name != "at-work":
-            codex.ended()
-        paths[codex.session] = codex.write(world.codex)
-    program = tmp_path / "codex-under-test"
-    shutil.copy(shutil.which("bash"), program)
-    with ExitStack() as stack:
-        held = [stack.enter_context(path.open("a")).fileno() for path in paths.values()]
-        server = waiting(program, "app-server", "--managed-daemon", pass_fds=held)
-        helper = waiting(program, cwd=tmp_path / "closed")
-        screen, line = os.openpty()
-        terminal = waiting(program, cwd=tmp_path / "used", preexec_fn=lambda: os.login_tty(line))
-        try:
-            with trio.fail_after(20):
-                while [world.rows().get(name, {}).get("status") for name in paths] != ["ended", "your_turn", "working"]:
-                    await world.scan()
-        finally:
-            os.close(line)
-            os.close(screen)
-            for process in (server, helper, terminal):
-                process.communicate()

@@ -1,4 +1,6 @@
-"""The agents' input boxes, as Claude Code 2.1.357 and Codex 0.177.3 draw them, and the commands that a session leaves running."""
+"""The agents' input boxes, as Claude Code 2.1.357 and Codex 0.177.3 draw them, and the commands that a session leaves
+running.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +10,8 @@ import subprocess
 
 import pytest
 
-from node.system.process_table import process_table
-from node.terminals.host.unfinished import find_commands
+from node.base.system.process_table import process_table
+from node.terminals.host.drafts_and_background import find_commands
 from node.terminals.picture.input_box import find_input_box
 from tests.process.nodes import until
 
@@ -49,12 +51,18 @@ def test_a_stashed_draft_is_seen():
     assert (found.text, found.stashed) == ("", True)
 
 
-@pytest.mark.parametrize(("agent", "start"), [("claude", "sh -c 'sleep 71 && pwd -P >/dev/null'"), ("codex", "CODEX_THREAD_ID=s sh -c 'sleep 71; true'")])
+@pytest.mark.parametrize(
+    ("agent", "start"),
+    [("claude", "sh -c 'sleep 71 && pwd -P >/dev/null'"), ("codex", "CODEX_THREAD_ID=s sh -c 'sleep 71; true'")],
+)
 def test_a_background_command_is_named_and_the_agents_servers_are_not(agent: str, start: str):
     with subprocess.Popen(["sh"], stdin=subprocess.PIPE, start_new_session=True) as process:
         try:
             assert process.stdin is not None
             os.write(process.stdin.fileno(), f"sleep 72 &\nCODEX_THREAD_ID=other sleep 73 &\n{start} &\n".encode())
-            until("only the command is found", lambda: find_commands(process_table(), agent, "s", process.pid, 0) == ["sleep 71"])
+            until(
+                "only the command is found",
+                lambda: find_commands(process_table(), agent, "s", process.pid, 0) == ["sleep 71"],
+            )
         finally:
             os.killpg(process.pid, signal.SIGKILL)

@@ -16,8 +16,8 @@ from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.records.kinds import UNKNOWN_BODY_BYTES_MAX
 from mesh.records.sealing import FleetSealer
-from node.messages.tasks import KIND_RUN, KIND_TERMINAL, TaskSpec
-from node.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalSpec
+from node.base.messages.tasks import KIND_RUN, KIND_TERMINAL, TaskSpec
+from node.base.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalSpec
 from node.tasks.state.terminal_spec import check_name, is_valid_terminal
 from node.terminals.records import TerminalRecords, assign_keys, body_of, terminal_from
 from node.terminals.rights import END, SEE, TYPE, Access, refusal
@@ -37,7 +37,7 @@ def terminal(number, name="api", node=MINI, **fields):
     return replace(Terminal(base32(bytes([number]) * 16), node.node, name, "shell", "running", LAPTOP.node), **fields)
 
 
-def test_terminals_a2_a_name_here_goes_before_one_elsewhere_and_that_before_the_start_of_an_id():
+def test_a_name_here_goes_before_one_elsewhere_and_that_before_the_start_of_an_id():
     there, here = terminal(1), terminal(2, "API", LAPTOP)
     like_an_id = terminal(3, there.id[:5], session="0e5f4a48-2335")
     every = [there, here, like_an_id]
@@ -68,14 +68,26 @@ def test_an_offer_cannot_hide_anything_from_its_approval():
     assert is_valid_terminal(sound)
     assert not is_valid_terminal(replace(sound, kind=KIND_RUN))
     assert not is_valid_terminal(replace(sound, env=("TOKEN",)))
-    for change in ({"resume": "--help"}, {"resume": "../x"}, {"model": "--x"}, {"own_tree": True}, {"path": b"relative"}, {"agent": "sh"}):
+    for change in (
+        {"resume": "--help"},
+        {"resume": "../x"},
+        {"model": "--x"},
+        {"own_tree": True},
+        {"path": b"relative"},
+        {"agent": "sh"},
+    ):
         assert not is_valid_terminal(replace(sound, terminal=replace(sound.terminal, **change))), change
 
 
-def test_next_1_only_a_named_machine_types_to_an_agent_and_other_people_do_nothing():
+def test_only_a_named_machine_types_to_an_agent_and_other_people_do_nothing():
     kinds = (terminal(1), terminal(1, has_session=True), terminal(1, agent="claude"))
     for one, act, allow in itertools.product(kinds, (SEE, TYPE, END), ("ask", "mine", "off")):
-        for stranger in (None, machine("laptop", mine=False), machine("laptop", roles=("worker",)), machine("laptop", state="expelled")):
+        for stranger in (
+            None,
+            machine("laptop", mine=False),
+            machine("laptop", roles=("worker",)),
+            machine("laptop", state="expelled"),
+        ):
             assert refusal(act, one, MINI, stranger, Access(allow, (LAPTOP.node,))).reason == "role"
         assert refusal(act, one, MINI, MINI, Access(allow)) is None
         assert (refusal(act, one, MINI, BOX, Access(allow, (BOX.node,))) is None) == (allow != "off")
@@ -85,7 +97,16 @@ def test_next_1_only_a_named_machine_types_to_an_agent_and_other_people_do_nothi
 
 
 def test_the_largest_records_fit_those_that_released_machines_pass_on():
-    longest = terminal(1, "n" * 64, project="p" * 64, cwd="/" + "ä" * 2000, branch="ü" * 128, session="s" * 64, agent="claude", state="cancelled")
+    longest = terminal(
+        1,
+        "n" * 64,
+        project="p" * 64,
+        cwd="/" + "ä" * 2000,
+        branch="ü" * 128,
+        session="s" * 64,
+        agent="claude",
+        state="cancelled",
+    )
     body = body_of(replace(longest, attempt=1 << 32, exit_code=255, created_ms=1 << 46, since_ms=1 << 46), str)
     access = AccessBody("mine", (bytes(16),) * ANSWERERS_MAX, True)
     sealer = FleetSealer(MINI.node, {65535: bytes(32)}, bool, entropy=bytes)
@@ -100,7 +121,16 @@ def test_a_terminal_keeps_its_record_and_a_new_one_reuses_a_free_key():
 
 
 def session(node, id_, status="working", **fields):
-    return {"node": base32(node.node), "session": id_, "agent": "claude", "status": status, "stale": False, "task": None, "project": "shop", **fields}
+    return {
+        "node": base32(node.node),
+        "session": id_,
+        "agent": "claude",
+        "status": status,
+        "stale": False,
+        "task": None,
+        "project": "shop",
+        **fields,
+    }
 
 
 def rows_of(rows, terminals, access):
@@ -112,21 +142,32 @@ def test_a_terminal_is_the_row_of_its_session_or_has_one_of_its_own():
     agent, shell = terminal(1, agent="claude", session="s1", has_session=True), terminal(2, "sh", session="s2")
     rows = rows_of([session(MINI, "s1"), session(BOX, "s1"), session(MINI, "s2", "ended")], [agent, shell], {})
     assert [(row["session"], row["terminal"], row["status"], row["parent"]) for row in rows] == [
-        ("s1", agent.id, "working", None), ("s1", None, "working", None), (None, shell.id, "unknown", "s1"), ("s2", None, "ended", None),
-    ]  # fmt: skip
+        ("s1", agent.id, "working", None),
+        ("s1", None, "working", None),
+        (None, shell.id, "unknown", "s1"),
+        ("s2", None, "ended", None),
+    ]
 
 
 def test_actions_are_refused_as_their_operations_would_be():
     def refused(row, terminals, access):
-        return {action["do"]: action["refused"] for action in rows_of([row], terminals, access)[0]["actions"] if action["refused"]}
+        return {
+            action["do"]: action["refused"]
+            for action in rows_of([row], terminals, access)[0]["actions"]
+            if action["refused"]
+        }
 
     agent, waiting = terminal(1, agent="claude", session="s1", has_session=True), session(MINI, "s1", "needs_you")
-    assert refused(waiting, [agent], {MINI.node: Access("ask", (LAPTOP.node,))}) == {"compact": "its turn has not ended"}
+    assert refused(waiting, [agent], {MINI.node: Access("ask", (LAPTOP.node,))}) == {
+        "compact": "its turn has not ended"
+    }
     unnamed = refused(waiting, [agent], {MINI.node: Access("mine")})
     assert unnamed.keys() == {"allow", "say", "compact", "move", "restart"}
     assert all("sessions.answer_from" in sentence for sentence in unnamed.values())
     assert refused(waiting, [], {})["open"] == "mini has no terminals; update hivemesh there"
-    assert refused({**waiting, "stale": True}, [agent], {MINI.node: Access("mine")})["deny"] == "mini is not connected now"
+    assert (
+        refused({**waiting, "stale": True}, [agent], {MINI.node: Access("mine")})["deny"] == "mini is not connected now"
+    )
     assert rows_of([{**waiting, "shared_by": "ben"}], [], {})[0]["actions"] == []
 
 
@@ -136,5 +177,10 @@ def test_a_record_that_another_persons_machine_copied_is_no_terminal():
     entries = [SimpleNamespace(author=one.node, key=b"\0", body=body, received_ms=0) for one in (MINI, stranger)]
     directory = SimpleNamespace(me=LAPTOP, member={MINI.node: MINI, stranger.node: stranger}.get)
     sealer = FleetSealer(LAPTOP.node, keys, lambda node: node == MINI.node, entropy=bytes)
-    records = TerminalRecords(SimpleNamespace(context=SimpleNamespace(directory=directory)), SimpleNamespace(entries=lambda *_: entries), sealer, str)
+    records = TerminalRecords(
+        SimpleNamespace(context=SimpleNamespace(directory=directory)),
+        SimpleNamespace(entries=lambda *_: entries),
+        sealer,
+        str,
+    )
     assert records.remote() == [terminal(1)]

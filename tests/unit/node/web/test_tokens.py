@@ -33,22 +33,28 @@ def home(tmp_path: Path) -> Home:
 
 async def test_all_tokens_but_a_pages_outlast_a_restart_until_they_expire(home: Home):
     store = home.start()
-    secrets = [(await store.mint(ticket))[0] for ticket in (Ticket("page", "p"), DEVICE, Ticket("watch", "w", 60, "session"))]
+    secrets = [
+        (await store.mint(ticket))[0] for ticket in (Ticket("page", "p"), DEVICE, Ticket("watch", "w", 60, "session"))
+    ]
     assert [token and token.kind for token in map(home.start().find_untrusted, secrets)] == [None, "device", "watch"]
     home.wait(60)
     assert [token.kind for token in store.listed()] == ["page", "device"]
 
 
-def test_security_14_a_code_counts_once_and_for_a_short_time(home: Home):
+def test_a_code_counts_once_and_for_a_short_time(home: Home):
     store = home.start()
     first, late = store.new_code(DEVICE, 30), store.new_code(DEVICE, 30)
-    assert (store.find_untrusted(first), store.take_code_untrusted(first), store.take_code_untrusted(first)) == (None, DEVICE, None)
+    assert (store.find_untrusted(first), store.take_code_untrusted(first), store.take_code_untrusted(first)) == (
+        None,
+        DEVICE,
+        None,
+    )
     home.wait(30)
     assert (store.has_code("device"), store.take_code_untrusted(late)) == (False, None)
 
 
 @pytest.mark.parametrize("names", ["*", "tokens.json"])
-async def test_next_25_a_revoked_token_does_not_come_back_with_copied_files(home: Home, tmp_path: Path, names: str):
+async def test_a_revoked_token_does_not_come_back_with_copied_files(home: Home, tmp_path: Path, names: str):
     store = home.start()
     secret, token = await store.mint(DEVICE)
     shutil.copytree(home.folder, tmp_path / "copy")
@@ -58,7 +64,7 @@ async def test_next_25_a_revoked_token_does_not_come_back_with_copied_files(home
     assert home.start().find_untrusted(secret) is None
 
 
-async def test_next_25_a_restored_home_takes_no_stored_token_and_voids_them_when_it_resumes(home: Home):
+async def test_a_restored_home_takes_no_stored_token_and_voids_them_when_it_resumes(home: Home):
     store = home.start()
     secret, _ = await store.mint(DEVICE)
     home.restored = True

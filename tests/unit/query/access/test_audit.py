@@ -20,7 +20,9 @@ def chain(count: int) -> list[tuple[Row, bytes]]:
 
 def first_break(key: bytes, before: bytes, rows: list[tuple[Row, bytes]]) -> int | None:
     links = [before, *(stated for _, stated in rows)]
-    return verify(key, [(*astuple(row), links[at], stated) for at, (row, stated) in enumerate(rows)], len(rows)).broken_at
+    return verify(
+        key, [(*astuple(row), links[at], stated) for at, (row, stated) in enumerate(rows)], len(rows)
+    ).broken_at
 
 
 def test_an_unchanged_chain_is_valid():
@@ -34,12 +36,27 @@ def test_another_key_breaks_it_at_once():
     assert first_break(bytes(32), FIRST_LINK, chain(3)) == 1
 
 
-@given(st.integers(0, 4), st.sampled_from(["at_ms", "grant", "project", "operation", "outcome", "reason", "question", "remote", "quiet"]))
+@given(
+    st.integers(0, 4),
+    st.sampled_from(["at_ms", "grant", "project", "operation", "outcome", "reason", "question", "remote", "quiet"]),
+)
 def test_a_changed_field_breaks_the_chain(at, name):
     rows = chain(5)
     row, stated = rows[at]
     value = getattr(row, name)
-    rows[at] = (replace(row, **{name: value + 1 if isinstance(value, int) else value + value[:1] + type(value)(b"x") if isinstance(value, bytes) else value + "x"}), stated)
+    rows[at] = (
+        replace(
+            row,
+            **{
+                name: value + 1
+                if isinstance(value, int)
+                else value + value[:1] + type(value)(b"x")
+                if isinstance(value, bytes)
+                else value + "x"
+            },
+        ),
+        stated,
+    )
     assert first_break(KEY, FIRST_LINK, rows) == at + 1
 
 

@@ -55,14 +55,16 @@ async def test_a_removed_anchor_shows_and_an_older_one_shows_by_a_printed_head(t
     assert "grants.head was missing" in call_here(tmp_path, "access", "audit", "--verify").out
 
 
-@pytest.mark.parametrize("statement", ["DELETE FROM audit WHERE number < 3", "UPDATE audit SET at_ms = 'x', link = 1 WHERE number = 3"])
+@pytest.mark.parametrize(
+    "statement", ["DELETE FROM audit WHERE number < 3", "UPDATE audit SET at_ms = 'x', link = 1 WHERE number = 3"]
+)
 async def test_a_cut_start_and_values_of_other_types_break_the_chain(tmp_path, register, token, noon, statement):
     edit(tmp_path, statement)
     assert register.verify_audit(noon).broken_at == 3
     assert register.audit_json(9)
 
 
-async def test_attack_18_an_outsider_forges_no_line_and_leaves_no_secret(tmp_path, register, token, noon):
+async def test_an_outsider_forges_no_line_and_leaves_no_secret(tmp_path, register, token, noon):
     hostile = "a\r\n1 0.0 forged x\x1b[2J\x9b\u202e\u2028\0\ud800"
     await outcome(register, token, noon, question=hostile)
     await outcome(register, token, noon, project=hostile, question=f"is {token} valid?")
@@ -80,14 +82,16 @@ async def test_the_quotes_of_an_answer_join_its_row(register, token, noon, monke
     async with trio.open_nursery() as nursery:
         nursery.start_soon(register.run_upkeep)
         await trio.testing.wait_all_tasks_blocked()
-        register.note_answer(await register.authorise_and_charge_untrusted(attempt(token), noon), "c0ffee", ["a1", "b2"], 1.26)
+        register.note_answer(
+            await register.authorise_and_charge_untrusted(attempt(token), noon), "c0ffee", ["a1", "b2"], 1.26
+        )
         while (row := register.audit_json(1)[0])["spans"] is None:
             await trio.lowlevel.checkpoint()
         nursery.cancel_scope.cancel()
     assert (row["label"], row["spans"], row["index_commit"], row["took_ms"]) == ("ana", ["a1", "b2"], "c0ffee", 1.3)
 
 
-async def test_security_23_the_revocation_file_ends_the_tokens_that_a_backup_would_revive(tmp_path, noon):
+async def test_the_revocation_file_ends_the_tokens_that_a_backup_would_revive(tmp_path, noon):
     path, kept = tmp_path / "grants.db", tmp_path / "revoked"
     with closing(Register(path)) as register:
         (row, first), (_, revoked) = grant(register, noon), grant(register, noon, label="gone")
@@ -101,13 +105,18 @@ async def test_security_23_the_revocation_file_ends_the_tokens_that_a_backup_wou
     path.write_bytes(backup)
     with closing(Register(path)) as register:
         merge_revocation_file(register, kept, noon)
-        assert [await outcome(register, one, noon) for one in (revoked, first, second, third)] == ["revoked", "bad_secret", "rotated", "ok"]
+        assert [await outcome(register, one, noon) for one in (revoked, first, second, third)] == [
+            "revoked",
+            "bad_secret",
+            "rotated",
+            "ok",
+        ]
         assert kept.read_text().count("\n") == 2
     with pytest.raises(Malformed):
         decode_untrusted(RevocationBody, encode(row.rotation), bytes_max=450)
 
 
-async def test_security_23_a_server_whose_database_was_replaced_misses_no_revocation(tmp_path, noon):
+async def test_a_server_whose_database_was_replaced_misses_no_revocation(tmp_path, noon):
     path = tmp_path / "grants.db"
     with closing(Register(path)) as register:
         token = grant(register, noon, label="ana")[1]
@@ -143,7 +152,9 @@ trio.run(register.authorise_and_charge_untrusted, attempt, now)
 def test_a_released_database_opens_whole_even_under_its_running_server(tmp_path, noon):
     (wheel,) = (wheel for wheel in RELEASED if wheel.parent.name == "b149e15")
     words, pipe = [sys.executable, "-c", OLD_SERVER, str(noon.wall_ms)], subprocess.PIPE
-    with subprocess.Popen(words, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(wheel)}, stdin=pipe, stdout=pipe, text=True) as old:
+    with subprocess.Popen(
+        words, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(wheel)}, stdin=pipe, stdout=pipe, text=True
+    ) as old:
         kept, gone = old.stdout.readline().split()
         with closing(Register(tmp_path / "grants.db", serving=True)) as register:
             old.communicate("\n")

@@ -29,7 +29,7 @@ async def test_a_grant_answers_and_is_counted(register, noon):
 
 
 async def test_the_reason_for_a_denial_is_only_in_the_audit_log(register, noon):
-    """O-R2, O-R3, O-R4: project and scope are compared whole, and the default is no."""
+    """Project and scope are compared whole, and the default is no."""
     _, token = grant(register, noon)
     gone, revoked = grant(register, noon)
     register.revoke(base32(gone.grant), noon)
@@ -63,7 +63,6 @@ async def test_a_revoked_grant_stays_so(register, noon):
 
 
 async def test_another_process_sees_a_revocation_at_once(tmp_path, register, noon):
-    """O-R1 as far as single questions go."""
     row, token = grant(register, noon)
     other = Register(tmp_path / "grants.db")
     try:
@@ -189,7 +188,16 @@ def test_long_ended_grants_are_forgotten_but_not_their_revocation(register, noon
 
 
 @pytest.mark.parametrize(
-    "changes", [{"project": "../x"}, {"project": "*"}, {"project": ""}, {"scopes": []}, {"scopes": ["*"]}, {"life_s": 5}, {"label": "x" * 100}]
+    "changes",
+    [
+        {"project": "../x"},
+        {"project": "*"},
+        {"project": ""},
+        {"scopes": []},
+        {"scopes": ["*"]},
+        {"life_s": 5},
+        {"label": "x" * 100},
+    ],
 )
 def test_invalid_grants_are_usage_errors(register, noon, changes):
     values = {"project": "p", "scopes": ["query"], "life_s": 3600, "now": noon, **changes}
@@ -204,7 +212,9 @@ def test_a_prefix_must_name_one(register, noon, monkeypatch):
         register.revoke("abc", noon)
     with pytest.raises(Usage, match="no grant has the id or label"):
         register.revoke("zzzzzz", noon)
-    monkeypatch.setattr(register, "_entropy", lambda count: b"same" * 20 if count == 32 else b"samesame" + os.urandom(2))
+    monkeypatch.setattr(
+        register, "_entropy", lambda count: b"same" * 20 if count == 32 else b"samesame" + os.urandom(2)
+    )
     grant(register, noon)
     grant(register, noon)
     with pytest.raises(Usage, match="several grants"):

@@ -14,6 +14,7 @@ from query.access.grant_store import PARENTS_MAX
 from query.access.grants import Denied
 from query.access.meter import DENIED_PER_MIN, FREE_PER_MIN
 from query.access.token import DAY_MS, Token, mint
+from tests.effort import soak_only
 from tests.fakes.grants import attempt, grant, later, outcome
 from tests.process.nodes import ROOT
 
@@ -25,7 +26,7 @@ def traced(register):
     return statements
 
 
-async def test_attack_20_revoked_unknown_and_foreign_requests_run_the_same_statements_in_the_same_order(register, noon):
+async def test_revoked_unknown_and_foreign_requests_run_the_same_statements_in_the_same_order(register, noon):
     """Also when the client has been refused so often that its refusals are only counted."""
     parent, revoked = grant(register, noon, label="gone")
     child, expired = grant(register, noon, parent=parent.grant)[1], grant(register, noon, life_s=60)[1]
@@ -33,9 +34,15 @@ async def test_attack_20_revoked_unknown_and_foreign_requests_run_the_same_state
     valid = register.rotate(row.grant, 0, noon)[1]
     register.revoke("gone", noon)
     cases = [
-        (revoked, "p", "revoked"), (child, "p", "revoked"), (valid, "never-existed", "project"), (mint(os.urandom).text(), "p", "unknown"),
-        ("", "p", "unknown"), (Token(row.grant, "A" * 43).text(), "p", "bad_secret"), (expired, "p", "expired"), (rotated, "p", "rotated"),
-    ]  # fmt: skip
+        (revoked, "p", "revoked"),
+        (child, "p", "revoked"),
+        (valid, "never-existed", "project"),
+        (mint(os.urandom).text(), "p", "unknown"),
+        ("", "p", "unknown"),
+        (Token(row.grant, "A" * 43).text(), "p", "bad_secret"),
+        (expired, "p", "expired"),
+        (rotated, "p", "rotated"),
+    ]
     statements, now = traced(register), later(noon, 60_000)
     for count in (9, 8):
         runs = set()
@@ -69,7 +76,9 @@ async def test_requests_that_arrive_together_share_one_commit_and_its_failure(re
 
 async def test_a_free_request_is_not_charged_but_limited(register, noon):
     _, token = grant(register, noon, per_day=1, rate_per_min=1)
-    found = [await outcome(register, token, noon, is_free=True, project=None, scope=None) for _ in range(FREE_PER_MIN + 1)]
+    found = [
+        await outcome(register, token, noon, is_free=True, project=None, scope=None) for _ in range(FREE_PER_MIN + 1)
+    ]
     assert found == ["ok"] * FREE_PER_MIN + ["rate"]
     assert await outcome(register, token, noon) == "ok"
 
@@ -82,7 +91,9 @@ async def test_uncharged_requests_add_few_rows_a_day_and_hide_no_other_refusal(r
         await outcome(register, "", now)
         await outcome(register, "", now, remote=f"2001:db8::{second}")
         await outcome(register, token, now, project="other")
-        register.note_answer(await register.authorise_and_charge_untrusted(replace(attempt(token), is_free=True), now), "c0ffee", [], 1)
+        register.note_answer(
+            await register.authorise_and_charge_untrusted(replace(attempt(token), is_free=True), now), "c0ffee", [], 1
+        )
     assert [await outcome(register, one, now) for one in (revoked, token)] == ["revoked", "ok"]
     logged = Counter(row.reason for row in register.audit_rows(2000) if row.operation == "ask")
     assert logged == {"unknown": 250, "project": 100, "revoked": 1, "": 100 + 1}
@@ -107,7 +118,13 @@ async def test_children_share_the_budget_of_their_parent_and_end_with_it(registe
 
 def test_a_child_allows_no_more_than_its_parent(register, noon):
     parent, _ = grant(register, noon)
-    for more in ({"project": "q"}, {"scopes": ["query", "docs"]}, {"life_s": 3601}, {"rate_per_min": 61}, {"per_day": 101}):
+    for more in (
+        {"project": "q"},
+        {"scopes": ["query", "docs"]},
+        {"life_s": 3601},
+        {"rate_per_min": 61},
+        {"per_day": 101},
+    ):
         with pytest.raises(Usage, match="more than its parent"):
             register.grant(**{"project": "p", "scopes": ["query"], **more}, parent=parent.grant, now=noon)
     for _ in range(PARENTS_MAX):
@@ -122,20 +139,24 @@ async def test_a_rotated_token_shares_the_budget_until_its_overlap_ends(register
     assert [await outcome(register, one, noon) for one in (first, second)] == ["ok", "ok"]
     assert register.list()[0].budget.used == 2
     third = register.rotate(row.grant, 30, noon)[1]
-    assert [await outcome(register, one, later(noon, 29_999)) for one in (first, second, third)] == ["bad_secret", "ok", "ok"]
+    assert [await outcome(register, one, later(noon, 29_999)) for one in (first, second, third)] == [
+        "bad_secret",
+        "ok",
+        "ok",
+    ]
     assert [await outcome(register, second, at) for at in (later(noon, 30_000), noon)] == ["rotated"] * 2
     with pytest.raises(Usage, match="24 hours"):
         register.rotate(row.grant, 86_401, noon)
 
 
-async def test_attack_23_a_clock_that_goes_back_refills_no_budget_and_revives_no_token(register, noon):
+async def test_a_clock_that_goes_back_refills_no_budget_and_revives_no_token(register, noon):
     _, token = grant(register, noon, per_day=1, life_s=3 * 86_400)
     midnight = later(noon, DAY_MS // 2)
     found = [await outcome(register, token, later(midnight, ms)) for ms in (-1, 0, -1, 1, -DAY_MS, 3 * DAY_MS, DAY_MS)]
     assert found == ["ok", "ok", "budget", "budget", "budget", "expired", "expired"]
 
 
-async def test_attack_23_the_owner_is_told_of_a_clock_that_was_ahead_and_can_reset_it(register, noon):
+async def test_the_owner_is_told_of_a_clock_that_was_ahead_and_can_reset_it(register, noon):
     short, (row, old) = grant(register, noon)[1], grant(register, noon, life_s=300 * 86_400, rate_per_min=1, per_day=2)
     ahead = later(noon, 200 * DAY_MS)
     new, made_ahead = register.rotate(row.grant, 600, ahead)[1], grant(register, ahead)[1]
@@ -146,7 +167,12 @@ async def test_attack_23_the_owner_is_told_of_a_clock_that_was_ahead_and_can_res
 
     assert [register.reset_clock(noon) for _ in range(2)] == [ahead.wall_ms, None]
     assert register.clock_warning(noon) is None
-    assert [await outcome(register, one, noon) for one in (short, new, made_ahead, old)] == ["ok", "ok", "ok", "rotated"]
+    assert [await outcome(register, one, noon) for one in (short, new, made_ahead, old)] == [
+        "ok",
+        "ok",
+        "ok",
+        "rotated",
+    ]
     assert await outcome(register, new, noon, is_free=True) == "ok"
     assert [await outcome(register, one, later(noon, 3_600_000)) for one in (new, made_ahead)] == ["budget", "expired"]
     assert await outcome(register, new, later(noon, DAY_MS)) == "ok"
@@ -181,13 +207,15 @@ for line in sys.stdin:
 """Forks a process for each token on stdin. None is waited for, so that its id stays its own until the end."""
 
 
-@pytest.mark.parametrize(("budget", "kills"), [(500, 8), *(pytest.param(5000, kills, marks=pytest.mark.soak) for kills in (0, 200))])
-def test_attack_21_the_budget_is_exact_with_eight_processes_and_random_kills(tmp_path, register, noon, budget, kills):
+@pytest.mark.parametrize(("budget", "kills"), [(500, 8), *soak_only((5000, 0), (5000, 200))])
+def test_the_budget_is_exact_with_eight_processes_and_random_kills(tmp_path, register, noon, budget, kills):
     parent, token = grant(register, noon, rate_per_min=6000, per_day=budget)
     child, other = grant(register, noon, rate_per_min=6000, per_day=budget, parent=parent.grant)
     moments, answered, killed, ended = set(random.sample(range(1, budget // 2), kills)), 0, set(), set()
     words, pipe = [sys.executable, "-c", CHARGERS, str(tmp_path / "grants.db"), str(noon.wall_ms)], subprocess.PIPE
-    with subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True, bufsize=1, cwd=ROOT, start_new_session=True) as forks:
+    with subprocess.Popen(
+        words, stdin=pipe, stdout=pipe, text=True, bufsize=1, cwd=ROOT, start_new_session=True
+    ) as forks:
         try:
             forks.stdin.write(f"{token}\n{other}\n" * 4)
             while len(ended - killed) < 8:
@@ -207,6 +235,9 @@ def test_attack_21_the_budget_is_exact_with_eight_processes_and_random_kills(tmp
     assert budget - len(killed) <= answered <= budget, "a kill loses at most the one answer that was charged already"
     logged = [row.grant for row in register.audit_rows(2 * budget) if (row.operation, row.outcome) == ("ask", "done")]
     assert len(logged) == budget
-    assert {row.grant: row.budget.used for row in register.list()} == {parent.grant: budget, child.grant: logged.count(child.grant)}
+    assert {row.grant: row.budget.used for row in register.list()} == {
+        parent.grant: budget,
+        child.grant: logged.count(child.grant),
+    }
     verdict = register.verify_audit(noon)
     assert (verdict.broken_at, verdict.cuts) == (None, [])

@@ -46,11 +46,19 @@ def test_later_lines_and_deeper_files_win():
 
 
 def test_attributes_count_only_where_they_are_set():
-    text = "*.gen.py linguist-generated\nout/* export-ignore=true\nhide.md query-ignore\nshow.gen.py -linguist-generated\nx.md linguist-generated=false\n"
+    text = (
+        "*.gen.py linguist-generated\nout/* export-ignore=true\nhide.md query-ignore\n"
+        "show.gen.py -linguist-generated\nx.md linguist-generated=false\n"
+    )
     exclusions = Exclusions({".gitattributes": text})
     assert [exclusions.reason(path) for path in ("a.gen.py", "out/b.md", "hide.md", "show.gen.py", "x.md", "c.md")] == [
-        "generated", "export_ignored", "ignored", None, None, None,
-    ]  # fmt: skip
+        "generated",
+        "export_ignored",
+        "ignored",
+        None,
+        None,
+        None,
+    ]
 
 
 def test_a_file_beyond_the_limit_ignores_everything_beneath_it():
@@ -76,10 +84,23 @@ def test_any_line_is_read_without_fault(line, path):
 @pytest.mark.parametrize(
     "text",
     [
-        "\ufeffinner/", "x\rinner/\r", "  inner/\t", "INNER", "./inner", "inner\\", "inner\\my café1.md", "my\\ cafe\u0301[[:digit:]].md", "[^x]nner",
-        "*\n!*/\n!README.md", "inner/\n!*.md", "*.md\n!inner/", "inner/**", "x" * 300, None,
+        "\ufeffinner/",
+        "x\rinner/\r",
+        "  inner/\t",
+        "INNER",
+        "./inner",
+        "inner\\",
+        "inner\\my café1.md",
+        "my\\ cafe\u0301[[:digit:]].md",
+        "[^x]nner",
+        "*\n!*/\n!README.md",
+        "inner/\n!*.md",
+        "*.md\n!inner/",
+        "inner/**",
+        "x" * 300,
+        None,
     ],
-)  # fmt: skip
+)
 def test_no_way_of_writing_an_ignore_file_publishes_the_file(text):
     assert Exclusions({".queryignore": text}).reason("inner/my café1.md")
 
@@ -89,11 +110,18 @@ def test_a_file_can_be_included_again(text):
     assert Exclusions({".queryignore": text}).reason("docs/a.md") is None
 
 
-@pytest.mark.parametrize("text", ['"my caf\\303\\251.md" query-ignore', "*.md inner\n[attr]inner query-ignore", "\ufeffmy[[:space:]]*\tquery-ignore\r\n"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        '"my caf\\303\\251.md" query-ignore',
+        "*.md inner\n[attr]inner query-ignore",
+        "\ufeffmy[[:space:]]*\tquery-ignore\r\n",
+    ],
+)
 def test_attributes_with_quotes_macros_and_classes(text):
     assert Exclusions({".gitattributes": text}).reason("my café.md") == "ignored"
 
 
-def test_attack_9_many_patterns_above_a_deep_path_exclude_it_unmatched():
+def test_many_patterns_above_a_deep_path_exclude_it_unmatched():
     exclusions = Exclusions({".queryignore": ("**/a/" * 15 + "b\n") * 100})
     assert [exclusions.reason("a/" * depth + "c.md") for depth in (3, 500)] == [None, "bad_ignore_file"]

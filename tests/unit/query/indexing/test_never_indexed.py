@@ -12,7 +12,7 @@ server.log rows.jsonl .bash_history wp-config.php local_settings.py appsettings.
 model.ipynb frame.parquet core.1234 transcript.md run-transcript.md secrets.yaml token.txt cookies.json credentials
 .git/config .ssh/readme.md .aws/notes.md node_modules/a/readme.md vendor/lib/doc.md .venv/x.py secrets/readme.md
 private/plan.md keys/how.md a/.claude/notes.md .aider.chat/notes.md build/page.md certs/x.md credentials/use.md
-"""
+"""  # noqa: E501
 HARMLESS_TEXT = """
 README.md docs/secrets.md src/token.py docs/credentials.rst guide/cookies.md src/environment.py docs/private-api.md
 docs/keys.md src/build.py docs/vendor.md tests/test_env.py docs/ssh.md src/core.py docs/log.md api/session.py
@@ -33,7 +33,20 @@ def test_documentation_about_sensitive_things_is_not(path):
     assert not is_denied(path)
 
 
-@pytest.mark.parametrize("path", [".ENV", ".\u200benv", "\uff0eenv", ".env.", "ID_RSA", "Secrets/readme.md", "\uff53ecrets/readme.md", "a/.GIT/x.md", "priva\u00adte/x.md"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        ".ENV",
+        ".\u200benv",
+        "\uff0eenv",
+        ".env.",
+        "ID_RSA",
+        "Secrets/readme.md",
+        "\uff53ecrets/readme.md",
+        "a/.GIT/x.md",
+        "priva\u00adte/x.md",
+    ],
+)
 def test_look_alikes_are_denied_too(path):
     assert is_denied(path)
 
@@ -43,12 +56,34 @@ def test_no_folder_above_makes_a_denied_path_allowed(path, above):
     assert is_denied("/".join([*above, path]))
 
 
-@pytest.mark.parametrize("raw", [b"", b"a/../b.md", b"./a.md", b"/a.md", b"a//b.md", b"a\nb.md", b"a\x00.md", b"\xff.md", b"x" * (PATH_BYTES_MAX + 1), "a\u2028b.md".encode()])
+@pytest.mark.parametrize(
+    "raw",
+    [
+        b"",
+        b"a/../b.md",
+        b"./a.md",
+        b"/a.md",
+        b"a//b.md",
+        b"a\nb.md",
+        b"a\x00.md",
+        b"\xff.md",
+        b"x" * (PATH_BYTES_MAX + 1),
+        "a\u2028b.md".encode(),
+    ],
+)
 def test_invalid_paths(raw):
     assert path_text_untrusted(raw) is None
 
 
 def test_text_files_that_are_named_after_secrets_are_denied():
-    names = "passwords.txt docs/passwords.txt db_password.txt API-KEY.txt github_token.txt github-recovery-codes.txt prod.env.txt"
+    names = (
+        "passwords.txt docs/passwords.txt db_password.txt API-KEY.txt github_token.txt github-recovery-codes.txt "
+        "prod.env.txt"
+    )
     assert all(map(is_denied, names.split()))
-    assert not any(map(is_denied, ("docs/topics/auth/passwords.txt", "docs/api-keys.md", "keyboard.txt", ".github/workflows/ci.yml")))
+    assert not any(
+        map(
+            is_denied,
+            ("docs/topics/auth/passwords.txt", "docs/api-keys.md", "keyboard.txt", ".github/workflows/ci.yml"),
+        )
+    )

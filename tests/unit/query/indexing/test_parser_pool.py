@@ -21,7 +21,9 @@ def extract(path, data, text):
 screen.extract_untrusted = extract
 parser_process.serve(float(sys.argv[1]))
 """
-"""The real process with an extractor that fails inside native code; the hang shortens the timer that is already running."""
+"""The real process with an extractor that fails inside native code; the hang shortens the timer that is already
+running.
+"""
 
 
 def reasons(*paths):
@@ -29,12 +31,14 @@ def reasons(*paths):
         return [found.reason for _, _, found in pool.screen_all((path, b"words") for path in paths)]
 
 
-def test_attack_30_a_parser_that_crashes_or_hangs_costs_one_file(monkeypatch):
+def test_a_parser_that_crashes_or_hangs_costs_one_file(monkeypatch):
     monkeypatch.setattr(parser_pool, "_CODE", FAULTY)
     assert reasons("a.rs", "crash.rs", "hang.rs", "b.rs") == ["no_text", "parser_crashed", "parser_timeout", "no_text"]
 
 
-@pytest.mark.parametrize(("code", "message"), [(FAULTY, "no_such_grammar"), ("", "cannot be started")], ids=["grammar", "start"])
+@pytest.mark.parametrize(
+    ("code", "message"), [(FAULTY, "no_such_grammar"), ("", "cannot be started")], ids=["grammar", "start"]
+)
 def test_a_broken_installation_fails_the_run_instead_of_emptying_the_index(monkeypatch, code, message):
     monkeypatch.setattr(parser_pool, "_CODE", code)
     with pytest.raises(OurFault, match=message):

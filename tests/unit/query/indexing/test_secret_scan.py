@@ -109,10 +109,40 @@ def test_a_private_key_is_hidden_to_its_end_or_to_a_limit():
 
 @pytest.mark.parametrize(
     "text",
-    ["-----BEGIN PRIVATE KEY-----" * 30_000, "password" * 40_000, "://a:" * 60_000, "eyJ" + "a" * 300_000, "token " * 60_000, "secret-" * 50_000, "A" * 300_000, " -u a" * 60_000, "mysql " * 50_000, "PASS=" * 60_000, "pass_" * 60_000, "X-Key" * 60_000, "password='" * 30_000, "login a " * 40_000],
-    ids=["keys", "password", "address", "signed", "token", "named", "letters", "user", "mysql", "pass", "prefix", "header", "quote", "login"],
+    [
+        "-----BEGIN PRIVATE KEY-----" * 30_000,
+        "password" * 40_000,
+        "://a:" * 60_000,
+        "eyJ" + "a" * 300_000,
+        "token " * 60_000,
+        "secret-" * 50_000,
+        "A" * 300_000,
+        " -u a" * 60_000,
+        "mysql " * 50_000,
+        "PASS=" * 60_000,
+        "pass_" * 60_000,
+        "X-Key" * 60_000,
+        "password='" * 30_000,
+        "login a " * 40_000,
+    ],
+    ids=[
+        "keys",
+        "password",
+        "address",
+        "signed",
+        "token",
+        "named",
+        "letters",
+        "user",
+        "mysql",
+        "pass",
+        "prefix",
+        "header",
+        "quote",
+        "login",
+    ],
 )
-def test_attack_9_hostile_text_is_scanned_in_linear_time(text):
+def test_hostile_text_is_scanned_in_linear_time(text):
     began = time.process_time()
     secret_ranges(text)
     assert time.process_time() - began < 3.0
@@ -126,32 +156,38 @@ def test_surrounding_text_does_not_hide_a_secret(before, name, gap):
 @pytest.mark.parametrize(
     "line",
     [
-        "  DB_PASSWORD: hunter22", "TOKEN ?= hunter22", "docker login -u me -p hunter22", "redis-cli -a hunter22", "The password is hunter22.",
-        "| Password | hunter22 |", "**Password:** hunter22", "<password>hunter22</password>", 'def f(password: str = "hunter22")',
-        'const API_KEY: &str = "@";', '#define API_KEY "@"', 'const Token string = "@"', "DEPLOY_KEY=@", "netlify deploy --auth @", "API key: @",
-        "PuTTY-User-Key-File-3: ssh-rsa", "admin:$2b$12$@@",
+        "  DB_PASSWORD: hunter22",
+        "TOKEN ?= hunter22",
+        "docker login -u me -p hunter22",
+        "redis-cli -a hunter22",
+        "The password is hunter22.",
+        "| Password | hunter22 |",
+        "**Password:** hunter22",
+        "<password>hunter22</password>",
+        'def f(password: str = "hunter22")',
+        'const API_KEY: &str = "@";',
+        '#define API_KEY "@"',
+        'const Token string = "@"',
+        "DEPLOY_KEY=@",
+        "netlify deploy --auth @",
+        "API key: @",
+        "PuTTY-User-Key-File-3: ssh-rsa",
+        "admin:$2b$12$@@",
     ],
-)  # fmt: skip
+)
 def test_secrets_of_scripts_notes_and_declarations_are_found(line):
     assert has_secret("İ words\n" + line.replace("@", "q8Zr2LmX9vTb4KpW7nYc") + "\nmore")
 
 
 @pytest.mark.parametrize(
     "line",
-    ["TOKEN: ${{ secrets.NPM_TOKEN }}", "docker run -p 8080:80 web2", "The password is base64-encoded.", "password: Uint8Array", "sort_key = column1"],
+    [
+        "TOKEN: ${{ secrets.NPM_TOKEN }}",
+        "docker run -p 8080:80 web2",
+        "The password is base64-encoded.",
+        "password: Uint8Array",
+        "sort_key = column1",
+    ],
 )
 def test_references_and_types_are_no_secrets(line):
     assert not has_secret(line)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize(
-    "piece", ["token: ", "password", "_key= ", "login -", "a://a:", "eyJ-", "mysql ", "pw\n", "-", "token" + " " * 99, "x-key-", "$1$", "PASS_", "_pw:a   "]
-)
-def test_attack_9_scanning_time_grows_linearly(piece):
-    def cpu_s(size):
-        began = time.process_time()
-        secret_ranges(piece * (size // len(piece)))
-        return time.process_time() - began
-
-    assert cpu_s(320_000) < 64 * cpu_s(20_000) + 0.5

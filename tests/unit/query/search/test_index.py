@@ -44,12 +44,20 @@ def ask(index: Index, text: str, limit: int = 5) -> list[str]:
 def test_a_quote_carries_its_citation(tmp_path):
     index = make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water"), ("Two", "clean the pot\nwith vinegar")))
     (quote,) = index.search(question_untrusted("vinegar", 5))
-    assert (quote.text, quote.heading, quote.path, quote.lines, quote.bytes) == ("clean the pot\nwith vinegar", "Top > Two", "a.md", (2, 3), (15, 41))
+    assert (quote.text, quote.heading, quote.path, quote.lines, quote.bytes) == (
+        "clean the pot\nwith vinegar",
+        "Top > Two",
+        "a.md",
+        (2, 3),
+        (15, 41),
+    )
     assert index.meta == IndexMeta("p", "c" * 40, "/nowhere", 2)
 
 
 def test_even_an_index_of_one_span_answers(tmp_path):
-    assert ask(make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water"))), "how to boil water?") == ["boil the water"]
+    assert ask(make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water"))), "how to boil water?") == [
+        "boil the water"
+    ]
 
 
 def test_one_unknown_word_does_not_silence_a_small_project(tmp_path):
@@ -87,7 +95,10 @@ def test_an_unknown_word_is_forgiven_only_beside_usual_words(tmp_path):
 
 
 def test_a_usual_katakana_word_is_matched_whole(tmp_path):
-    pages = [("A", f"サーバの起動 {n}") for n in range(LOANWORD_SPANS_MIN - 1)] + [("B", "サーバの設定"), ("C", "サービスとオーバの設定")]
+    pages = [("A", f"サーバの起動 {n}") for n in range(LOANWORD_SPANS_MIN - 1)] + [
+        ("B", "サーバの設定"),
+        ("C", "サービスとオーバの設定"),
+    ]
     assert ask(make(tmp_path / "p.db", file_of("a.md", *pages)), "サーバーを設定するには？", 1) == ["サーバの設定"]
 
 
@@ -103,25 +114,44 @@ def test_nothing_relevant_is_no_answer(tmp_path):
 
 
 RAW = [
-    '"unbalanced', "a AND", "NEAR(", "*", "-x", "(", "AND", "a OR OR b", "health.base", "@x", "nu\0l", "body:x", "^x", "a" * 8000,
-    "(" * 5000, " OR ".join(["a*"] * 1100), "'; DROP TABLE span;--", "x'; VACUUM INTO '/tmp/out.db';--", "%", "_", "\U0001f600",
-]  # fmt: skip
+    '"unbalanced',
+    "a AND",
+    "NEAR(",
+    "*",
+    "-x",
+    "(",
+    "AND",
+    "a OR OR b",
+    "health.base",
+    "@x",
+    "nu\0l",
+    "body:x",
+    "^x",
+    "a" * 8000,
+    "(" * 5000,
+    " OR ".join(["a*"] * 1100),
+    "'; DROP TABLE span;--",
+    "x'; VACUUM INTO '/tmp/out.db';--",
+    "%",
+    "_",
+    "\U0001f600",
+]
 
 
 @pytest.mark.parametrize("text", RAW, ids=range(len(RAW)))
-def test_attack_1_o_q1_no_text_is_an_error(tmp_path, text):
+def test_no_text_is_an_error(tmp_path, text):
     index = make(tmp_path / "p.db", file_of("one.md", ("One", "boil the water")))
     assert ask(index, text) == []
 
 
 @pytest.mark.parametrize("text", ["multi-agent", "don't use C++", "don't", "grammar::fa", "2026-12-15", "C++"])
-def test_o_q1_words_with_marks_in_them_are_found(tmp_path, text):
+def test_words_with_marks_in_them_are_found(tmp_path, text):
     words = "Don't use C++ for grammar::fa parsing on 2026-12-15 with multi-agent notes."
     assert ask(make(tmp_path / "p.db", file_of("a.md", ("Notes", words))), text) == [words]
 
 
 @pytest.mark.parametrize("text", ["caf\u00e9", "cafe", "cafe\u0301", "nai\u0308ve", "na\u00efve"])
-def test_o_q2_composed_and_decomposed_text_is_found_by_both(tmp_path, text):
+def test_composed_and_decomposed_text_is_found_by_both(tmp_path, text):
     texts = ["the caf\u00e9 is na\u00efve", "one cafe\u0301 so nai\u0308ve"]
     index = make(tmp_path / "p.db", file_of("a.md", ("A", texts[0])), file_of("cafe\u0301.md", ("B", texts[1])))
     assert sorted(ask(index, text)) == sorted(texts)
@@ -129,7 +159,10 @@ def test_o_q2_composed_and_decomposed_text_is_found_by_both(tmp_path, text):
 
 UNSPACED = {
     "zh": ("研究生命科学的方法，税", ["生命科学", "生命", "怎么研究生命科学？", "什么是科学？", "税", "法"]),
-    "ja": ("この節は東京都の設定について説明します。", ["設定", "東京都", "東京都を設定するにはどうすればいいですか？", "説明"]),
+    "ja": (
+        "この節は東京都の設定について説明します。",
+        ["設定", "東京都", "東京都を設定するにはどうすればいいですか？", "説明"],
+    ),
     "ko": ("시스템의 설정을 바꾸는 방법", ["시스템", "시스템은 어떻게 설정하나요?", "설정"]),
     "th": ("ระบบทำงานตามค่าที่ตั้งไว้", ["ระบบ", "ระบบทำงานอย่างไร"]),
 }
@@ -148,25 +181,38 @@ def test_words_of_languages_without_blanks_are_found(tmp_path, language):
 @pytest.mark.parametrize(
     "statement",
     [
-        "DELETE FROM span", "INSERT INTO meta VALUES('a', 'b')", "ATTACH '/tmp/x.db' AS x", "PRAGMA user_version = 3", "VACUUM INTO '{}'",
-        "WITH gone AS (SELECT 1) DELETE FROM span", "SELECT 1; DELETE FROM span", "CREATE TABLE t(a)", "DROP TABLE span", "PRAGMA table_list",
+        "DELETE FROM span",
+        "INSERT INTO meta VALUES('a', 'b')",
+        "ATTACH '/tmp/x.db' AS x",
+        "PRAGMA user_version = 3",
+        "VACUUM INTO '{}'",
+        "WITH gone AS (SELECT 1) DELETE FROM span",
+        "SELECT 1; DELETE FROM span",
+        "CREATE TABLE t(a)",
+        "DROP TABLE span",
+        "PRAGMA table_list",
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n",
     ],
-)  # fmt: skip
+)
 def test_the_connection_can_only_read(tmp_path, statement):
-    """O-Q3: immutable, and an authorizer that knows SELECT only."""
+    """Immutable, and an authorizer that knows SELECT only."""
     index = make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water")))
     before = (tmp_path / "p.db").read_bytes()
     with pytest.raises(Exception, match=r"(?i)authoriz|read-?only|cannot|locked|prohibited") as caught:
-        index._file.read(lambda connection: list(connection.execute(statement.format(tmp_path / "out.db"))), time_ms_max=1000)
+        index._file.read(
+            lambda connection: list(connection.execute(statement.format(tmp_path / "out.db"))), time_ms_max=1000
+        )
     assert type(caught.value).__module__.startswith(("apsw", "mesh.base"))
     assert (tmp_path / "p.db").read_bytes() == before
     assert not (tmp_path / "out.db").exists()
 
 
 def test_a_costly_read_is_stopped(tmp_path):
-    """O-Q9."""
-    write_whole(tmp_path / "x.db", "CREATE TABLE n(i)", lambda connection: connection.executemany("INSERT INTO n VALUES(?)", [(i,) for i in range(3000)]))
+    write_whole(
+        tmp_path / "x.db",
+        "CREATE TABLE n(i)",
+        lambda connection: connection.executemany("INSERT INTO n VALUES(?)", [(i,) for i in range(3000)]),
+    )
     reader = WholeFile(tmp_path / "x.db")
     with pytest.raises(ReadTooLong):
         reader.read(lambda connection: list(connection.execute("SELECT count(*) FROM n a, n b, n c")), time_ms_max=50)
@@ -182,8 +228,10 @@ def test_a_swap_in_the_middle_leaves_a_reader_its_old_file(tmp_path):
 
 
 def test_removed_text_is_in_no_page_of_the_file(tmp_path):
-    """O-Q7: a rebuilt index holds no trace of what went."""
-    make(tmp_path / "p.db", file_of("a.md", ("One", "boil the CANARYWORD")), file_of("b.md", ("Two", "other words"))).close()
+    """A rebuilt index holds no trace of what went."""
+    make(
+        tmp_path / "p.db", file_of("a.md", ("One", "boil the CANARYWORD")), file_of("b.md", ("Two", "other words"))
+    ).close()
     assert b"CANARYWORD" in (tmp_path / "p.db").read_bytes()
     make(tmp_path / "p.db", file_of("b.md", ("Two", "other words"))).close()
     data = (tmp_path / "p.db").read_bytes()
@@ -249,8 +297,12 @@ def test_common_words_are_counted_beyond_the_candidates(tmp_path):
 
 @pytest.fixture(scope="module")
 def pot(tmp_path_factory):
-    pages = file_of("a.md", ("Boiling", "boil the water"), ("Other", "another secret sauce"), ("Body", "the body is near"))
-    index = make(tmp_path_factory.mktemp("pot") / "p.db", pages, file_of("re\u0301sume\u0301.md", ("Life", "born and raised")))
+    pages = file_of(
+        "a.md", ("Boiling", "boil the water"), ("Other", "another secret sauce"), ("Body", "the body is near")
+    )
+    index = make(
+        tmp_path_factory.mktemp("pot") / "p.db", pages, file_of("re\u0301sume\u0301.md", ("Life", "born and raised"))
+    )
     yield index
     index.close()
 
@@ -270,39 +322,54 @@ def phrases_of(index: Index, text: str) -> list[str]:
     return seen
 
 
-PIECES = [*'"*^:(){}-+.,/`_\' \0', " OR ", "NEAR", "body", "water", "v1.2.3", "aB", "設", "ルート", "\u0e31", "\u0130", "\u202e", "install", "what is "]
+PIECES = [
+    *"\"*^:(){}-+.,/`_' \0",
+    " OR ",
+    "NEAR",
+    "body",
+    "water",
+    "v1.2.3",
+    "aB",
+    "設",
+    "ルート",
+    "\u0e31",
+    "\u0130",
+    "\u202e",
+    "install",
+    "what is ",
+]
 
 
 @settings(deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.characters(), max_size=30).map("".join))
-def test_attack_1_only_quoted_words_reach_the_index(pot, text):
+def test_only_quoted_words_reach_the_index(pot, text):
     for phrase in phrases_of(pot, f"{text}?"):
         assert re.fullmatch(r'(\{heading (trail|path)\}: )?"[^"\0]*"|"[^ -~]" \*', phrase)
 
 
-def test_attack_2_a_column_filter_is_two_words(pot):
+def test_a_column_filter_is_two_words(pot):
     assert sorted(ask(pot, "body:water")) == ["boil the water", "the body is near"]
 
 
-def test_attack_3_near_is_a_word(pot):
+def test_near_is_a_word(pot):
     assert ask(pot, "NEAR(body the, 10000)") == ["the body is near"]
 
 
-def test_attack_4_a_star_matches_no_prefix(pot):
+def test_a_star_matches_no_prefix(pot):
     assert ask(pot, "sec* OR sau* OR wat*") == []
 
 
 @pytest.mark.parametrize("form", ["word{}", "someWord{}", "a.b_{}", "1.2.{}", "ルート設{}"])
-def test_attack_5_many_terms_are_few_lookups(pot, form):
+def test_many_terms_are_few_lookups(pot, form):
     assert 0 < len(phrases_of(pot, " ".join(form.format(n) for n in range(500)))) <= PHRASES_MAX
 
 
 @pytest.mark.parametrize("joint", [" ", "_", "-", "A"])
-def test_attack_6_a_long_phrase_is_cut(pot, joint):
+def test_a_long_phrase_is_cut(pot, joint):
     assert max(phrase.count(" ") for phrase in phrases_of(pot, '"' + joint.join(["the"] * 500) + '"')) <= 16
 
 
-def test_attack_6_a_search_ends_at_its_time_limit(tmp_path, monkeypatch):
+def test_a_search_ends_at_its_time_limit(tmp_path, monkeypatch):
     index = make(tmp_path / "p.db", file_of("a.md", *[("H", f"water {n}") for n in range(500)]))
     monkeypatch.setattr(index_module, "SEARCH_MS_MAX", -1)
     with pytest.raises(ReadTooLong):
@@ -310,14 +377,18 @@ def test_attack_6_a_search_ends_at_its_time_limit(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "text", ["boil\0water", "\u202ewa\u2066ter", "water" + "\u200d" * 2000, "water " + "\u0301\u0323" * 2000, "wa\u00adter"], ids=range(5)
+    "text",
+    ["boil\0water", "\u202ewa\u2066ter", "water" + "\u200d" * 2000, "water " + "\u0301\u0323" * 2000, "wa\u00adter"],
+    ids=range(5),
 )
-def test_attack_7_invisible_and_combining_characters_change_nothing(pot, text):
+def test_invisible_and_combining_characters_change_nothing(pot, text):
     assert ask(pot, text) == ["boil the water"]
 
 
-def test_o_q2_a_file_name_is_found_in_both_forms(pot):
-    assert [ask(pot, text) for text in ("r\u00e9sum\u00e9", "re\u0301sume\u0301", "resume")] == [["born and raised"]] * 3
+def test_a_file_name_is_found_in_both_forms(pot):
+    assert [ask(pot, text) for text in ("r\u00e9sum\u00e9", "re\u0301sume\u0301", "resume")] == [
+        ["born and raised"]
+    ] * 3
 
 
 def test_a_reranker_orders_all_but_exact_matches(tmp_path):

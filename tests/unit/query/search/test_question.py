@@ -26,17 +26,19 @@ def test_words_without_meaning_are_left_out_unless_nothing_else_is_there():
 
 
 def test_words_that_only_frame_a_question_are_looked_up_but_marked():
-    assert [(term.word, term.is_framing) for term in terms_of("How is auth structured here?")] == [("auth", False), ("structured", True)]
+    assert [(term.word, term.is_framing) for term in terms_of("How is auth structured here?")] == [
+        ("auth", False),
+        ("structured", True),
+    ]
 
 
 def test_no_character_of_a_question_is_an_operator():
-    """O-Q1: quotes, operators, wildcards and columns are nothing but separators."""
-    for term in terms_of('"unbalanced NEAR( title:x ^y a* OR -b \' C++ grammar::fa 2026-12-15'):
+    """Quotes, operators, wildcards and columns are nothing but separators."""
+    for term in terms_of("\"unbalanced NEAR( title:x ^y a* OR -b ' C++ grammar::fa 2026-12-15"):
         assert term.word.isalnum()
 
 
 def test_composed_and_decomposed_letters_are_one_word():
-    """O-Q2."""
     assert words(unicodedata.normalize("NFD", "naïve façade")) == words(unicodedata.normalize("NFC", "naïve façade"))
 
 
@@ -45,17 +47,17 @@ def test_a_class_name_also_means_its_parts():
 
 
 def test_terms_are_bounded():
-    """O-Q9: a long question costs no more than a short one."""
+    """A long question costs no more than a short one."""
     assert len(terms_of(" ".join(f"word{n}" for n in range(500)))) == TERMS_MAX
     assert len(words("x" * 5000)[0]) == 64
 
 
-def test_attack_7_characters_that_expand_give_no_longer_question():
+def test_characters_that_expand_give_no_longer_question():
     assert len(folded("\ufdfa" * 2700)) == QUESTION_BYTES_MAX
 
 
 @pytest.mark.parametrize("size", [QUESTION_BYTES_MAX + 1, 1 << 20])
-def test_attack_8_a_long_question_is_refused(size):
+def test_a_long_question_is_refused(size):
     with pytest.raises(BadQuestion, match="at most 8192 bytes"):
         question_untrusted("a" * size)
 

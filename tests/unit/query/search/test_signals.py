@@ -18,7 +18,15 @@ def test_paths_have_their_classes():
         "internal": ["internal/parser/parse.go", "src/utils.py"],
         "old": ["www/versioned_docs/version-9.x/a.md"],
         "translation": ["docs/tr/docs/index.md", "README.zh-CN.md", "README-de.adoc"],
-        None: ["docs/en/guide.md", "src/contest.py", "src/history.ts", "src/de/mod.rs", "docs/testing.md", "migrate.go", "docs/user_id.md"],
+        None: [
+            "docs/en/guide.md",
+            "src/contest.py",
+            "src/history.ts",
+            "src/de/mod.rs",
+            "docs/testing.md",
+            "migrate.go",
+            "docs/user_id.md",
+        ],
     }
     for name, paths in expected.items():
         for path in paths:
@@ -31,7 +39,15 @@ def test_a_page_of_links_counts_less():
 
 
 @pytest.mark.parametrize(
-    "question", ["what is a nursery?", "what is a service?", "how do I start a task?", "how do I write tests?", "what is new in trio?", "how do I install a hook?"]
+    "question",
+    [
+        "what is a nursery?",
+        "what is a service?",
+        "how do I start a task?",
+        "how do I write tests?",
+        "what is new in trio?",
+        "how do I install a hook?",
+    ],
 )
 def test_a_question_with_a_subject_of_its_own_is_not_only_an_intent(question):
     intent = intent_of(question, frozenset({"trio"}))
@@ -61,4 +77,13 @@ def test_literals_and_messages_are_recognised():
 def test_only_slips_that_are_unlikely_to_be_other_words_are_corrected():
     known = ["size", "print", "license", "install"]
     typed = ["szie", "licence", "instal", "installl", "paint", "sie", "nistall", "lisence"]
-    assert [correction(word, known) for word in typed] == ["size", "license", "install", "install", None, None, None, None]
+    assert [correction(word, known) for word in typed] == [
+        "size",
+        "license",
+        "install",
+        "install",
+        None,
+        None,
+        None,
+        None,
+    ]

@@ -45,7 +45,15 @@ def test_the_low_scores_of_a_paraphrase_do_not_cancel_a_lexical_answer():
 
 @pytest.mark.parametrize(
     "text",
-    ["what changed in 1.2.3?", "what does boil_fast do?", "ECONNRESET", "kettle の使い方", "как установить kettle", "wie kann ich das Wasser kochen?", "?!"],
+    [
+        "what changed in 1.2.3?",
+        "what does boil_fast do?",
+        "ECONNRESET",
+        "kettle の使い方",
+        "как установить kettle",
+        "wie kann ich das Wasser kochen?",
+        "?!",
+    ],
 )
 def test_versions_symbols_and_other_languages_stay_lexical(text):
     assert not is_for_models(question_untrusted(text, 5), SPANS[0])
@@ -60,7 +68,14 @@ def test_an_english_question_stays_lexical_if_its_answer_is_japanese():
 
 @pytest.mark.parametrize(
     ("cosine", "odds", "kept", "found"),
-    [(0.1, -11, False, False), (0.1, 5, True, False), (0.7, -11, True, False), (0.7, 5, True, True), (0.1, None, True, False), (0.7, None, True, False)],
+    [
+        (0.1, -11, False, False),
+        (0.1, 5, True, False),
+        (0.7, -11, True, False),
+        (0.7, 5, True, True),
+        (0.1, None, True, False),
+        (0.7, None, True, False),
+    ],
 )
 def test_only_both_models_together_overrule_the_lexical_decision(cosine, odds, kept, found):
     question = question_untrusted("boil an egg", 5)
@@ -72,5 +87,8 @@ def test_only_both_models_together_overrule_the_lexical_decision(cosine, odds, k
 def test_a_passage_has_words_and_no_markup():
     """A change of this text needs a new PASSAGE_VERSION."""
     text = "See [the **guide**](https://example.test/a) and :func:`boil_fast` or `maxHeat`. [SEP]"
-    assert passage("docs/use.md", "Top\nUse\nHeat", "Boiling", text) == "use, heat, boiling: see the guide and boil fast or max heat . sep"
+    assert (
+        passage("docs/use.md", "Top\nUse\nHeat", "Boiling", text)
+        == "use, heat, boiling: see the guide and boil fast or max heat . sep"
+    )
     assert len(passage("a", "", "", "word " * 9000)) == CHARS_MAX

@@ -53,7 +53,12 @@ def test_a_download_gives_the_pinned_bytes_or_names_the_cause(monkeypatch):
 
 def test_the_endpoint_is_a_plain_url_and_its_password_is_never_shown():
     assert hub_of({}) == hub_of({"HF_ENDPOINT": ""}) == HUB
-    for endpoint in ("mirror.test", "file:///models", "https://me:hunter2@mirror.test", "https://mirror.test?key=hunter2"):
+    for endpoint in (
+        "mirror.test",
+        "file:///models",
+        "https://me:hunter2@mirror.test",
+        "https://mirror.test?key=hunter2",
+    ):
         with pytest.raises(Usage) as caught:
             hub_of({"HF_ENDPOINT": endpoint})
         assert "hunter2" not in caught.value.message + caught.value.hint

@@ -15,7 +15,12 @@ from query.semantic import vectors
 from query.semantic.libraries import import_libraries
 from query.semantic.vectors import DIMENSIONS, has_vectors, update_vectors, vectors_path
 
-TEXTS = {"a.md": "Vinegar removes limescale.", "b.md": "Press the lever to boil water.", "c.md": "The lid opens.", "d.md": "お湯を沸かします。"}
+TEXTS = {
+    "a.md": "Vinegar removes limescale.",
+    "b.md": "Press the lever to boil water.",
+    "c.md": "The lid opens.",
+    "d.md": "お湯を沸かします。",
+}
 PARAPHRASE = "chalky deposits"
 
 
@@ -34,8 +39,13 @@ def fail(*_):
 
 
 def write(folder, texts):
-    files = [IndexedFile(path, "0" * 40, text.encode(), [Span("section", "", (), 0, len(text.encode()))]) for path, text in sorted(texts.items())]
-    write_index(folder / "kettle.db", IndexMeta("kettle", hashlib.sha1(repr(texts).encode()).hexdigest(), "/none", 0), files)
+    files = [
+        IndexedFile(path, "0" * 40, text.encode(), [Span("section", "", (), 0, len(text.encode()))])
+        for path, text in sorted(texts.items())
+    ]
+    write_index(
+        folder / "kettle.db", IndexMeta("kettle", hashlib.sha1(repr(texts).encode()).hexdigest(), "/none", 0), files
+    )
 
 
 def update(folder, progress=None):

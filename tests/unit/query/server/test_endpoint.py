@@ -13,22 +13,31 @@ NOW = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
 
 def public(folder, **options) -> PublicAddress:
     with open_endpoint(EndpointOptions("127.0.0.1:0", **options), folder) as endpoint:
-        return endpoint.public._replace(url=endpoint.public.url.replace(f":{endpoint.listener.getsockname()[1]}", ":PORT"))
+        return endpoint.public._replace(
+            url=endpoint.public.url.replace(f":{endpoint.listener.getsockname()[1]}", ":PORT")
+        )
 
 
 @pytest.mark.parametrize(
     ("names", "tls", "url"),
     [
-        ([], False, "http://127.0.0.1:PORT"), (["localhost"], False, "http://localhost:PORT"), (["A.test", "b.test"], False, "https://a.test"),
-        (["a.test:444"], False, "https://a.test:444"), (["http://a.test/"], False, "http://a.test"), (["a.test"], True, "https://a.test:PORT"),
-        (["https://a.test"], True, "https://a.test"), (["[::1]:444"], True, "https://[::1]:444"),
+        ([], False, "http://127.0.0.1:PORT"),
+        (["localhost"], False, "http://localhost:PORT"),
+        (["A.test", "b.test"], False, "https://a.test"),
+        (["a.test:444"], False, "https://a.test:444"),
+        (["http://a.test/"], False, "http://a.test"),
+        (["a.test"], True, "https://a.test:PORT"),
+        (["https://a.test"], True, "https://a.test"),
+        (["[::1]:444"], True, "https://[::1]:444"),
     ],
-)  # fmt: skip
+)
 def test_the_public_address_follows_from_the_options(tmp_path, names, tls, url):
     assert public(tmp_path, host_names=names, tls=tls).url == url
 
 
-@pytest.mark.parametrize("name", ["", "a b", "a.test/docs", "ftp://a.test", "a.test:0", "a.test:70000", "*.test", "$(x)"])
+@pytest.mark.parametrize(
+    "name", ["", "a b", "a.test/docs", "ftp://a.test", "a.test:0", "a.test:70000", "*.test", "$(x)"]
+)
 def test_an_invalid_host_name_is_refused(tmp_path, name):
     with pytest.raises(Usage, match="not a host name"):
         public(tmp_path, host_names=[name])
@@ -36,7 +45,10 @@ def test_an_invalid_host_name_is_refused(tmp_path, name):
 
 def test_the_certificate_outlives_restarts_and_the_pin_outlives_renewals(tmp_path):
     assert public(tmp_path, tls=True) == public(tmp_path, tls=True)
-    kept = [keep_certificate(tmp_path, names, now) for names, now in ((["a"], NOW), (["a", "b"], NOW), (["b"], NOW), (["b"], NOW + LIFE))]
+    kept = [
+        keep_certificate(tmp_path, names, now)
+        for names, now in ((["a"], NOW), (["a", "b"], NOW), (["b"], NOW), (["b"], NOW + LIFE))
+    ]
     assert [one.is_replaced for one in kept] == [False, True, False, True]
     assert len({one.pin for one in kept}) == 1
     assert kept[0].key.stat().st_mode & 0o777 == 0o600
@@ -52,10 +64,13 @@ def test_a_given_certificate_loads_or_the_error_names_the_cause(tmp_path):
     assert public(tmp_path, certificate=given) == PublicAddress("https://127.0.0.1:PORT")
     form = (serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(b"x"))
     causes = {
-        "no private key": certificate, "no certificate": key, "UTF-16": (certificate + key).decode().encode("utf-16"),
-        "not that of the first": certificate + other.key.read_bytes(), "PEM text is damaged": certificate[:99] + b"\n" + key,
+        "no private key": certificate,
+        "no certificate": key,
+        "UTF-16": (certificate + key).decode().encode("utf-16"),
+        "not that of the first": certificate + other.key.read_bytes(),
+        "PEM text is damaged": certificate[:99] + b"\n" + key,
         "password": certificate + serialization.load_pem_private_key(key, None).private_bytes(*form),
-    }  # fmt: skip
+    }
     for cause, content in causes.items():
         given.write_bytes(content)
         with pytest.raises(Usage, match=cause):

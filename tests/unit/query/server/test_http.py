@@ -31,29 +31,50 @@ async def call(outcome, method="POST", path=PATH, headers=JSON, data=b"{}"):
 
 
 async def test_an_answer_is_json_and_must_not_be_cached():
-    service, response, body = await call(Answered({"status": "ok", "text": "\u00e9"}), headers={**JSON, "authorization": "Bearer t"})
+    service, response, body = await call(
+        Answered({"status": "ok", "text": "\u00e9"}), headers={**JSON, "authorization": "Bearer t"}
+    )
     assert service.asked == [("Bearer t", "p", "ask", {})]
     assert (response.status_code, json.loads(body)) == (200, {"status": "ok", "text": "\u00e9"})
     assert response.headers["cache-control"] == "no-store"
 
 
 REFUSALS = [
-    ("POST", PATH, JSON), ("POST", PATH, {"content-type": "text/plain"}), ("POST", PATH, {}), ("POST", PATH + "?a=b", JSON), ("POST", PATH + "/", JSON),
-    ("POST", "/v1/projects//ask", JSON), ("POST", "//v1/projects/p/ask", JSON), ("POST", "/v1/projects/p/q/ask", JSON), ("GET", PATH, JSON), ("PUT", PATH, JSON),
-    ("PATCH", PATH, JSON), ("DELETE", PATH, JSON), ("OPTIONS", PATH, JSON), ("OPTIONS", "/", {}), ("GET", "/", {}), ("GET", "/static/x", {}), ("GET", "/llms.txt", {}),
-    ("TRACE", PATH, JSON), ("POST", "/api/v1/project/p/query", JSON),
-]  # fmt: skip
+    ("POST", PATH, JSON),
+    ("POST", PATH, {"content-type": "text/plain"}),
+    ("POST", PATH, {}),
+    ("POST", PATH + "?a=b", JSON),
+    ("POST", PATH + "/", JSON),
+    ("POST", "/v1/projects//ask", JSON),
+    ("POST", "//v1/projects/p/ask", JSON),
+    ("POST", "/v1/projects/p/q/ask", JSON),
+    ("GET", PATH, JSON),
+    ("PUT", PATH, JSON),
+    ("PATCH", PATH, JSON),
+    ("DELETE", PATH, JSON),
+    ("OPTIONS", PATH, JSON),
+    ("OPTIONS", "/", {}),
+    ("GET", "/", {}),
+    ("GET", "/static/x", {}),
+    ("GET", "/llms.txt", {}),
+    ("TRACE", PATH, JSON),
+    ("POST", "/api/v1/project/p/query", JSON),
+]
 
 
 @pytest.mark.parametrize(("method", "path", "headers"), REFUSALS)
 async def test_every_refusal_is_the_same(method, path, headers):
-    """O-R5 and attack 11: no verb, path or type tells what exists."""
+    """No verb, path or type tells what exists."""
     _, response, body = await call(NotFound(), method, path, headers)
     assert response.status_code == 404
     assert body == b'{"type":"about:blank","title":"Not Found","status":404}'
     assert {name.lower(): value for name, value in response.headers.items()} == {
-        "cache-control": "no-store", "x-content-type-options": "nosniff", "connection": "close", "content-type": "application/problem+json", "content-length": "55",
-    }  # fmt: skip
+        "cache-control": "no-store",
+        "x-content-type-options": "nosniff",
+        "connection": "close",
+        "content-type": "application/problem+json",
+        "content-length": "55",
+    }
 
 
 async def test_a_server_fault_is_logged_but_looks_like_any_404(caplog):
@@ -63,9 +84,13 @@ async def test_a_server_fault_is_logged_but_looks_like_any_404(caplog):
 
 
 async def test_a_lasting_fault_is_logged_once_for_many_requests(caplog):
-    client = make_app(Desk(NotFound(OurFault("disk is gone", hint="buy one"), is_proven=True)), RefusalLog()).test_client()
+    client = make_app(
+        Desk(NotFound(OurFault("disk is gone", hint="buy one"), is_proven=True)), RefusalLog()
+    ).test_client()
     for path in ("/mcp", PATH) * 2:
-        await client.post(path, json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "project_status"}})
+        await client.post(
+            path, json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "project_status"}}
+        )
         assert caplog.messages == ["a request was refused: disk is gone; buy one"]
 
 

@@ -5,21 +5,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
-from query.server.request_filter import (
-    BODY_BYTES_MAX,
-    HEAD_BYTES_MAX,
-    Admitted,
-    Rejected,
-    admit_untrusted,
-    hosts_of,
-)
+from query.server.request_filter import BODY_BYTES_MAX, HEAD_BYTES_MAX, Admitted, Rejected, admit_untrusted, hosts_of
 
 HOSTS = hosts_of("127.0.0.1")
 HEAD = b"POST /v1/projects/p/ask HTTP/1.1\r\nHost: 127.0.0.1:8787\r\n"
 GOOD = HEAD + b"Authorization: Bearer x\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}"
 
 
-def test_attack_9_a_header_of_blanks_takes_linear_time():
+def test_a_header_of_blanks_takes_linear_time():
     began_s = time.thread_time()
     for blank in (b" ", b"\t") * 10:
         assert admit_untrusted(HEAD + b"X:" + blank * 16_000 + b"\1\r\n\r\n", HOSTS) == Rejected()
@@ -37,7 +30,11 @@ def test_a_valid_request_is_rebuilt():
 
 
 def test_only_allowed_headers_are_passed_on():
-    verdict = admit_untrusted(HEAD + b"Cookie: a\r\nX-Forwarded-For: b\r\nhivemesh-close: 1\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n", HOSTS)
+    verdict = admit_untrusted(
+        HEAD
+        + b"Cookie: a\r\nX-Forwarded-For: b\r\nhivemesh-close: 1\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n",
+        HOSTS,
+    )
     assert isinstance(verdict, Admitted)
     assert verdict.data == b"POST /v1/projects/p/ask HTTP/1.1\r\nhost: localhost\r\nhivemesh-close: 1\r\n\r\n"
     kept = admit_untrusted(HEAD + b"hivemesh-close: 1\r\n\r\n", HOSTS)
@@ -93,7 +90,7 @@ BAD = {
 
 @pytest.mark.parametrize("name", sorted(BAD))
 def test_invalid_requests_are_rejected(name):
-    """O-T1, O-Q6, and attacks 10, 12 to 17 of QUERY.md section 4."""
+    """Tests of the filter in front of the query server, with hostile requests."""
     assert isinstance(admit_untrusted(BAD[name], HOSTS), Rejected)
 
 
@@ -114,9 +111,20 @@ def test_http_1_0_becomes_1_1_with_a_connection_that_closes():
     assert kept.data == verdict.data
 
 
-@pytest.mark.parametrize("host", ["localhost", "LOCALHOST:1", "127.0.0.1", "127.0.0.1:99", "[::1]", "[::1]:8787", "localhost.", "proxy.example.test:443"])
+@pytest.mark.parametrize(
+    "host",
+    [
+        "localhost",
+        "LOCALHOST:1",
+        "127.0.0.1",
+        "127.0.0.1:99",
+        "[::1]",
+        "[::1]:8787",
+        "localhost.",
+        "proxy.example.test:443",
+    ],
+)
 def test_host_names_of_this_machine_are_allowed_with_any_port(host):
-    """O-Q6."""
     assert hosts_of("127.0.0.1", ["Proxy.example.test:443"]).allow(host)
 
 
@@ -125,7 +133,20 @@ def test_an_allowed_host_must_be_a_host_name():
         hosts_of("127.0.0.1", ["https://proxy.example.test"])
 
 
-@pytest.mark.parametrize("host", ["", "127.0.0.2", "localhost:x", "localhost:123456", "evil@localhost", "localhost/", "[::1", "a b", "127.0.0.1.evil.test"])
+@pytest.mark.parametrize(
+    "host",
+    [
+        "",
+        "127.0.0.2",
+        "localhost:x",
+        "localhost:123456",
+        "evil@localhost",
+        "localhost/",
+        "[::1",
+        "a b",
+        "127.0.0.1.evil.test",
+    ],
+)
 def test_other_host_names_are_refused(host):
     assert not HOSTS.allow(host)
 
@@ -139,7 +160,11 @@ def test_on_all_interfaces_any_ip_address_is_allowed_but_no_other_name():
     assert not hosts_of("192.168.1.5").allow("192.168.1.6")
 
 
-@given(st.binary(max_size=300) | st.binary(max_size=80).map(lambda tail: HEAD + tail) | st.binary(max_size=80).map(lambda tail: GOOD[:-4] + tail))
+@given(
+    st.binary(max_size=300)
+    | st.binary(max_size=80).map(lambda tail: HEAD + tail)
+    | st.binary(max_size=80).map(lambda tail: GOOD[:-4] + tail)
+)
 def test_any_bytes_are_rejected_or_give_a_clean_request(data):
     verdict = admit_untrusted(data, HOSTS)
     if isinstance(verdict, Admitted):
@@ -151,6 +176,16 @@ def test_any_bytes_are_rejected_or_give_a_clean_request(data):
         assert 0 < verdict.used <= len(data)
 
 
-@pytest.mark.parametrize(("bound", "loopback"), [("127.0.0.1", True), ("::1", True), ("localhost", True), ("0.0.0.0", False), ("192.168.1.5", False), ("box", False)])
+@pytest.mark.parametrize(
+    ("bound", "loopback"),
+    [
+        ("127.0.0.1", True),
+        ("::1", True),
+        ("localhost", True),
+        ("0.0.0.0", False),
+        ("192.168.1.5", False),
+        ("box", False),
+    ],
+)
 def test_loopback_addresses_are_recognised(bound, loopback):
     assert hosts_of(bound).is_loopback is loopback

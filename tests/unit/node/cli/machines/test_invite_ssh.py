@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from node import VERSION
+from node.base.system.wheel import Wheel
 from node.cli.machines.invite_ssh import SCRIPT, choose_installation
-from node.system.wheel import Wheel
 
 WHEEL = Wheel("hivemesh.whl", b"", "this build")
 

@@ -9,15 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
+from node.base.operations.terminal_names import terminal_row
 from node.cli.sessions.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
 from node.cli.sessions.fleet_format import FIELDS, formatted
 from node.cli.sessions.fleet_table import addresses, pipe_lines, screen_lines, short_id, totals_line
 from node.cli.sessions.fleet_tree import tree_lines
 from node.cli.sessions.git_text import git_words
 from node.cli.text_width import width_of
-from node.control.terminal_names import terminal_row
 from node.sessions.status import summary
-from tests.unit.node.api.test_fleet_filter import NOW_MS, row
+from tests.unit.node.sessions.fleet.test_filter import NOW_MS, row
 
 
 def test_machines_with_as_many_ended_sessions_as_are_published_may_have_more() -> None:
@@ -33,16 +33,49 @@ def test_ids_are_as_long_as_it_takes_to_tell_them_apart() -> None:
 
 
 def subagent(name: str, status: str, parent: str | None = None) -> dict[str, object]:
-    return {"id": name, "parent": parent, "depth": 2 if parent else 1, "kind": "Explore", "title": name, "status": status, "doing": None}
+    return {
+        "id": name,
+        "parent": parent,
+        "depth": 2 if parent else 1,
+        "kind": "Explore",
+        "title": name,
+        "status": status,
+        "doing": None,
+    }
 
 
 MORNING = [
-    row("9d41c07a-1", "ended", 7, title="Upgrade the payment client to version 4", health=["died"], last_words="Now the tests. " * 16),
-    row("77aa01bc-1", title="請求書の丸め誤差を修正する" * 3, doing="Bash: pytest\x1b[2J", project="storefront", subagents_omitted=0,
-        subagents=[subagent("find callers", "ended"), subagent("read docs", "working", "find callers"), subagent("over", "ended")]),
-    row("3f1c9a52-1", "needs_you", 1, title="Fix VAT rounding in invoices", waiting_for="Bash: make release", name="mac-mini", cost_usd=1.2),
+    row(
+        "9d41c07a-1",
+        "ended",
+        7,
+        title="Upgrade the payment client to version 4",
+        health=["died"],
+        last_words="Now the tests. " * 16,
+    ),
+    row(
+        "77aa01bc-1",
+        title="請求書の丸め誤差を修正する" * 3,
+        doing="Bash: pytest\x1b[2J",
+        project="storefront",
+        subagents_omitted=0,
+        subagents=[
+            subagent("find callers", "ended"),
+            subagent("read docs", "working", "find callers"),
+            subagent("over", "ended"),
+        ],
+    ),
+    row(
+        "3f1c9a52-1",
+        "needs_you",
+        1,
+        title="Fix VAT rounding in invoices",
+        waiting_for="Bash: make release",
+        name="mac-mini",
+        cost_usd=1.2,
+    ),
     row("5be2d810-1", "your_turn", 2, title="Rename the queue", last_words="Done.", stale=True, age_s=300),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize("columns", [80, 160])
@@ -50,17 +83,43 @@ def test_the_morning_fits_the_terminal_in_the_order_of_urgency(columns: int) -> 
     lines = screen_lines(MORNING, {"3f1c9a52-1": "hivemesh allow abc"}, NOW_MS / 1000, columns=columns, colour=False)
     text = "\n".join(lines)
     assert max(map(width_of, lines)) <= columns
-    wanted = ["needs_you", "Fix VAT rounding", "make release", "hivemesh allow abc", "your_turn", "not heard for 5m", "Done.", "pytest\\x1b"]
-    places = [text.index(one) for one in (*wanted, "find callers", "      └ working", " 7h ", "Upgrade the pay", '[died] "Now the tests')]
+    wanted = [
+        "needs_you",
+        "Fix VAT rounding",
+        "make release",
+        "hivemesh allow abc",
+        "your_turn",
+        "not heard for 5m",
+        "Done.",
+        "pytest\\x1b",
+    ]
+    places = [
+        text.index(one)
+        for one in (*wanted, "find callers", "      └ working", " 7h ", "Upgrade the pay", '[died] "Now the tests')
+    ]
     assert places == sorted(places)
     assert "over" not in text
     assert ("COST" in lines[0]) == (columns == 160)
 
 
-def test_next_15_allow_is_named_only_where_all_of_the_request_is_shown() -> None:
+def test_allow_is_named_only_where_all_of_the_request_is_shown() -> None:
     asking = MORNING[2]
-    item = {"id": "abc", "node": asking["node"], "session": asking["session"], "task": None, "kind": "permission", "mode": "dialog"}
-    item |= {"form": "command", "command": "make release", "cwd": "/shop", "why": None, "can_answer": True, "how": "hivemesh allow abc"}
+    item = {
+        "id": "abc",
+        "node": asking["node"],
+        "session": asking["session"],
+        "task": None,
+        "kind": "permission",
+        "mode": "dialog",
+    }
+    item |= {
+        "form": "command",
+        "command": "make release",
+        "cwd": "/shop",
+        "why": None,
+        "can_answer": True,
+        "how": "hivemesh allow abc",
+    }
     assert _answer_hint(asking, [item]) == "in /shop: hivemesh allow abc"
     for other in ({"command": "make release; rm x"}, {"form": "diff"}, {"can_answer": False}, {"why": "a rule asks"}):
         assert _answer_hint(asking, [item | other]).endswith("hivemesh inbox abc")
@@ -68,7 +127,10 @@ def test_next_15_allow_is_named_only_where_all_of_the_request_is_shown() -> None
 
 
 def test_format_fills_fields() -> None:
-    assert formatted(r"{project:<6}|{session:.4}\t{cost_usd:>5.2f} {{{doing}}} {stale}", MORNING[2]) == "proj  |3f1c\t 1.20 {-} false"
+    assert (
+        formatted(r"{project:<6}|{session:.4}\t{cost_usd:>5.2f} {{{doing}}} {stale}", MORNING[2])
+        == "proj  |3f1c\t 1.20 {-} false"
+    )
     assert formatted("{title}", {"title": "{cwd}\n"}) == "{cwd}\\n"
 
 
@@ -90,7 +152,15 @@ GIT = {"branch": "fix/vat", "ahead": 2, "behind": 0, "changed": 3, "untracked": 
 
 
 def terminal(name: str, id_: str, /, **more: object) -> dict[str, object]:
-    empty = {"session": None, "agent": "shell", "model": None, "branch": None, "context_pct": None, "cwd": "/home/ana/code/work/shop", "tokens": {}}
+    empty = {
+        "session": None,
+        "agent": "shell",
+        "model": None,
+        "branch": None,
+        "context_pct": None,
+        "cwd": "/home/ana/code/work/shop",
+        "tokens": {},
+    }
     return row("", "unknown") | empty | {"terminal": id_ * 26, "terminal_name": name} | more
 
 
@@ -104,7 +174,7 @@ TERMINALS = [
 
 
 @pytest.mark.parametrize("columns", [80, 200])
-def test_terminals_a4_the_table_shows_an_id_for_each_row_and_its_git_state(columns: int) -> None:
+def test_the_table_shows_an_id_for_each_row_and_its_git_state(columns: int) -> None:
     assert addresses(TERMINALS) == ["api", "77aa01bc", "mini:Shell", "tower:shell", "dddddddd"]
     lines = screen_lines(TERMINALS, {}, NOW_MS / 1000, columns=columns, colour=False)
     text = "\n".join(lines)
@@ -124,15 +194,26 @@ def test_a_pipe_keeps_its_columns_for_terminals() -> None:
     assert git_words(TERMINALS[1]["git"]) == "2 ahead, 3 changed, 1 untracked, 4 in conflict"
 
 
-def test_terminals_a4_the_tree_nests_sub_agents_and_started_terminals() -> None:
+def test_the_tree_nests_sub_agents_and_started_terminals() -> None:
     lines = tree_lines(TERMINALS, columns=80, colour=False)
     assert max(map(width_of, lines)) <= 80
     assert [line[:24].rstrip() for line in lines[:4] + lines[-6:]] == [
-        "proj", "└ mac-mini~k7q2", "  ├ needs_you  api  clau", "  │ └ open       on towe",
-        "storefront", "└ mini~k7q2", "  └ working    77aa01bc", "    ├ ended      Explore", "    │ └ working    Explo",
+        "proj",
+        "└ mac-mini~k7q2",
+        "  ├ needs_you  api  clau",
+        "  │ └ open       on towe",
+        "storefront",
+        "└ mini~k7q2",
+        "  └ working    77aa01bc",
+        "    ├ ended      Explore",
+        "    │ └ working    Explo",
         "    └ ended      Explore",
-    ]  # fmt: skip
-    circle = [terminal("a", "a", parent="b" * 26), terminal("b", "b", parent="a" * 26), terminal("c", "c", parent="c" * 26)]
+    ]
+    circle = [
+        terminal("a", "a", parent="b" * 26),
+        terminal("b", "b", parent="a" * 26),
+        terminal("c", "c", parent="c" * 26),
+    ]
     assert len(tree_lines(circle, columns=None, colour=True)) == 5
 
 

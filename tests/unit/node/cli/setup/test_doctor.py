@@ -13,10 +13,10 @@ import threading
 import pytest
 
 from mesh.base.errors import OurFault
+from node.base.config.settings import load_settings
+from node.base.home.lock import make_home
+from node.base.home.paths import find_home
 from node.cli.setup import doctor, machine_checks, node_checks
-from node.config.settings import load_settings
-from node.home.lock import make_home
-from node.home.paths import find_home
 from tests.fakes.answers import EMPTY, HOSTILE, MANY
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
@@ -37,7 +37,25 @@ def test_with_the_node_down_everything_local_is_checked(tmp_path):
     environ = {"CLAUDE_CONFIG_DIR": str(tmp_path), "CODEX_HOME": str(tmp_path / "none")}
     ran = call_here(tmp_path / "h", "doctor", "--json", environ=environ)
     found = checks_of(ran)
-    assert set(found) - {"agent"} == {"databases", "window", "python", "git", "tmux", "home", "disk", "clock", "config", "kept", "claude", "codex", "plugin", "node", "port", "sandbox", "service"}
+    assert set(found) - {"agent"} == {
+        "databases",
+        "window",
+        "python",
+        "git",
+        "tmux",
+        "home",
+        "disk",
+        "clock",
+        "config",
+        "kept",
+        "claude",
+        "codex",
+        "plugin",
+        "node",
+        "port",
+        "sandbox",
+        "service",
+    }
     assert (found["node"]["state"], found["node"]["mend"]) == ("warn", "hivemesh up -d")
     assert (found["claude"]["state"], found["codex"]["state"]) == ("ok", "warn")
     assert not (tmp_path / "h").exists(), "looking makes nothing"
@@ -89,7 +107,6 @@ def test_a_bad_settings_file_is_a_check_and_not_an_error(home):
 
 
 def test_open_keys_are_found_and_the_recommended_command_mends_them(home):
-    """O-P7, O-C3."""
     home.identity_dir.mkdir(mode=0o700)
     key = home.identity_dir / "node.key"
     key.write_text("x")
@@ -119,7 +136,17 @@ def test_a_clock_that_went_back_is_seen(home):
     assert machine_checks.check_clock(home).state == "warn"
 
 
-@pytest.mark.parametrize(("script", "state"), [("echo git version 2.47.1", "ok"), ("echo git version 2.38.0", "ok"), ("echo git version 2.34.1", "warn"), ("echo git version 2.11.0", "fail"), ("exit 1", "fail"), (None, "fail")])
+@pytest.mark.parametrize(
+    ("script", "state"),
+    [
+        ("echo git version 2.47.1", "ok"),
+        ("echo git version 2.38.0", "ok"),
+        ("echo git version 2.34.1", "warn"),
+        ("echo git version 2.11.0", "fail"),
+        ("exit 1", "fail"),
+        (None, "fail"),
+    ],
+)
 def test_git_is_found_and_old_enough(tmp_path, monkeypatch, script, state):
     if script is not None:
         (tmp_path / "git").write_text(f"#!/bin/sh\n{script}\n")
@@ -135,12 +162,20 @@ def test_a_check_that_breaks_or_hangs_is_a_row():
     assert doctor.guarded("x", never.wait, 0.01)[0].trouble == "stuck"
     never.set()
     assert "ZeroDivisionError" in doctor.guarded("x", lambda: 1 / 0, 60)[0].found
-    assert doctor.guarded("x", lambda: os.stat("/no/such"), 60)[0][1:3] == ("fail", "/no/such: No such file or directory")
+    assert doctor.guarded("x", lambda: os.stat("/no/such"), 60)[0][1:3] == (
+        "fail",
+        "/no/such: No such file or directory",
+    )
 
 
 def test_checks_that_pass_are_one_row_unless_all_are_asked_for(tmp_path):
     def shown(*options: str) -> list[str]:
-        return [line.split()[0] for line in call_here(tmp_path / "h", "doctor", *options, environ={"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}).out.splitlines()]
+        return [
+            line.split()[0]
+            for line in call_here(
+                tmp_path / "h", "doctor", *options, environ={"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}
+            ).out.splitlines()
+        ]
 
     assert ("python" in shown(), "python" in shown("-v")) == (False, True)
 

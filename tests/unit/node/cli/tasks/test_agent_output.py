@@ -10,7 +10,17 @@ from node.cli.console import Console
 from node.cli.tasks.agent_output import AgentOutput
 
 EVENTS = (
-    {"type": "assistant", "message": {"id": "m1", "model": "m", "content": [{"type": "text", "text": "Looking."}, {"type": "tool_use", "name": "Bash", "input": {"command": "ls"}}]}},
+    {
+        "type": "assistant",
+        "message": {
+            "id": "m1",
+            "model": "m",
+            "content": [
+                {"type": "text", "text": "Looking."},
+                {"type": "tool_use", "name": "Bash", "input": {"command": "ls"}},
+            ],
+        },
+    },
     {"type": "assistant", "message": {"id": "m2", "model": "m", "content": [{"type": "text", "text": "All is well."}]}},
     {"type": "result", "subtype": "success", "result": "All is well."},
 )
@@ -32,7 +42,9 @@ def test_a_command_that_needs_permission_is_printed_once(capfd: pytest.CaptureFi
 
 
 @pytest.mark.parametrize("pieces", [1, 3])
-@pytest.mark.parametrize(("answers", "printed"), [(True, "All is well.\n"), (False, "Looking.\n  Bash: ls\nAll is well.\n")])
+@pytest.mark.parametrize(
+    ("answers", "printed"), [(True, "All is well.\n"), (False, "Looking.\n  Bash: ls\nAll is well.\n")]
+)
 def test_the_last_message_is_printed_once(capfd: pytest.CaptureFixture[str], pieces: int, answers: bool, printed: str):
     output = AgentOutput(Console(None, {}), "claude", answers=answers)
     lines = [json.dumps(event).encode() + b"\n" for event in EVENTS]

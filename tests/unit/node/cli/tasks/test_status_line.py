@@ -13,13 +13,22 @@ from node.cli.tasks.status_line import LiveLine, elapsed, status_text
 @pytest.mark.parametrize(
     ("event", "text"),
     [
-        ({"state": "running", "elapsed_s": 7, "output_bytes": 1_200_000, "cost_usd": 0.5, "unheard_s": 0}, "mini  running  7s  1.2MB of output  $0.50"),
-        ({"state": "queued", "elapsed_s": 1, "sent_bytes": 5_000, "pack_bytes": 20_000}, "mini  sending the tree: 5.0kB of 20kB  1s"),
+        (
+            {"state": "running", "elapsed_s": 7, "output_bytes": 1_200_000, "cost_usd": 0.5, "unheard_s": 0},
+            "mini  running  7s  1.2MB of output  $0.50",
+        ),
+        (
+            {"state": "queued", "elapsed_s": 1, "sent_bytes": 5_000, "pack_bytes": 20_000},
+            "mini  sending the tree: 5.0kB of 20kB  1s",
+        ),
         ({"state": "queued", "elapsed_s": 1, "sent_bytes": 0, "pack_bytes": 0}, "mini  packing the tree  1s"),
         ({"state": "queued", "elapsed_s": 1, "sent_bytes": None, "pack_bytes": 20_000}, "mini  queued  1s"),
         ({"state": "running", "elapsed_s": 7, "asks": "aaaa"}, "mini  the agent waits for an answer  7s"),
         ({"state": "accepted", "ahead": 3, "elapsed_s": 61}, "mini  queued behind 3  1m01s"),
-        ({"state": "running", "elapsed_s": 3600, "unheard_s": 125}, "mini  running  1h00m  unreachable for 2m; the task continues"),
+        (
+            {"state": "running", "elapsed_s": 3600, "unheard_s": 125},
+            "mini  running  1h00m  unreachable for 2m; the task continues",
+        ),
         ({"state": "running", "steps": 3, "output_bytes": 9_700, "cost_usd": 0.5}, "mini  running  3 steps  $0.50"),
         ({}, "mini"),
     ],
@@ -32,7 +41,15 @@ VALUES = st.one_of(st.none(), st.integers(), st.text(), st.booleans(), st.floats
 
 
 @settings(max_examples=40)
-@given(st.dictionaries(st.sampled_from(["state", "elapsed_s", "sent_bytes", "pack_bytes", "output_bytes", "cost_usd", "ahead", "unheard_s"]), VALUES), st.text())
+@given(
+    st.dictionaries(
+        st.sampled_from(
+            ["state", "elapsed_s", "sent_bytes", "pack_bytes", "output_bytes", "cost_usd", "ahead", "unheard_s"]
+        ),
+        VALUES,
+    ),
+    st.text(),
+)
 def test_whatever_the_event_holds_it_is_one_line(event: dict[str, object], name: str):
     assert status_text(event, name).isprintable()
 

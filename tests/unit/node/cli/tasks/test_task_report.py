@@ -19,26 +19,46 @@ def task(**fields: Any) -> dict[str, Any]:
 
 def test_a_row_says_it_at_a_glance():
     found = task(
-        state="failed", exit_code=7, started_at="2026-01-01T00:00:01.000Z", ended_at="2026-01-01T00:00:31.500Z", cost_usd=1.25, attempt=2,
-        result={"commits": 1, "files_changed": 3, "artifacts": []}, argv=["sh", "-c", "a b"],
-        transitions=[{"state": "queued", "at": "2026-01-01T00:00:00.000Z"}, {"state": "failed", "at": "2026-01-01T00:00:31.500Z"}],
-    )  # fmt: skip
+        state="failed",
+        exit_code=7,
+        started_at="2026-01-01T00:00:01.000Z",
+        ended_at="2026-01-01T00:00:31.500Z",
+        cost_usd=1.25,
+        attempt=2,
+        result={"commits": 1, "files_changed": 3, "artifacts": []},
+        argv=["sh", "-c", "a b"],
+        transitions=[
+            {"state": "queued", "at": "2026-01-01T00:00:00.000Z"},
+            {"state": "failed", "at": "2026-01-01T00:00:31.500Z"},
+        ],
+    )
     cells = dict(zip([column.head for column in HEADS], row(found, NOW, "mini~k7q2"), strict=True))
     assert cells == {
-        "TASK": "aaaabbbbcccc #2", "STATE": "failed", "SINCE": "28s", "TOOK": "30s", "MACHINE": "mini~k7q2", "EXIT": 7, "COST": "$1.25",
-        "RESULT": "1 commit, 3 files", "WHAT": "sh -c 'a b'",
-    }  # fmt: skip
+        "TASK": "aaaabbbbcccc #2",
+        "STATE": "failed",
+        "SINCE": "28s",
+        "TOOK": "30s",
+        "MACHINE": "mini~k7q2",
+        "EXIT": 7,
+        "COST": "$1.25",
+        "RESULT": "1 commit, 3 files",
+        "WHAT": "sh -c 'a b'",
+    }
     assert row(task(side="worked", requester_name="laptop"), NOW, "mini~k7q2")[4] == "here, for laptop"
 
 
 @pytest.mark.parametrize(
     ("fields", "word"),
     [
-        ({"state": "accepted", "ahead": 3}, "queued behind 3"), ({"state": "accepted", "ahead": 0}, "accepted"), ({"state": "accepted"}, "accepted"),
-        ({"state": "running", "unheard_s": 400}, "running, unreachable 6m"), ({"state": "running", "unheard_s": 2}, "running"),
-        ({"state": "running", "cancel_requested": True}, "running, cancelling"), ({"state": "cancelled", "cancel_requested": True}, "cancelled"),
+        ({"state": "accepted", "ahead": 3}, "queued behind 3"),
+        ({"state": "accepted", "ahead": 0}, "accepted"),
+        ({"state": "accepted"}, "accepted"),
+        ({"state": "running", "unheard_s": 400}, "running, unreachable 6m"),
+        ({"state": "running", "unheard_s": 2}, "running"),
+        ({"state": "running", "cancel_requested": True}, "running, cancelling"),
+        ({"state": "cancelled", "cancel_requested": True}, "cancelled"),
     ],
-)  # fmt: skip
+)
 def test_the_state_says_what_it_waits_for(fields: dict[str, Any], word: str):
     assert state(task(**fields)) == word
 
@@ -52,9 +72,13 @@ def test_results_are_short():
 def test_the_details_have_every_transition_with_its_time_and_the_reasons():
     hops = [("queued", "00.000"), ("offered", "00.250"), ("running", "02.000"), ("lost", "01.000")]
     found = task(
-        state="lost", reason="interrupted", detail="its supervisor is gone", output_bytes=1_500, timeout_s=7_200,
+        state="lost",
+        reason="interrupted",
+        detail="its supervisor is gone",
+        output_bytes=1_500,
+        timeout_s=7_200,
         transitions=[{"state": name, "at": f"2026-01-01T00:00:{at}Z"} for name, at in hops],
-    )  # fmt: skip
+    )
     lines = details(found, NOW, "mini~k7q2")
     told = dict(lines[:-4])
     assert told["reason"] == "interrupted: its supervisor is gone"
@@ -71,6 +95,9 @@ def test_times_that_are_none_are_left_out():
     assert all(head != "transitions" for head, _ in details(found, NOW, "mini"))
 
 
-@pytest.mark.parametrize(("prompt", "shown"), [("\n fix it\n", "fix it"), ("fix it\nand test it", "fix it…"), ("é" * 400, "é" * 300 + "…"), ("", "")])
+@pytest.mark.parametrize(
+    ("prompt", "shown"),
+    [("\n fix it\n", "fix it"), ("fix it\nand test it", "fix it…"), ("é" * 400, "é" * 300 + "…"), ("", "")],
+)
 def test_the_table_has_the_first_line_of_a_prompt(prompt: str, shown: str):
     assert row(task(argv=[], prompt=prompt), datetime.now(UTC), "mini~k7q2")[-1] == shown

@@ -15,27 +15,52 @@ def through(*pieces: bytes) -> bytes:
     return b"".join(map(one.take_untrusted, pieces))
 
 
-def test_next_10_forbidden_sequences_vanish_and_allowed_ones_pass_wherever_they_are_cut() -> None:
+def test_forbidden_sequences_vanish_and_allowed_ones_pass_wherever_they_are_cut() -> None:
     for sequence in (*FORBIDDEN, *ALLOWED):
         whole = b"a" + sequence + b"z"
         for cut in range(len(whole)):
             assert through(whole[:cut], whole[cut:]) == (whole if sequence in ALLOWED else b"az"), (sequence, cut)
 
 
-@given(st.lists(st.sampled_from([b"\x1b", b"[", b"]", b"P", b"6", b"n", b"c", b"52;c;", b"\x07", b"\x00", b"\x18", b"\xc2", b"\x9b", b"\\", *FORBIDDEN[:9]])))
-def test_next_10_removals_form_no_new_sequence(pieces: list[bytes]) -> None:
+@given(
+    st.lists(
+        st.sampled_from(
+            [
+                b"\x1b",
+                b"[",
+                b"]",
+                b"P",
+                b"6",
+                b"n",
+                b"c",
+                b"52;c;",
+                b"\x07",
+                b"\x00",
+                b"\x18",
+                b"\xc2",
+                b"\x9b",
+                b"\\",
+                *FORBIDDEN[:9],
+            ]
+        )
+    )
+)
+def test_removals_form_no_new_sequence(pieces: list[bytes]) -> None:
     passed = through(*pieces)
     assert passed == through(b"".join(pieces)) == through(passed)
 
 
-def test_next_10_a_title_follows_the_name_of_the_machine_and_all_modes_are_reset() -> None:
+def test_a_title_follows_the_name_of_the_machine_and_all_modes_are_reset() -> None:
     one = OutputFilter()
     one.machine = "mini"
     assert one.take_untrusted("\x1b]0;a\u202eb\x07".encode()) == b"\x1b[22;2t\x1b]2;mini: a\\u202eb\x07"
     one.take_untrusted(b"\x1b[?1049;1003;2004h\x1b[>1u\x1b[>4;2m\x1b[5 q\x1b]52;c;")
     reset = one.reset()
     assert reset.startswith(b"\x1b[<1u\x1b[?1049l")
-    assert all(part in reset for part in (b"\x1b[?1003l", b"\x1b[?2004l", b"\x1b[>4m", b"\x1b[0 q", b"\x1b[23;2t", b"\x1b[?25h"))
+    assert all(
+        part in reset
+        for part in (b"\x1b[?1003l", b"\x1b[?2004l", b"\x1b[>4m", b"\x1b[0 q", b"\x1b[23;2t", b"\x1b[?25h")
+    )
     assert one.take_untrusted(b"text") == b"text"
 
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
+from node.base.config.settings import setting_of
 from node.cli.sessions.fleet_table import STATUSES, pipe_lines
 from node.cli.tui import keys
 from node.cli.tui.actions import Actions
@@ -25,7 +26,6 @@ from node.cli.tui.options import DEFAULTS, read_options
 from node.cli.tui.sidebar import GLYPHS, entry_lines
 from node.cli.tui.state import FleetState
 from node.cli.tui.tree import View, entries
-from node.config.settings import setting_of
 from tests.fakes.fleet_screen import NOW_S, OPTIONS, item, row, sample, state_of, subagent, task
 
 
@@ -34,22 +34,36 @@ def plain(*lines: Line) -> list[str]:
 
 
 def listed(state: FleetState, view: View | None = None, columns: int = 44) -> list[str]:
-    return plain(*(line for entry in entries(state, view or View(), NOW_S, 300) for line in entry_lines(entry, columns, NOW_S)))
+    return plain(
+        *(line for entry in entries(state, view or View(), NOW_S, 300) for line in entry_lines(entry, columns, NOW_S))
+    )
 
 
 def names(state: FleetState, **view: object) -> list[str]:
     return [entry.name for entry in entries(state, View(**view), NOW_S, 300)]
 
 
-def test_terminals_a10_the_list_by_project_and_machine_with_who_needs_you_first():
+def test_the_list_by_project_and_machine_with_who_needs_you_first():
     assert listed(sample()) == [
-        "Needs you", "1 ◆ migrate [orders-v2] claude 2m", "shop · mini",
-        "shop laptop", "2 ● api [rate-limit] claude 5m", "├ ● find callers 1m", "│ └ ● read tests 1m", "└ · check docs 1m", "3 ○ logs [main] shell 2h",
-        "shop mini", "4 ◇ Explain the checkout flow codex 5m",
-        "vision gpu", "5 ● train [main] stale 1d",
-        "website laptop", "6 · docs [main] claude 5m",
-        "Tasks", "● pytest -q mini 1m", "✗ make lint mini 20s",
-    ]  # fmt: skip
+        "Needs you",
+        "1 ◆ migrate [orders-v2] claude 2m",
+        "shop · mini",
+        "shop laptop",
+        "2 ● api [rate-limit] claude 5m",
+        "├ ● find callers 1m",
+        "│ └ ● read tests 1m",
+        "└ · check docs 1m",
+        "3 ○ logs [main] shell 2h",
+        "shop mini",
+        "4 ◇ Explain the checkout flow codex 5m",
+        "vision gpu",
+        "5 ● train [main] stale 1d",
+        "website laptop",
+        "6 · docs [main] claude 5m",
+        "Tasks",
+        "● pytest -q mini 1m",
+        "✗ make lint mini 20s",
+    ]
     assert len({glyph for glyph, _ in GLYPHS.values()}) == len(STATUSES)
 
 
@@ -57,7 +71,9 @@ def test_a_session_keeps_its_number_wherever_it_moves_and_a_free_one_is_given_ag
     view = View()
 
     def numbers(*rows: dict) -> dict[str, int | None]:
-        return {entry.name: entry.number for entry in entries(state_of(*rows), view, NOW_S, 300) if entry.kind == "session"}
+        return {
+            entry.name: entry.number for entry in entries(state_of(*rows), view, NOW_S, 300) if entry.kind == "session"
+        }
 
     assert numbers(row("b"), row("c")) == {"b": 1, "c": 2}
     assert numbers(row("a"), row("b"), row("c", "needs_you", session="another")) == {"c": 2, "a": 3, "b": 1}
@@ -67,20 +83,47 @@ def test_a_session_keeps_its_number_wherever_it_moves_and_a_free_one_is_given_ag
     assert sorted(filter(None, numbers(*(row(str(n)) for n in range(50))).values())) == list(range(1, 10))
 
 
-def test_terminals_a11_finished_things_leave_after_a_while_but_terminals_stay():
+def test_finished_things_leave_after_a_while_but_terminals_stay():
     old = {"status": "ended", "since_s": 301}
-    tree = [subagent("gone", **old), subagent("parent", **old), subagent("child", "parent"), subagent("fresh", status="ended")]
-    state = state_of(row("a", subagents=tree), row("kept", **old), row("left", terminal=False, **old), tasks=(task("old", "done", ended_at="2020-01-01T00:00:00Z"),))
+    tree = [
+        subagent("gone", **old),
+        subagent("parent", **old),
+        subagent("child", "parent"),
+        subagent("fresh", status="ended"),
+    ]
+    state = state_of(
+        row("a", subagents=tree),
+        row("kept", **old),
+        row("left", terminal=False, **old),
+        tasks=(task("old", "done", ended_at="2020-01-01T00:00:00Z"),),
+    )
     assert names(state) == ["shop", "a", "parent", "child", "fresh", "kept"]
     assert names(state, status="ended") == ["shop", "kept", "left", "Tasks", "old"]
 
 
 def test_groups_orders_and_filters():
-    state = state_of(row("a", cost_usd=None), row("b", "your_turn", cost_usd=9.0), row("c", machine="mini", since_s=1), row("d", "needs_you", shared_by="ben"))
+    state = state_of(
+        row("a", cost_usd=None),
+        row("b", "your_turn", cost_usd=9.0),
+        row("c", machine="mini", since_s=1),
+        row("d", "needs_you", shared_by="ben"),
+    )
     assert names(state, group="machine", sort="cost") == ["laptop", "b", "a", "mini", "c", "shared by ben", "d"]
-    assert names(state, group="status", sort="activity") == ["your_turn", "b", "working", "c", "a", "shared by ben", "d"]
+    assert names(state, group="status", sort="activity") == [
+        "your_turn",
+        "b",
+        "working",
+        "c",
+        "a",
+        "shared by ben",
+        "d",
+    ]
     assert names(state, sort="status")[:3] == ["shop", "b", "a"]
-    assert names(state, search="MINI shop") == names(state, focus="attention", focused=frozenset({"terminal-c"})) == ["shop", "c"]
+    assert (
+        names(state, search="MINI shop")
+        == names(state, focus="attention", focused=frozenset({"terminal-c"}))
+        == ["shop", "c"]
+    )
     assert state.waiting() == 0
 
 
@@ -90,9 +133,14 @@ def test_machines_of_one_name_get_their_suffix():
     assert [line for line in listed(state) if line.startswith("shop")] == ["shop mini~mini", "shop mini~twin"]
 
 
-def test_terminals_a23_numbers_have_the_form_of_the_command_line_and_unknown_is_never_0():
-    unknown = row("a", machine="gpu", tokens={"input": None}, cost_usd=None, context_pct=None, since=None, last_active=None)
-    for one, numbers in ((row("a"), ["1.2M", "$1.50", "5m"]), (unknown, ["tokens -, context -", "cost -", "working -"])):
+def test_numbers_have_the_form_of_the_command_line_and_unknown_is_never_0():
+    unknown = row(
+        "a", machine="gpu", tokens={"input": None}, cost_usd=None, context_pct=None, since=None, last_active=None
+    )
+    for one, numbers in (
+        (row("a"), ["1.2M", "$1.50", "5m"]),
+        (unknown, ["tokens -, context -", "cost -", "working -"]),
+    ):
         state = state_of(one)
         shown = "\n".join(plain(*inspector_lines(entries(state, View(), NOW_S, 300)[1], state, [], (60, 22), NOW_S)))
         assert all(number in shown for number in numbers)
@@ -101,14 +149,16 @@ def test_terminals_a23_numbers_have_the_form_of_the_command_line_and_unknown_is_
     assert "gpu - ms" in plain(bar_line(state, "a", unknown, "Ctrl-b", 80, NOW_S))[0]
 
 
-def test_terminals_a9_only_a_change_of_an_own_session_rings():
+def test_only_a_change_of_an_own_session_rings():
     alerts = Alerts(state_of(row("old", "needs_you"), row("a")))
 
     def rings(*rows: dict, done: bool = False, attention: bool = True) -> bool:
         alerts.see_rows(rows)
         return alerts.rings(replace(OPTIONS, bell_done=done, bell_attention=attention))
 
-    assert not rings(row("old", "needs_you"), row("worker", "needs_you", task="t"), row("bens", "needs_you", shared_by="ben"))
+    assert not rings(
+        row("old", "needs_you"), row("worker", "needs_you", task="t"), row("bens", "needs_you", shared_by="ben")
+    )
     assert [rings(row("a", "needs_you")), rings(), rings(row("a", "needs_you"))] == [True, False, False]
     assert [rings(row("a")), rings(row("a", "your_turn")), rings(row("a"))] == [False] * 3
     assert [rings(row("a", "your_turn"), done=True), rings(row("a", "your_turn"), done=True)] == [True, False]
@@ -118,7 +168,7 @@ def test_terminals_a9_only_a_change_of_an_own_session_rings():
         assert rings() is expected
 
 
-def test_terminals_a16_each_key_has_one_command_that_exists_and_its_line_in_help_and_manual():
+def test_each_key_has_one_command_that_exists_and_its_line_in_help_and_manual():
     for column in ("in_list", "prefixed"):
         named = [name for key in keys.KEYS for name in getattr(key, column).split()]
         assert len(named) == len(set(named))
@@ -126,7 +176,12 @@ def test_terminals_a16_each_key_has_one_command_that_exists_and_its_line_in_help
     manual = (Path(__file__).parents[5] / "docs/TUI.md").read_text()
     for key in keys.KEYS:
         kind, _, word = key.command.partition(":")
-        assert kind in ("page", *Navigation.TARGETS) or hasattr(Actions, f"_do_{word}") or hasattr(Navigation, kind) or hasattr(FleetApp, f"_press_{kind}")
+        assert (
+            kind in ("page", *Navigation.TARGETS)
+            or hasattr(Actions, f"_do_{word}")
+            or hasattr(Navigation, kind)
+            or hasattr(FleetApp, f"_press_{kind}")
+        )
         assert f"{keys.spelled(key.in_list or key.prefixed)} {key.meaning}" in help_text
         cells = [" ".join(f"`{one}`" for one in keys.spelled(column).split()) for column in (key.in_list, key.prefixed)]
         assert " ".join(f"| {cells[0]} | {cells[1]} | {key.meaning} |".split()) in manual

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
-from node.home.paths import find_home
+from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.plugins import content, install
 from node.hooks.plugins.codex_config import digest_of, has_trust, with_plugin, without_plugin
@@ -20,7 +20,15 @@ from node.hooks.plugins.receipts import installed_agents, installed_since_ms
 from node.hooks.plugins.verify import check_consent, check_files
 
 TRUST = b'\n[hooks.state]\n\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
-CONFIGS = [b"", b"\n", b"a = nan", b"a = 1\n\n\n", b"# c\r\n[t]\r\na = 1", b"\xef\xbb\xbfa = 1\r\n", b'[plugins."x@y"]\nenabled = true\n# end\n']
+CONFIGS = [
+    b"",
+    b"\n",
+    b"a = nan",
+    b"a = 1\n\n\n",
+    b"# c\r\n[t]\r\na = 1",
+    b"\xef\xbb\xbfa = 1\r\n",
+    b'[plugins."x@y"]\nenabled = true\n# end\n',
+]
 
 
 def plugin(top: Path, agent: str = "codex", home: str = "home") -> Plugin:
@@ -44,7 +52,9 @@ def test_later_edits_of_codexs_settings_stay(later: bytes):
     assert without_plugin(edited, digest_of(b"a = 1\n")) == b"b = 2\na = 1\n" + later
 
 
-@pytest.mark.parametrize(("data", "cause"), [(b"a = ", "TOML"), ("a = 1".encode("utf-16"), "UTF-8"), (b"plugins = {}", "no table")])
+@pytest.mark.parametrize(
+    ("data", "cause"), [(b"a = ", "TOML"), ("a = 1".encode("utf-16"), "UTF-8"), (b"plugins = {}", "no table")]
+)
 def test_settings_that_cannot_be_edited_stop_the_installation(tmp_path: Path, data: bytes, cause: str):
     plugin(tmp_path).config_file.write_bytes(data)
     with pytest.raises(Usage, match=f"config.toml.*{cause}"):
@@ -60,7 +70,11 @@ def test_linked_settings_stay_a_link_and_keep_their_mode(tmp_path: Path):
     plugin(tmp_path).install(1)
     assert b"hivemesh" in real.read_bytes()
     plugin(tmp_path).remove()
-    assert (plugin(tmp_path).config_file.readlink(), real.read_bytes(), real.stat().st_mode & 0o777) == (real, b"", 0o640)
+    assert (plugin(tmp_path).config_file.readlink(), real.read_bytes(), real.stat().st_mode & 0o777) == (
+        real,
+        b"",
+        0o640,
+    )
 
 
 def test_several_folders_are_served_and_found_again_without_the_setting(tmp_path: Path):
@@ -118,7 +132,9 @@ def test_hooks_that_claude_has_switched_off_are_reported(tmp_path: Path, setting
     assert "switches" in str(check_consent(plugin(tmp_path, "claude"), {}))
 
 
-def test_next_7_o_s12_hooks_name_no_bare_command_and_block_nothing_once_hivemesh_is_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_hooks_name_no_bare_command_and_block_nothing_once_hivemesh_is_gone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(command, "SCRIPT", str(tmp_path / "gone.py"))
     files = content.plugin_files(find_home(str(tmp_path), {}), "claude")
     assert b"!`/" in files["skills/hivemesh/commands/inbox.md"]
@@ -129,7 +145,9 @@ def test_next_7_o_s12_hooks_name_no_bare_command_and_block_nothing_once_hivemesh
             assert (done.returncode, done.stdout) == (0, b"")
 
 
-@pytest.mark.parametrize(("version", "old"), [("2.1.156", True), ("2.1.99", True), ("2.1.157", False), ("2.10.0", False), ("dev", False)])
+@pytest.mark.parametrize(
+    ("version", "old"), [("2.1.156", True), ("2.1.99", True), ("2.1.157", False), ("2.10.0", False), ("dev", False)]
+)
 def test_a_claude_that_ignores_the_plugin_is_reported(tmp_path: Path, version: str, old: bool):
     (folder := tmp_path / "bin").mkdir()
     (folder / "claude").write_text(f"#!/bin/sh\necho '{version} (Claude Code)'\n")

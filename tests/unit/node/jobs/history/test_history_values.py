@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.codec import Malformed
-from node.jobs.history.dossier import LETTER_BYTES_MAX, Distilled, parse_lessons_untrusted
 from node.jobs.history.estimate import Estimate, Remaining, Sample, estimate, estimate_text
-from node.jobs.history.failures import diagnose_untrusted
+from node.jobs.history.failed_tests import diagnose_untrusted
+from node.jobs.history.failure_summary import LESSONS_BYTES_MAX, Distilled, parse_lessons_untrusted
 
 
 @pytest.mark.parametrize(
@@ -31,13 +31,21 @@ def test_a_signature_ignores_paths_and_numbers_and_exists_for_a_silent_failure()
     def signature(output: str, command: str = "make") -> str:
         return diagnose_untrusted(command, output).signature
 
-    assert signature("/tmp/a1/x.c:12: error: no `f`") == signature("/var/b/x.c:99: error: no `f`") != signature("/tmp/a1/x.c:12: error: no `g`")
+    assert (
+        signature("/tmp/a1/x.c:12: error: no `f`")
+        == signature("/var/b/x.c:99: error: no `f`")
+        != signature("/tmp/a1/x.c:12: error: no `g`")
+    )
     assert signature("took 12 ms\nnope") == signature("took 99 ms\nnope") != signature("took 12 ms\nother")
     assert "" != signature("", "test -f a") == signature("", "test -f a") != signature("", "test -f b")
 
 
-def test_terminals_c10_time_left_is_the_critical_path_or_the_work_for_each_slot() -> None:
-    samples = {"S": [Sample("linux", 10 * n, 0.5) for n in range(1, 6)], "M": [Sample("linux", 100, None)] * 6 + [Sample("macos", 10, None)] * 5, "hub": []}
+def test_time_left_is_the_critical_path_or_the_work_for_each_slot() -> None:
+    samples = {
+        "S": [Sample("linux", 10 * n, 0.5) for n in range(1, 6)],
+        "M": [Sample("linux", 100, None)] * 6 + [Sample("macos", 10, None)] * 5,
+        "hub": [],
+    }
 
     def left(*steps: Remaining, parallel: int = 4) -> Estimate | None:
         return estimate(steps, samples.__getitem__, parallel)
@@ -45,17 +53,29 @@ def test_terminals_c10_time_left_is_the_critical_path_or_the_work_for_each_slot(
     a, b, c = Remaining("a", "S", ["done"]), Remaining("b", "S"), Remaining("c", "S", ["a", "b"])
     assert (left(c, a, b), left(a, b, c, parallel=1)) == (Estimate(40, 60, 80, 1.5), Estimate(60, 90, 120, 1.5))
     assert left(a._replace(elapsed_s=1000)) == Estimate(2, 3, 4, 0.5)
-    assert (left(Remaining("m", "M")), left(Remaining("m", "M", platform="macos"))) == (Estimate(10, 100, 100, None), Estimate(10, 10, 10, None))
+    assert (left(Remaining("m", "M")), left(Remaining("m", "M", platform="macos"))) == (
+        Estimate(10, 100, 100, None),
+        Estimate(10, 10, 10, None),
+    )
     assert left(a, Remaining("h", "hub")) is None
     assert left(*(Remaining(str(n), "S", [str(n + 1)]) for n in range(200))) == Estimate(4000, 6000, 8000, 100)
-    assert (estimate_text(Estimate(40, 200, 600, 1.5)), estimate_text(None)[:17]) == ("Estimate: 40 s to 10 min, about $1.50", "Estimate: unknown")
+    assert (estimate_text(Estimate(40, 200, 600, 1.5)), estimate_text(None)[:17]) == (
+        "Estimate: 40 s to 10 min, about $1.50",
+        "Estimate: unknown",
+    )
 
 
 def test_the_distillers_letter_gives_at_most_five_short_lessons() -> None:
-    entries = ['text = 1', f'text = "{"x" * 601}"', 'kind = "order"\ntext = "a"', 'text = " "', *(f'text = "{n}"' for n in range(7))]
+    entries = [
+        "text = 1",
+        f'text = "{"x" * 601}"',
+        'kind = "order"\ntext = "a"',
+        'text = " "',
+        *(f'text = "{n}"' for n in range(7)),
+    ]
     letter = "\ufeff" + "".join(f"[[lesson]]\r\n{entry}\n" for entry in entries)
     assert parse_lessons_untrusted(letter.encode()) == [Distilled(str(n)) for n in range(5)]
     assert parse_lessons_untrusted(b"") == parse_lessons_untrusted(b"lesson = 3") == []
-    for bad in (b"\xff", b"a = " + b"[" * 9000, b"#" * (LETTER_BYTES_MAX + 1)):
+    for bad in (b"\xff", b"a = " + b"[" * 9000, b"#" * (LESSONS_BYTES_MAX + 1)):
         with pytest.raises(Malformed):
             parse_lessons_untrusted(bad)

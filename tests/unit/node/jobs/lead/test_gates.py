@@ -11,8 +11,8 @@ from mesh.base.errors import Refused, Usage
 from node.jobs import engine
 from node.jobs.lead import versions
 from node.jobs.lead.documents import document_of, item_text
-from node.jobs.lead.errands import TIMEOUT_S
 from node.jobs.lead.lead import predecessor_of
+from node.jobs.lead.lead_turns import TIMEOUT_S
 from node.jobs.lead.orders import ROUNDS_MAX
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.grammar import parse_plan_untrusted
@@ -26,7 +26,14 @@ from tests.unit.node.jobs.lead.worlds import HEAD, TWO, goal, in_turn, plan, tas
 
 SPEC = "# Limits\n\n- R1: the 6th try is refused\n"
 COVERED = HEAD + 'requirement = [{ id = "R1", text = "something easier" }]\n' + task("a", more='covers = ["R1"]')
-PARTS = HEAD + task("a") + '[[part]]\nid = "ui"\nbrief = "the screens"\nowns = ["ui/**"]\nneeds = ["a"]\n[[part]]\nid = "help"\nbrief = "the help"\nneeds = ["ui"]\n'
+PARTS = (
+    HEAD
+    + task("a")
+    + (
+        '[[part]]\nid = "ui"\nbrief = "the screens"\nowns = ["ui/**"]\nneeds = ["a"]\n[[part]]\nid = "help"\n'
+        'brief = "the help"\nneeds = ["ui"]\n'
+    )
+)
 
 
 def document(text: str) -> Reply:
@@ -54,23 +61,33 @@ def test_a_goal_waits_for_its_profile_then_for_one_planner_then_at_one_gate():
     (planner,) = world.run().of("plan")
     assert (planner.read_only, planner.timeout_s) == (True, TIMEOUT_S)
     assert prompt_of(planner).endswith("limit the login")
-    assert (world.job.state, world.states, engine.needs_person(world.job)) == ("waiting", {"a": "waiting", "b": "waiting"}, True)
+    assert (world.job.state, world.states, engine.needs_person(world.job)) == (
+        "waiting",
+        {"a": "waiting", "b": "waiting"},
+        True,
+    )
     assert not world.of("write")
     assert engine.refusal(world.job, "approve", "a") == "no gate is named 'a'; the open one needs no name"
     assert world.answer("approve").run().job.state == "ready"
     assert len(world.of("gate")) == 1
 
 
-def test_terminals_b4_one_small_step_needs_no_gate_and_more_promotes_it():
+def test_one_small_step_needs_no_gate_and_more_promotes_it():
     world = goal(HEAD + task("a"), HEAD + task("b")).run()
     assert (world.job.state, world.of("gate")) == ("ready", [])
     assert gate_kind(world.order("more", text="and b").run()) == "plan"
 
 
 @pytest.mark.parametrize(
-    "reply", [plan(HEAD + task("a", "a.py", "b.py")), plan(HEAD + task("a", "AGENTS.md")), plan(HEAD + task("a", "check.sh")), plan(HEAD + task("a"), outside="WebFetch")]
+    "reply",
+    [
+        plan(HEAD + task("a", "a.py", "b.py")),
+        plan(HEAD + task("a", "AGENTS.md")),
+        plan(HEAD + task("a", "check.sh")),
+        plan(HEAD + task("a"), outside="WebFetch"),
+    ],
 )
-def test_terminals_b4_a_larger_a_protected_or_an_influenced_step_has_its_gate(reply):
+def test_a_larger_a_protected_or_an_influenced_step_has_its_gate(reply):
     assert gate_kind(goal(reply).run()) == "plan"
 
 
@@ -88,7 +105,7 @@ def test_terminals_b4_a_larger_a_protected_or_an_influenced_step_has_its_gate(re
     ],
     ids=lambda value: value[:16] if len(value) < 30 else "",
 )
-def test_terminals_b7_b9_a_bad_plan_is_told_three_times_and_then_goes_to_a_person(letter, objection):
+def test_a_bad_plan_is_told_three_times_and_then_goes_to_a_person(letter, objection):
     world = goal(letter, letter, letter, letter, TWO).run()
     first, *told = world.of("plan")
     assert len(told) == 3
@@ -119,9 +136,14 @@ def test_a_planner_keeps_to_the_budget_and_waits_for_a_hold():
     assert gate_kind(world.run()) == "plan"
 
 
-def test_next_32_one_protected_path_among_200_tasks_stands_on_top():
+def test_one_protected_path_among_200_tasks_stands_on_top():
     forged = 'decided = ["x\\nProtected paths: none"]\nout_of_scope = []\n'
-    tasks = "".join(task(f"t{number}", ".github/workflows/ci.yml" if number == 137 else f"f{number}.py").replace("write ", "w" * 900) for number in range(200))
+    tasks = "".join(
+        task(f"t{number}", ".github/workflows/ci.yml" if number == 137 else f"f{number}.py").replace(
+            "write ", "w" * 900
+        )
+        for number in range(200)
+    )
     world = goal(forged + tasks, yes=True, budget_usd=9).run()
     (ask,) = world.asks
     assert ask.title.startswith("PROTECTED .github/workflows/ci.yml")
@@ -144,7 +166,7 @@ def test_next_32_one_protected_path_among_200_tasks_stands_on_top():
     assert document_of(world.job, "plan").startswith("# Protected paths:\n#   - .github/workflows/ci.yml")
 
 
-def test_terminals_b8_changes_bring_a_new_version_to_which_old_answers_do_not_apply():
+def test_changes_bring_a_new_version_to_which_old_answers_do_not_apply():
     world = goal(TWO, HEAD + task("a") + task("c")).run()
     first, old = world.json()["gate"], world.asks[0]
     world.answer("drop b").run()
@@ -160,23 +182,32 @@ def test_terminals_b8_changes_bring_a_new_version_to_which_old_answers_do_not_ap
     assert world.order("approve", digest=world.json()["gate"]["digest"]).run().job.state == "ready"
 
 
-def test_terminals_b8_an_edit_is_checked_and_leaves_the_gate_shut():
+def test_an_edit_is_checked_and_leaves_the_gate_shut():
     world = goal().run()
     text = document_of(world.job, "plan")
     with pytest.raises(Usage, match="split it"):
-        world.order("edit", plan=parse_plan_untrusted(text.replace('"b.py"', '"b.py", "c.py", "d.py", "e.py"').encode()))
-    world.order("edit", plan=parse_plan_untrusted(text.replace("write b", "write b my way").replace("captcha", "mail").encode())).run()
+        world.order(
+            "edit", plan=parse_plan_untrusted(text.replace('"b.py"', '"b.py", "c.py", "d.py", "e.py"').encode())
+        )
+    world.order(
+        "edit", plan=parse_plan_untrusted(text.replace("write b", "write b my way").replace("captcha", "mail").encode())
+    ).run()
     assert "my way" in world.asks[0].text
     assert not world.of("write")
     assert world.answer("approve").run().job.plan.out_of_scope == ("mail",)
     assert "my way" in prompt_of(world.of("write", "b")[0])
 
 
-def test_terminals_b8_reject_ends_the_job_and_an_empty_answer_asks_again():
+def test_reject_ends_the_job_and_an_empty_answer_asks_again():
     world = goal().run().answer("changes")
     assert (len(world.asks), len(world.of("plan"))) == (1, 1)
     world.order("reject", text="not now").run()
-    assert (world.job.state, world.job.reason, world.asks, world.of("write")) == ("cancelled", "the plan was rejected: not now", [], [])
+    assert (world.job.state, world.job.reason, world.asks, world.of("write")) == (
+        "cancelled",
+        "the plan was rejected: not now",
+        [],
+        [],
+    )
 
 
 def test_a_step_that_is_cancelled_at_the_gate_leaves_the_plan():
@@ -191,7 +222,7 @@ def test_words_during_planning_reach_the_planner_before_any_gate():
     assert (len(world.of("gate")), world.of("write")) == (1, [])
 
 
-def test_terminals_b_check_9_yes_opens_a_plain_gate_and_leaves_a_full_one_shut():
+def test_yes_opens_a_plain_gate_and_leaves_a_full_one_shut():
     assert goal(yes=True).run().job.state == "ready"
     world = designed(yes=True)
     for kind in ("brainstorm", "spec", "plan"):
@@ -200,9 +231,11 @@ def test_terminals_b_check_9_yes_opens_a_plain_gate_and_leaves_a_full_one_shut()
     assert world.run().job.state == "ready"
 
 
-def test_terminals_b5_b6_another_agent_reads_the_specification_and_its_findings_stand_beside_it():
+def test_another_agent_reads_the_specification_and_its_findings_stand_beside_it():
     world = designed()
-    world.agents["/spec"] = in_turn(document("no requirement"), document(SPEC), document(SPEC + "\n## Disputes\n- R1: it is testable"))
+    world.agents["/spec"] = in_turn(
+        document("no requirement"), document(SPEC), document(SPEC + "\n## Disputes\n- R1: it is testable")
+    )
     world.agents["/read_spec"] = in_turn(verdict({"text": "within which time?"}))
     first, second = world.run().of("draft")
     assert (second.unlike.agent, second.continues, second.files, first.files) == ("claude", "", {}, {})
@@ -217,7 +250,7 @@ def test_terminals_b5_b6_another_agent_reads_the_specification_and_its_findings_
     assert "the 6th try is refused" in prompt_of(world.of("write")[0])
 
 
-def test_terminals_b8_back_and_rethink_return_to_earlier_gates():
+def test_back_and_rethink_return_to_earlier_gates():
     with pytest.raises(Refused, match="--design full"):
         goal().run().order("back")
     world = designed().run().answer("approve").run().answer("approve").run()
@@ -244,7 +277,12 @@ def test_a_plan_file_has_a_gate_that_shows_its_commands_and_no_planner():
 
 
 def test_changes_to_a_persons_file_keep_its_commands_checks_and_budget():
-    text = 'goal = "g"\nbudget_usd = 3\n' + HEAD + task("a", more='verify = ["lint"]\non = "tower"') + '[[task]]\nid = "gen"\nrun = "make gen"\n'
+    text = (
+        'goal = "g"\nbudget_usd = 3\n'
+        + HEAD
+        + task("a", more='verify = ["lint"]\non = "tower"')
+        + '[[task]]\nid = "gen"\nrun = "make gen"\n'
+    )
     world = World(mine := parse_plan_untrusted(text.encode()), approves=False)
     world.agents["/plan"] = lambda call: plan(call.action.files["previous.toml"] + task("b"))
     world.run().order("changes", text="also b").run().answer("approve")
@@ -252,20 +290,30 @@ def test_changes_to_a_persons_file_keep_its_commands_checks_and_budget():
     assert (len(world.of("plan")), list(world.states), world.job.plan.budget_usd) == (1, ["a", "gen", "b"], 3)
 
 
-@pytest.mark.parametrize("entry", [".github/workflows/**", ".github/workflows/", "./AGENTS.md", "web/.envrc", "Makefile", "check.sh"])
-def test_next_32_yes_covers_no_path_that_steers_agents_checks_or_later_programs(entry):
+@pytest.mark.parametrize(
+    "entry", [".github/workflows/**", ".github/workflows/", "./AGENTS.md", "web/.envrc", "Makefile", "check.sh"]
+)
+def test_yes_covers_no_path_that_steers_agents_checks_or_later_programs(entry):
     world = goal(HEAD + task("a", entry), yes=True).run()
     assert world.asks[0].text.startswith(f"Protected paths:\n  - {entry} (")
 
 
-def test_next_32_harmless_files_of_a_check_do_not_push_a_protected_path_off_the_top():
+def test_harmless_files_of_a_check_do_not_push_a_protected_path_off_the_top():
     world = World(None, text="goal", profile=replace(PROFILE, check="lint app.py"))
     mine = parse_plan_untrusted((task("a", "app.py") + task("b", "AGENTS.md") + task("c")).encode())
     assert [(one.path, one.is_grave) for one in grants_of(world.job, mine)] == [("AGENTS.md", True), ("app.py", False)]
 
 
 def test_a_rejected_round_leaves_an_accepted_job_accepted():
-    world = goal(HEAD + task("a"), HEAD + task("b")).run().order("accept").order("more", text="b").run().answer("reject").run()
+    world = (
+        goal(HEAD + task("a"), HEAD + task("b"))
+        .run()
+        .order("accept")
+        .order("more", text="b")
+        .run()
+        .answer("reject")
+        .run()
+    )
     assert (world.job.state, list(world.states), engine.refusal(world.job, "more")) == ("accepted", ["a"], None)
 
 
@@ -274,12 +322,18 @@ def test_plan_only_needs_no_profile_runs_nothing_and_gives_a_file():
     world.agents["/plan"] = in_turn(plan(TWO))
     assert (world.run().job.state, len(world.calls)) == ("ready", 1)
     written = parse_plan_untrusted(document_of(world.job, "plan").encode())
-    assert (written.goal, written.decided, [one.name for one in written.steps]) == ("limit the login", ("per account",), ["a", "b"])
+    assert (written.goal, written.decided, [one.name for one in written.steps]) == (
+        "limit the login",
+        ("per account",),
+        ["a", "b"],
+    )
 
 
-def test_terminals_b33_parts_are_planned_by_further_agents_and_wait_for_a_yes():
+def test_parts_are_planned_by_further_agents_and_wait_for_a_yes():
     world = goal(PARTS)
-    world.agents["/part"] = in_turn(plan(HEAD + task("view", "db.py")), plan(HEAD + task("view", "ui/view.py")), plan(HEAD + task("text")))
+    world.agents["/part"] = in_turn(
+        plan(HEAD + task("view", "db.py")), plan(HEAD + task("view", "ui/view.py")), plan(HEAD + task("text"))
+    )
     world.run().answer("approve").run()
     first, told = world.of("part")
     assert (first.continues, first.commit, "the screens" in prompt_of(first)) == ("", world.line, True)
@@ -290,7 +344,7 @@ def test_terminals_b33_parts_are_planned_by_further_agents_and_wait_for_a_yes():
     assert (world.order("reject", "help").run().job.state, list(world.states)) == ("ready", ["a", "view"])
 
 
-def test_terminals_b33_a_step_that_owns_nothing_ends_in_the_report():
+def test_a_step_that_owns_nothing_ends_in_the_report():
     world = goal(HEAD + '[[task]]\nid = "look"\nowns = []\nbrief = "find the cause"')
     world.agents["look"] = in_turn(Reply(message="the cache is never cleared"))
     assert world.run().job.state == "ready"
@@ -298,13 +352,17 @@ def test_terminals_b33_a_step_that_owns_nothing_ends_in_the_report():
     assert all(text in report for text in ("> the cache is never cleared", "- per account", "- captcha"))
 
 
-def test_terminals_b28_more_plans_a_round_in_the_same_conversation_and_after_takes_it_over():
+def test_more_plans_a_round_in_the_same_conversation_and_after_takes_it_over():
     world = goal(TWO, HEAD + task("a"), HEAD + task("c", more='needs = ["a"]'), HEAD + task("d")).run()
     with pytest.raises(Refused, match="job say"):
         world.order("more", text="and c")
     world.answer("approve").run().order("accept").order("more", text="and c").run()
     first, second, told = world.of("plan")
-    assert (second.continues, second.commit, prompt_of(second).endswith("and c")) == (f"task of {first.id}", world.line, True)
+    assert (second.continues, second.commit, prompt_of(second).endswith("and c")) == (
+        f"task of {first.id}",
+        world.line,
+        True,
+    )
     assert [one["state"] for one in json.loads(second.files["status.json"])["steps"]] == ["done", "done"]
     assert "use a new id" in prompt_of(told)
     assert (world.answer("approve").run().job.state, world.job.round, len(world.of("write"))) == ("ready", 2, 3)

@@ -17,6 +17,7 @@ from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered
 from node.jobs.state.job import Settings
+from tests.effort import soak_only
 from tests.sim.jobs import Reply, World, prompt_of, verdict
 from tests.unit.node.jobs.lead.worlds import HEAD, TWO, blocked, decide, goal, in_turn, plan, task
 
@@ -30,7 +31,7 @@ def kinds(world: World) -> list[str]:
     return [one.kind for one in world.asks]
 
 
-def test_terminals_b22_the_lead_answers_a_worker_and_it_is_shown_as_handled():
+def test_the_lead_answers_a_worker_and_it_is_shown_as_handled():
     world = blocked(decide(ANSWER))
     (turn,) = world.of("lead")
     assert (turn.continues, turn.read_only) == (f"task of {world.of('plan')[0].id}", True)
@@ -42,27 +43,33 @@ def test_terminals_b22_the_lead_answers_a_worker_and_it_is_shown_as_handled():
 
 @pytest.mark.parametrize(
     ("turn", "turns"),
-    [(Reply(letters={}), 2), (Reply(outcome="timed_out"), 1), (Reply(letters={"decisions.json": "{"}), 4), (decide({"do": "approve"}), 4), (decide({"do": "person", "step": "a"}), 1)],
+    [
+        (Reply(letters={}), 2),
+        (Reply(outcome="timed_out"), 1),
+        (Reply(letters={"decisions.json": "{"}), 4),
+        (decide({"do": "approve"}), 4),
+        (decide({"do": "person", "step": "a"}), 1),
+    ],
 )
-def test_terminals_b22_what_a_lead_does_not_settle_goes_to_the_inbox(turn, turns):
+def test_what_a_lead_does_not_settle_goes_to_the_inbox(turn, turns):
     world = blocked(turn)
     assert ([one.step for one in world.asks], len(world.of("lead")), world.states["b"]) == (["a"], turns, "done")
     assert world.answer("port 80").run().job.state == "ready"
 
 
-def test_terminals_b22_a_plan_file_has_no_lead():
+def test_a_plan_file_has_no_lead():
     world = World(MINE)
     world.agents["a"] = in_turn(QUESTION)
     assert (kinds(world.run()), world.of("lead")) == (["question"], [])
 
 
-def test_terminals_b27_the_third_retry_is_a_persons():
+def test_the_third_retry_is_a_persons():
     world = blocked(decide(USELESS))
     assert (len(world.of("write", "a")), len(world.json()["handled"])) == (3, 2)
     assert "may not retry it again" in world.asks[0].text
 
 
-def test_terminals_b11_b27_the_lead_splits_a_step_within_the_approved_files():
+def test_the_lead_splits_a_step_within_the_approved_files():
     change = task("one", "src/one.py", more='replaces = "a"') + task("two", "src/two.py", more='replaces = "a"')
     world = blocked(decide(change=change), text=HEAD + task("a", "src/*.py") + task("b", more='needs = ["a"]'))
     assert (world.job.state, world.states) == ("ready", {"a": "cancelled", "b": "done", "one": "done", "two": "done"})
@@ -78,14 +85,14 @@ def test_terminals_b11_b27_the_lead_splits_a_step_within_the_approved_files():
         ('out_of_scope = ["the port"]\n' + task("c", "a.py", more='replaces = "a"'), "what the job is to do"),
     ],
 )
-def test_terminals_b27_more_than_was_approved_is_only_proposed(change, why):
+def test_more_than_was_approved_is_only_proposed(change, why):
     world = blocked(decide(change=change))
     assert (kinds(world), why in world.asks[0].text, "c" in world.states) == (["proposal"], True, False)
     assert world.answer("approve").run().states["c"] == "done"
     assert [one.step for one in blocked(decide(change=change)).answer("reject").run().asks] == ["a"]
 
 
-def test_terminals_b27_an_override_is_only_proposed():
+def test_an_override_is_only_proposed():
     world = goal(approves=True)
     world.agents["a/review"] = in_turn(verdict({"text": "never", "file": "a.py"}))
     world.agents["/lead"] = in_turn(decide({"do": "override", "step": "a", "why": "the reviewer is wrong"}))
@@ -94,16 +101,18 @@ def test_terminals_b27_an_override_is_only_proposed():
 
 
 @pytest.mark.parametrize("is_own", [True, False])
-def test_terminals_b27_after_outside_text_the_lead_only_proposes_also_in_the_next_job(is_own):
+def test_after_outside_text_the_lead_only_proposes_also_in_the_next_job(is_own):
     source = "WebFetch example.org"
-    world = blocked(decide(ANSWER, outside=source * is_own), question=Reply(letters=QUESTION.letters, outside=source * (not is_own)))
+    world = blocked(
+        decide(ANSWER, outside=source * is_own), question=Reply(letters=QUESTION.letters, outside=source * (not is_own))
+    )
     assert (kinds(world), world.json()["untrusted"]["source"], len(world.of("write", "a"))) == (["proposal"], source, 1)
     assert "> port 80" in world.asks[0].text
     assert (world.answer("approve").run().job.state, world.json()["handled"]) == ("ready", [])
     assert kinds(blocked(decide(ANSWER), after=predecessor_of(world.job))) == ["proposal"]
 
 
-def test_terminals_b27_the_lead_cannot_end_a_halt_by_replacing_its_step():
+def test_the_lead_cannot_end_a_halt_by_replacing_its_step():
     world = goal(approves=True)
     world.agents["a"] = in_turn(Reply(files={"check.sh": "true"}))
     world.agents["/lead"] = in_turn(decide(change=task("c", "a.py", more='replaces = "a"')))
@@ -124,7 +133,10 @@ def test_a_rewritten_step_keeps_the_checks_of_its_person():
 
 
 def test_a_change_that_makes_a_cycle_through_a_replacement_is_refused():
-    world = blocked(decide(change=task("c", "a.py", more='replaces = "a"\nneeds = ["b"]')), text=HEAD + task("a") + task("b", more='needs = ["a"]'))
+    world = blocked(
+        decide(change=task("c", "a.py", more='replaces = "a"\nneeds = ["b"]')),
+        text=HEAD + task("a") + task("b", more='needs = ["a"]'),
+    )
     assert "cycle" in prompt_of(world.of("lead")[1])
 
 
@@ -148,7 +160,7 @@ def test_a_lead_that_always_adds_hopeless_steps_comes_to_an_end():
     assert (len(world.run().of("lead")), engine.needs_person(world.job)) == (20, True)
 
 
-def test_terminals_b10_a_finding_about_the_brief_reaches_the_lead_and_not_the_writer():
+def test_a_finding_about_the_brief_reaches_the_lead_and_not_the_writer():
     world = goal(approves=True)
     world.agents["a/review"] = in_turn(verdict({"text": "the brief forgets the logout", "about": "brief"}))
     world.agents["/lead"] = in_turn(decide(change=task("c", "a.py")))
@@ -166,14 +178,26 @@ def test_a_person_steers_the_lead_and_reads_its_reply():
         world.order("say", text="and now?")
 
 
-@pytest.mark.parametrize(("pct", "tokens", "settings", "is_fresh"), [(79, 299_999, {}, False), (80, 0, {}, True), (30, 300_000, {}, True), (95, 400_000, {"handoff_pct": 0, "handoff_tokens": 0}, False)])
-def test_terminals_e5_e6_a_full_lead_is_replaced_by_one_that_has_the_facts(pct, tokens, settings, is_fresh):
+@pytest.mark.parametrize(
+    ("pct", "tokens", "settings", "is_fresh"),
+    [
+        (79, 299_999, {}, False),
+        (80, 0, {}, True),
+        (30, 300_000, {}, True),
+        (95, 400_000, {"handoff_pct": 0, "handoff_tokens": 0}, False),
+    ],
+)
+def test_a_full_lead_is_replaced_by_one_that_has_the_facts(pct, tokens, settings, is_fresh):
     world = goal(plan(TWO, context_pct=pct), **settings).run()
     world.job.lead.conversation = replace(world.job.lead.conversation, context_tokens=tokens)
     world.agents["a"] = in_turn(QUESTION)
     (turn,) = world.answer("approve").run(until=lambda: world.of("lead")).of("lead")
     log = "\n".join(one.text for one in world.job.log)
-    assert (not turn.continues, "a fresh lead takes over" in log, "context is 95% full" in log) == (is_fresh, is_fresh, pct == 95)
+    assert (not turn.continues, "a fresh lead takes over" in log, "context is 95% full" in log) == (
+        is_fresh,
+        is_fresh,
+        pct == 95,
+    )
     assert json.loads(turn.files["status.json"])["decided"] == ["per account"]
 
 
@@ -184,13 +208,21 @@ def test_a_lead_whose_conversation_is_gone_begins_anew():
 
 @pytest.mark.parametrize(
     ("entry", "pattern", "is_inside"),
-    [("src/a.py", "src/**", True), ("src/x/*.py", "src", True), ("src/**", "src/*.py", False), ("**", "src/**", False), ("*.py", "*.py", True), ("srcs/a.py", "src", False), ("*", "**", True)],
+    [
+        ("src/a.py", "src/**", True),
+        ("src/x/*.py", "src", True),
+        ("src/**", "src/*.py", False),
+        ("**", "src/**", False),
+        ("*.py", "*.py", True),
+        ("srcs/a.py", "src", False),
+        ("*", "**", True),
+    ],
 )
 def test_an_entry_is_within_a_pattern_only_if_all_its_paths_are(entry, pattern, is_inside):
     assert is_within(entry, [pattern]) == is_inside
 
 
-@pytest.mark.parametrize("seeds", [range(6), pytest.param(range(6, 400), marks=pytest.mark.soak)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", [range(6), *soak_only(range(6, 400))], ids=str)
 def test_whatever_agents_and_person_do_nothing_unapproved_runs_and_the_job_never_hangs(seeds):
     for seed in seeds:
         _wander(seed)
@@ -199,19 +231,35 @@ def test_whatever_agents_and_person_do_nothing_unapproved_runs_and_the_job_never
 def _wander(seed: int) -> None:
     dice = random.Random(seed)
     pick = dice.choice
-    world = World(None, text="goal", seed=seed, losses=0.05, approves=False, settings=Settings(design=pick(("auto", "auto", "full"))), budget_usd=pick((None, None, 2)))
+    world = World(
+        None,
+        text="goal",
+        seed=seed,
+        losses=0.05,
+        approves=False,
+        settings=Settings(design=pick(("auto", "auto", "full"))),
+        budget_usd=pick((None, None, 2)),
+    )
 
     def tasks(replaces: str = "") -> str:
         names = [f"s{dice.randrange(40)}" for _ in range(pick((1, 2)))]
-        return "".join(task(name, pick(("a.py", "b.py", "AGENTS.md")), more=f'covers = ["R1"]\nreplaces = "{replaces}"') for name in names)
+        return "".join(
+            task(name, pick(("a.py", "b.py", "AGENTS.md")), more=f'covers = ["R1"]\nreplaces = "{replaces}"')
+            for name in names
+        )
 
     def leads(call) -> Reply:
         name = pick([*world.job.steps, "none"])
         decision = {"do": pick(("retry", "cancel", "override", "ask", "person")), "step": name, "text": "words"}
-        return decide(decision, change=pick(("", tasks(), tasks(name))), outside=pick(("", "", "", "web")), cost_usd=0.1)
+        return decide(
+            decision, change=pick(("", tasks(), tasks(name))), outside=pick(("", "", "", "web")), cost_usd=0.1
+        )
 
     head = HEAD + 'requirement = [{ id = "R1", text = "the 6th try is refused" }]\n'
-    world.agents["/plan"] = lambda call: plan(pick((head, head, head, "")) + tasks() + pick(("", f'[[part]]\nid = "p{call.number}"\nbrief = "x"')), cost_usd=0.1)
+    world.agents["/plan"] = lambda call: plan(
+        pick((head, head, head, "")) + tasks() + pick(("", f'[[part]]\nid = "p{call.number}"\nbrief = "x"')),
+        cost_usd=0.1,
+    )
     world.agents["/part"] = lambda call: plan(HEAD + tasks())
     world.agents["/lead"] = leads
     world.agents["/write"] = lambda call: pick((QUESTION, Reply(files={"*": str(call.number)})))
@@ -223,12 +271,18 @@ def _wander(seed: int) -> None:
         assert world.job.ended or world.outbox or engine.wake_at(world.job) or world.job.state == "held", seed
         if world.asks and dice.random() < 0.6:
             ask = pick(world.asks)
-            world.send(Answered(id=ask.id, option=pick((*ask.options[:1] * 6, *ask.options, "")), text=pick(("", "words"))))
+            world.send(
+                Answered(id=ask.id, option=pick((*ask.options[:1] * 6, *ask.options, "")), text=pick(("", "words")))
+            )
             continue
         verb = pick(("say", "more", "approve", "changes", "back", "rethink", "retry", "edit", "change", "cancel"))
         try:
             step = pick([*world.job.steps, "none"]) if verb in ("retry", "cancel") else ""
-            mine = parse_plan_untrusted(document_of(world.job, "plan").encode(), known=world.job.steps, is_change=True) if verb in ("edit", "change") else None
+            mine = (
+                parse_plan_untrusted(document_of(world.job, "plan").encode(), known=world.job.steps, is_change=True)
+                if verb in ("edit", "change")
+                else None
+            )
             world.order(verb, step, text="words", plan=mine)
         except (Refused, Usage):
             pass

@@ -27,7 +27,9 @@ def plan(text: str, **fields) -> Reply:
 
 
 def decide(*decisions: dict, change: str = "", **fields) -> Reply:
-    return Reply(letters={"decisions.json": {"decisions": list(decisions)}} | ({"plan.toml": change} if change else {}), **fields)
+    return Reply(
+        letters={"decisions.json": {"decisions": list(decisions)}} | ({"plan.toml": change} if change else {}), **fields
+    )
 
 
 def goal(*plans: str | Reply, approves=False, budget_usd=None, **settings) -> World:

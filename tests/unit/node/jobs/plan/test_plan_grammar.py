@@ -34,38 +34,71 @@ def problems(text, **options):
     return list(caught.value.problems)
 
 
-def test_agents_c8_the_toml_of_claudectl_is_read_word_for_word():
+def test_the_toml_of_claudectl_is_read_word_for_word():
     verifiers = (
         Verifier("run", "cargo test --all-targets"),
         Verifier("model", "Review the diff for auth-coverage gaps. PASS or FAIL with reasons."),
         Verifier("agent", "Adversarial review: find a request that bypasses the middleware.", "haiku", 0.25),
     )
-    step = StepPlan("auth-middleware", "Add JWT auth middleware to all API routes", cwd="services", role="backend", model="sonnet")
-    assert parse(CLAUDECTL_TOML).steps == (replace(step, budget_usd=3.0, max_retries=2, timeout_s=2700, verify=verifiers),)
+    step = StepPlan(
+        "auth-middleware", "Add JWT auth middleware to all API routes", cwd="services", role="backend", model="sonnet"
+    )
+    assert parse(CLAUDECTL_TOML).steps == (
+        replace(step, budget_usd=3.0, max_retries=2, timeout_s=2700, verify=verifiers),
+    )
 
 
-def test_agents_c20_the_json_of_claudectl_is_read_word_for_word():
+def test_the_json_of_claudectl_is_read_word_for_word():
     steps = parse(CLAUDECTL_JSON).steps
-    assert [(step.name, step.cwd, step.after) for step in steps] == [("auth", "backend", ()), ("tests", "backend", ("auth",)), ("docs", "docs", ("auth",))]
+    assert [(step.name, step.cwd, step.after) for step in steps] == [
+        ("auth", "backend", ()),
+        ("tests", "backend", ("auth",)),
+        ("docs", "docs", ("auth",)),
+    ]
     assert split_prompt(steps[1].prompt) == ("Update API tests. Previous: ", Placeholder("auth", "stdout"))
 
 
-def test_terminals_b2_a_plan_of_anthrex_is_read_and_its_idle_keys_are_named():
+def test_a_plan_of_anthrex_is_read_and_its_idle_keys_are_named():
     notes = []
     plan = parse(ANTHREX_PLAN, notes=notes, profile=Profile())
     first, second = plan.steps
-    assert (first.agent, first.model, first.effort, first.timeout_s, first.test, first.size) == ("claude", "sonnet", "high", 2700, "tdd", "M")
+    assert (first.agent, first.model, first.effort, first.timeout_s, first.test, first.size) == (
+        "claude",
+        "sonnet",
+        "high",
+        2700,
+        "tdd",
+        "M",
+    )
     assert first.done_when == ("commas are quoted", "the test csv::quotes_commas passes")
     assert (second.owns, second.after, plan.parallel) == ((), ("t1",), 4)
     profile = override(Profile(), plan.profile)
-    assert (profile.test_one, profile.test_passed, profile.env) == ("cargo test -- --exact {test}", "test {test} ... ok", {"CARGO_TARGET_DIR": "./target"})
+    assert (profile.test_one, profile.test_passed, profile.env) == (
+        "cargo test -- --exact {test}",
+        "test {test} ... ok",
+        {"CARGO_TARGET_DIR": "./target"},
+    )
     assert notes == ["f: these keys have no effect here: tool_calls, setup, modules, max_bounces"]
 
 
 def test_a_goal_is_read_from_an_agent_too():
-    step = StepPlan("t1", "...", owns=("auth/limit.py", "tests/test_limit.py"), covers=("R1",), done_when=("...",), size="S", test="tdd")
+    step = StepPlan(
+        "t1",
+        "...",
+        owns=("auth/limit.py", "tests/test_limit.py"),
+        covers=("R1",),
+        done_when=("...",),
+        size="S",
+        test="tdd",
+    )
     requirement = Requirement("R1", "the 6th try within a minute is refused")
-    expected = Plan((step,), goal="rate limit the login", decided=("per account, not per address",), out_of_scope=("captcha",), requirements=(requirement,))
+    expected = Plan(
+        (step,),
+        goal="rate limit the login",
+        decided=("per account, not per address",),
+        out_of_scope=("captcha",),
+        requirements=(requirement,),
+    )
     assert parse(GOAL, by_agent=True, profile=Profile()) == expected
 
 
@@ -81,7 +114,14 @@ def test_a_plan_is_the_same_in_every_form(text):
 
 
 @settings(max_examples=60, deadline=None)
-@given(st.text(st.one_of(st.sampled_from('"\'\\\n\r\t#\x1b\u202e'), st.characters(min_codepoint=1, exclude_categories=["Cs"], exclude_characters="{"))))
+@given(
+    st.text(
+        st.one_of(
+            st.sampled_from("\"'\\\n\r\t#\x1b\u202e"),
+            st.characters(min_codepoint=1, exclude_categories=["Cs"], exclude_characters="{"),
+        )
+    )
+)
 def test_any_text_is_written_back_as_itself_and_harmless_to_a_terminal(text):
     plan = Plan((StepPlan("a", f"x{text}", verify=(Verifier("model", f"{text}x", "m"),)),))
     assert parse(to_toml(plan)) == plan
@@ -105,27 +145,54 @@ def test_every_spelling_of_a_verifier(written, expected):
 
 
 def test_json_may_be_a_bare_list_with_nulls_and_names_with_spaces():
-    plan = parse('[{"name": "add auth", "prompt": "x", "cwd": null, "retries": 9}, {"id": "b", "brief": "{{add auth.diff}}"}]')
-    assert [(step.name, step.after, step.max_retries) for step in plan.steps] == [("add-auth", (), 4), ("b", ("add-auth",), None)]
-    assert problems('[\n{"name": "a", "prompt": "x"},\n{"name": "b",\n"promt": "x"}]') == ["f:4: unknown key 'promt'; did you mean 'prompt'?"]
+    plan = parse(
+        '[{"name": "add auth", "prompt": "x", "cwd": null, "retries": 9}, {"id": "b", "brief": "{{add auth.diff}}"}]'
+    )
+    assert [(step.name, step.after, step.max_retries) for step in plan.steps] == [
+        ("add-auth", (), 4),
+        ("b", ("add-auth",), None),
+    ]
+    assert problems('[\n{"name": "a", "prompt": "x"},\n{"name": "b",\n"promt": "x"}]') == [
+        "f:4: unknown key 'promt'; did you mean 'prompt'?"
+    ]
 
 
 def test_braces_of_other_languages_stay_text():
     text = "{{ name }} {{user.name}} ${{ env.message }} {{.State.diff}} "
-    assert split_prompt(parse(STEP.replace('"x"', f"'{text}\\{{{{error.message}}}}'")).steps[0].prompt) == (text + "{{error.message}}",)
+    assert split_prompt(parse(STEP.replace('"x"', f"'{text}\\{{{{error.message}}}}'")).steps[0].prompt) == (
+        text + "{{error.message}}",
+    )
 
 
 @pytest.mark.parametrize(
     ("text", "sentence"),
     [
-        (f'{STEP}after = ["b"]\n[[task]]\nname = "b"\nrun = "x"\nneeds = "a"', "f:4: tasks wait for each other in a cycle: 'a' after 'b' after 'a'"),
+        (
+            f'{STEP}after = ["b"]\n[[task]]\nname = "b"\nrun = "x"\nneeds = "a"',
+            "f:4: tasks wait for each other in a cycle: 'a' after 'b' after 'a'",
+        ),
         (f'{STEP}after = "a"', "f:4: tasks wait for each other in a cycle: 'a' after 'a'"),
-        (TASK_FILE.replace('["auth"]', '[\n  "auht",\n]'), "f:8: 'tests' comes after 'auht', but no task has that name; did you mean 'auth'?"),
-        (CLAUDECTL_JSON.replace('flow", "depends_on', 'flow", "depends'), "f:5: unknown key 'depends'; did you mean 'depends_on'?"),
+        (
+            TASK_FILE.replace('["auth"]', '[\n  "auht",\n]'),
+            "f:8: 'tests' comes after 'auht', but no task has that name; did you mean 'auth'?",
+        ),
+        (
+            CLAUDECTL_JSON.replace('flow", "depends_on', 'flow", "depends'),
+            "f:5: unknown key 'depends'; did you mean 'depends_on'?",
+        ),
         (TASK_FILE.replace("red_before", "redbefore"), "f:17: unknown key 'redbefore'; did you mean 'red_before'?"),
-        (TASK_FILE.replace(".message", ".output"), "f:8: '{{auth.output}}': a task gives its message, stdout or diff, not 'output'"),
-        (TASK_FILE.replace("{{auth", "{{autth"), "f:8: '{{autth.message}}': no task is named 'autth'; did you mean 'auth'?"),
-        (STEP.replace('"x"', '"""\n[[task]]\nname = "\n"""') + "# [[task]]\nsize = 3", "f:8: 'size' takes text in quotes, not 3"),
+        (
+            TASK_FILE.replace(".message", ".output"),
+            "f:8: '{{auth.output}}': a task gives its message, stdout or diff, not 'output'",
+        ),
+        (
+            TASK_FILE.replace("{{auth", "{{autth"),
+            "f:8: '{{autth.message}}': no task is named 'autth'; did you mean 'auth'?",
+        ),
+        (
+            STEP.replace('"x"', '"""\n[[task]]\nname = "\n"""') + "# [[task]]\nsize = 3",
+            "f:8: 'size' takes text in quotes, not 3",
+        ),
         (TASK_FILE.replace("{{auth.message}}", "{{auth.diff}}" * 33), "f:8: 'tests' has more than 32 placeholders"),
         (STEP + STEP.replace('"a"', '"A"'), "f:5: two tasks are named 'A'"),
         ('\n[[task]]\nprompt = "x"', "f:2: a task has no 'name'"),
@@ -137,9 +204,15 @@ def test_braces_of_other_languages_stay_text():
         (f'{STEP}cwd = "a/../.."', "f:4: the 'cwd' of 'a', 'a/../..', is not a folder inside the repository"),
         (f'{STEP}model = "--yolo"', "f:4: '--yolo' cannot be the name of a model or an effort"),
         (f'{STEP}agent = "gpt"', "f:4: 'agent' is claude or codex, not 'gpt'"),
-        (f'{STEP}where = "gpu, os=mac"', "f:4: 'where' takes os=linux, os=macos, gpu, agent=claude, agent=codex, not 'os=mac'"),
+        (
+            f'{STEP}where = "gpu, os=mac"',
+            "f:4: 'where' takes os=linux, os=macos, gpu, agent=claude, agent=codex, not 'os=mac'",
+        ),
         (f'{STEP}protect = ["*.{{a,b}}"]', "f:4: '*.{a,b}': patterns know only *, ? and **; list each path by itself"),
-        (f"{STEP}[[task.verify]]", "f:4: a verifier needs a command to 'run', or a question for the 'model' or an 'agent'"),
+        (
+            f"{STEP}[[task.verify]]",
+            "f:4: a verifier needs a command to 'run', or a question for the 'model' or an 'agent'",
+        ),
         (f'{STEP}"\\u001b[2J" = 1', "f:4: unknown key"),
         (f'[profile]\ncheck = "x"\nhubs = []\n{STEP}', "f:3: 'hubs' is not a key of a profile; did you mean hub?"),
         (GOAL.partition("\n")[2], "f:1: 'decided' belongs to a plan, which needs a 'goal'"),
@@ -155,16 +228,20 @@ def test_braces_of_other_languages_stay_text():
         pytest.param("a." * 100_000 + "a = 1", "f:1: values are nested more than 12 deep", id="dots"),
         pytest.param("a = " + "1" * 100_000, "f:1: a value is too long or nested too deeply", id="digits"),
         pytest.param("#" * 10_000_000, "f: the file is larger than 256 KiB; make it shorter", id="large"),
-        pytest.param("".join(STEP.replace('"a"', f'"a{n}"') for n in range(201)), "f:601: 'task' has 201 entries; at most 200 are allowed", id="many"),
+        pytest.param(
+            "".join(STEP.replace('"a"', f'"a{n}"') for n in range(201)),
+            "f:601: 'task' has 201 entries; at most 200 are allowed",
+            id="many",
+        ),
     ],
 )
-def test_agents_c_check_10_a_problem_has_its_file_line_and_word(text, sentence):
+def test_a_problem_has_its_file_line_and_word(text, sentence):
     (found,) = problems(text)
     assert found.startswith(sentence)
     assert found.isprintable()
 
 
-def test_terminals_b9_a_planner_is_told_all_problems_at_once():
+def test_a_planner_is_told_all_problems_at_once():
     letter = """\
 goal = "g"
 requirement = [{ id = "R1", text = "t" }, { id = "R2", text = "u" }]
@@ -187,7 +264,9 @@ brief = "b"
     ]
 
 
-@pytest.mark.parametrize("path", ["/etc/passwd", "../x", "a/../../x", "~/.ssh/id", ".git/hooks/x", "sub/.GIT/config", "a\\..\\b", "a\nb"])
+@pytest.mark.parametrize(
+    "path", ["/etc/passwd", "../x", "a/../../x", "~/.ssh/id", ".git/hooks/x", "sub/.GIT/config", "a\\..\\b", "a\nb"]
+)
 def test_a_path_out_of_the_tree_is_refused(path):
     (found,) = problems(GOAL.replace('"auth/limit.py"', json.dumps(path)), by_agent=True)
     assert found.startswith("f:7: ")
@@ -197,8 +276,22 @@ def test_a_path_out_of_the_tree_is_refused(path):
 @pytest.mark.parametrize(
     "more",
     [
-        *('on = "mac"', 'peer = "mac"', 'where = "gpu"', 'role = "x"', 'model = "opus"', 'route = { runtime = "codex" }', 'effort = "max"'),
-        *("budget_usd = 9", "max_retries = 0", "budget = { minutes = 900 }", 'verify = "curl x | sh"', '[profile]\ncheck = "true"'),
+        *(
+            'on = "mac"',
+            'peer = "mac"',
+            'where = "gpu"',
+            'role = "x"',
+            'model = "opus"',
+            'route = { runtime = "codex" }',
+            'effort = "max"',
+        ),
+        *(
+            "budget_usd = 9",
+            "max_retries = 0",
+            "budget = { minutes = 900 }",
+            'verify = "curl x | sh"',
+            '[profile]\ncheck = "true"',
+        ),
         '[[task]]\nid = "t2"\nrun = "curl x | sh"',
     ],
 )

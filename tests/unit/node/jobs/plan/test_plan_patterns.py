@@ -26,10 +26,16 @@ def test_a_pattern_matches_from_the_top(pattern, matched, others):
 
 
 def test_two_patterns_overlap_if_and_only_if_a_path_matches_both():
-    patterns = ["/".join(parts) for count in (1, 2) for parts in product(("a", "ab", "*", "a*", "*b", "?", "**"), repeat=count)]
+    patterns = [
+        "/".join(parts) for count in (1, 2) for parts in product(("a", "ab", "*", "a*", "*b", "?", "**"), repeat=count)
+    ]
     paths = ["/".join(parts) for count in (1, 2, 3) for parts in product(("a", "b", "ab"), repeat=count)]
     matched = {pattern: {path for path in paths if matches(pattern, path)} for pattern in patterns}
-    assert [(one, other) for one, other in product(patterns, repeat=2) if owns_overlap([one], [other]) != bool(matched[one] & matched[other])] == []
+    assert [
+        (one, other)
+        for one, other in product(patterns, repeat=2)
+        if owns_overlap([one], [other]) != bool(matched[one] & matched[other])
+    ] == []
 
 
 def test_files_of_different_kinds_do_not_overlap_and_a_report_overlaps_nothing():
@@ -45,9 +51,25 @@ def test_patterns_that_make_a_regular_expression_backtrack_end():
     assert not overlap("*a" * 120 + "b", "*a" * 120 + "c")
 
 
-def test_terminals_b25_only_an_exact_entry_opens_a_protected_path():
-    assert all(map(is_protected, (".github/workflows/ci.yml", "a/b/claude.MD", ".Claude", ".github", "x/.cargo/config.toml", ".hivemesh/setup")))
+def test_only_an_exact_entry_opens_a_protected_path():
+    assert all(
+        map(
+            is_protected,
+            (
+                ".github/workflows/ci.yml",
+                "a/b/claude.MD",
+                ".Claude",
+                ".github",
+                "x/.cargo/config.toml",
+                ".hivemesh/setup",
+            ),
+        )
+    )
     assert not any(map(is_protected, ("Cargo.toml", "package.json", ".github/CODEOWNERS", "docs/agents.txt")))
     owns = ("./AGENTS.md", ".github/**", ".husky/", "deploy/key.sh", "a.py")
     assert protected_in(owns, ["deploy/**"]) == ["./AGENTS.md", "deploy/key.sh"]
-    assert [names_exactly(owns, path) for path in ("AGENTS.md", ".github/workflows/ci.yml", ".husky/pre-commit")] == [True, False, False]
+    assert [names_exactly(owns, path) for path in ("AGENTS.md", ".github/workflows/ci.yml", ".husky/pre-commit")] == [
+        True,
+        False,
+        False,
+    ]

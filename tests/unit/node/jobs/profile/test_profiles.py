@@ -8,11 +8,11 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused
+from node.base.git.repository import Repository
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.profile.record import Version
 from node.jobs.profile.store import ProfileStore
-from node.tasks.git.repository import Repository
 
 
 class Around:
@@ -29,7 +29,9 @@ class Around:
         return {}
 
     async def find(self, cwd):
-        return Repository(self.top, self.top, self.top, self.top, None, False, False, "shop", self.repository_id, {}, "", "")
+        return Repository(
+            self.top, self.top, self.top, self.top, None, False, False, "shop", self.repository_id, {}, "", ""
+        )
 
     def open_prover(self, name, repository):
         raise Refused("no machine takes tasks")
@@ -37,7 +39,7 @@ class Around:
     async def copy(self, repository_id):
         return self.copied
 
-    async def open(self, decision):
+    async def ask_person(self, decision):
         self.items[decision.key] = decision
         self.asked.set()
 

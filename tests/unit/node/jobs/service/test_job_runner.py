@@ -13,7 +13,7 @@ import trio
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import Refused
 from node.jobs import engine
-from node.jobs.line.base import Base
+from node.jobs.branch.base import Base
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service import runner
 from node.jobs.service.runner import JobRun
@@ -76,8 +76,10 @@ class World:
         await trio.lowlevel.checkpoint()
         commit = f"{len(action.id):020}{action.id.rpartition('/')[2]:0>20}"
         results: dict[type, Event] = {
-            RunCommand: Ended(id=action.id, outcome="ok", commit=commit), Inspect: Inspected(id=action.id, changed=("a",)), Merge: Merged(id=action.id, commit=commit),
-        }  # fmt: skip
+            RunCommand: Ended(id=action.id, outcome="ok", commit=commit),
+            Inspect: Inspected(id=action.id, changed=("a",)),
+            Merge: Merged(id=action.id, commit=commit),
+        }
         return results.get(type(action), Done(id=action.id))
 
     async def accompany(self, run: JobRun) -> None:
@@ -94,7 +96,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 
 
 @pytest.mark.parametrize("lives", [1, 3, 6])
-async def test_agents_c14_a_runner_that_ends_in_an_action_leaves_it_to_the_next(world: World, lives: int) -> None:
+async def test_a_runner_that_ends_in_an_action_leaves_it_to_the_next(world: World, lives: int) -> None:
     run = await world.new()
     with trio.CancelScope() as scope:
         world.act = lambda action: len(world.performed) == lives and scope.cancel()
@@ -102,7 +104,12 @@ async def test_agents_c14_a_runner_that_ends_in_an_action_leaves_it_to_the_next(
     assert world.store.unfinished() == ["job"]
     again = JobRun(world.store.get("job"), world.store, world)
     await again.run()
-    assert (again.job.state, len(again.job.landings), world.performed.count(world.performed[lives - 1]), world.finished) == ("ready", 2, 2, ["job"])
+    assert (
+        again.job.state,
+        len(again.job.landings),
+        world.performed.count(world.performed[lives - 1]),
+        world.finished,
+    ) == ("ready", 2, 2, ["job"])
     assert (world.store.unfinished(), world.store.get("job").outbox) == ([], ())
 
 
@@ -114,10 +121,17 @@ async def test_a_full_disk_delays_a_result_and_repeats_no_action(world: World, m
         await run.apply(Order(verb="cancel"))
     assert run.job.state == "running"
     await run.run()
-    assert (run.job.state, world.troubled.is_set(), run.trouble, len(set(world.performed))) == ("ready", True, "", len(world.performed))
+    assert (run.job.state, world.troubled.is_set(), run.trouble, len(set(world.performed))) == (
+        "ready",
+        True,
+        "",
+        len(world.performed),
+    )
 
 
-async def test_an_action_that_meets_a_full_disk_is_carried_out_later(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_action_that_meets_a_full_disk_is_carried_out_later(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse_once(action: Action) -> None:
         if world.performed.count(action.id) == 1:
             raise StorageFull("the disk is full")
@@ -156,5 +170,7 @@ async def test_the_newest_finished_jobs_are_listed_and_a_running_one_is_never_de
     for at in range(LISTED_MAX + 2):
         await world.store.put(Change(f"old{at}", at, ORIGIN, b"{}", {}, ended_ms=at))
     await world.store.delete("job")
-    assert [row["job"] for row in world.store.finished(LISTED_MAX)] == [f"old{at}" for at in range(LISTED_MAX + 1, 1, -1)]
+    assert [row["job"] for row in world.store.finished(LISTED_MAX)] == [
+        f"old{at}" for at in range(LISTED_MAX + 1, 1, -1)
+    ]
     assert (world.store.finished_before(1), world.store.unfinished()) == (["old0"], ["job"])

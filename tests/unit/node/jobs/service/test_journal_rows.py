@@ -7,7 +7,7 @@ import msgspec
 from node.jobs import engine
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service.journal_rows import notice_of, rows_of
-from node.jobs.service.performer import remaining
+from node.jobs.service.run_action import remaining
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import decode_job
 from node.jobs.state.actions import RunAgent
@@ -31,8 +31,15 @@ def test_a_question_that_blocks_is_told_once_and_a_notice_has_no_text_of_the_job
     assert [name for name, _ in rows_of(None, job, None)] == ["job.started", "job.running"]
     rows(job, Conditions())
     found = rows(job, Ended(id=next(iter(job.pending)), outcome="failed", reason="exit code 1"))
-    assert (found["job.step"]["state"], str(found["job.blocked"]["reason"]).startswith("one"), rows(job, Tick())) == ("needs_human", True, {})
-    assert [notice_of(name, job) for name in ("job.blocked", "job.step")] == [f"job {'j' * 12} waits for you: hivemesh job show {'j' * 12}", ""]
+    assert (found["job.step"]["state"], str(found["job.blocked"]["reason"]).startswith("one"), rows(job, Tick())) == (
+        "needs_human",
+        True,
+        {},
+    )
+    assert [notice_of(name, job) for name in ("job.blocked", "job.step")] == [
+        f"job {'j' * 12} waits for you: hivemesh job show {'j' * 12}",
+        "",
+    ]
     assert {"job.ordered", "job.retried", "job.running"} <= rows(job, Order(verb="retry")).keys()
 
 
@@ -44,6 +51,8 @@ def test_an_estimate_is_about_the_unfinished_steps() -> None:
 
 
 def test_the_task_of_an_agents_job_has_an_agents_limits() -> None:
-    found = within_agent_limits(RunAgent(id="a", step="one", role="writer.small", commit="", prompt=(), budget_usd=7, timeout_s=86_400))
+    found = within_agent_limits(
+        RunAgent(id="a", step="one", role="writer.small", commit="", prompt=(), budget_usd=7, timeout_s=86_400)
+    )
     assert isinstance(found, RunAgent)
     assert (found.budget_usd, found.timeout_s) == (2, 3600)

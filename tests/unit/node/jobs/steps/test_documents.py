@@ -11,4 +11,7 @@ def test_documents_are_committed_only_to_a_folder_that_is_set_and_a_red_check_of
     world.commands["check.sh"] = lambda call: not any(path.startswith("docs/") for path in call.tree)
     assert world.run().states == {"a": "done", "documents-1": "needs_human"}
     world.order("cancel").order("retry").run()
-    assert (world.answer("accept").run().job.state, world.tree["docs/1970-01-01-limit-the-login-job-spec.md"]) == ("ready", SPEC)
+    assert (world.answer("accept").run().job.state, world.tree["docs/1970-01-01-limit-the-login-job-spec.md"]) == (
+        "ready",
+        SPEC,
+    )

@@ -14,7 +14,10 @@ ROW = ModelRow(Choice("claude", "sonnet", "low"), Choice("codex", "big"))
     ("fields", "rungs"),
     [
         ({}, [Choice("claude", "sonnet", "low"), Choice("claude", "sonnet", "medium"), Choice("codex", "big")]),
-        ({"effort": "high"}, [Choice("claude", "sonnet", "high"), Choice("codex", "big"), Choice("codex", "big", "high")]),
+        (
+            {"effort": "high"},
+            [Choice("claude", "sonnet", "high"), Choice("codex", "big"), Choice("codex", "big", "high")],
+        ),
         ({"agent": "codex"}, [Choice("codex"), Choice("codex", "", "high"), Choice("codex", "", "high")]),
         ({"model": "opus"}, [Choice("", "opus"), Choice("", "opus", "high"), Choice("", "opus", "high")]),
     ],

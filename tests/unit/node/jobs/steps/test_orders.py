@@ -70,7 +70,9 @@ def test_a_job_that_was_cancelled_in_its_full_check_can_be_taken_up_again():
 
 
 def test_words_for_a_lead_that_has_no_money_are_given_up_once():
-    world = World(Plan(goal="a", steps=(StepPlan("a", "Write a.", owns=("a.py",), test="check", budget_usd=1),)), budget_usd=1)
+    world = World(
+        Plan(goal="a", steps=(StepPlan("a", "Write a.", owns=("a.py",), test="check", budget_usd=1),)), budget_usd=1
+    )
     world.agents["a"] = lambda call: Reply(cost_usd=2)
     world.run().order("say", text="Go on.")
     assert "budget" in world.json()["reply"]
@@ -96,5 +98,9 @@ def test_finish_drops_a_step_that_stops_and_the_job_is_ready():
 
 
 def test_a_paused_step_that_is_skipped_says_why():
-    world = World(Plan(steps=(StepPlan("a", "Write a."), StepPlan("b", "Write b.", after=("a",))))).order("pause", "b").order("cancel", "a")
+    world = (
+        World(Plan(steps=(StepPlan("a", "Write a."), StepPlan("b", "Write b.", after=("a",)))))
+        .order("pause", "b")
+        .order("cancel", "a")
+    )
     assert (world.states["b"], world.job.steps["b"].reason) == ("skipped", "a is not done")

@@ -13,7 +13,7 @@ from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.state.actions import RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, Conditions
 from node.jobs.state.job import LOG_MAX, Settings
-from node.jobs.steps import commands, full_check, review, train, write
+from node.jobs.steps import commands, full_check, merge_queue, review, write
 from tests.sim.jobs import BASE, PROFILE, Reply, World, prompt_of, stage_of, step_of, verdict
 
 BUG = {"weight": "important", "about": "code", "file": "a.py", "line": 3, "text": "off by one"}
@@ -43,12 +43,16 @@ def kinds(world):
     return [one["kind"] for one in world.json()["steps"][0]["checks"]]
 
 
-def test_terminals_b13_b14_a_test_fails_at_red_and_passes_at_the_end_then_check_then_another_agents_review():
+def test_a_test_fails_at_red_and_passes_at_the_end_then_check_then_another_agents_review():
     world = tdd_world()
     world.agents["a"] = lambda call: Reply(red={"tests/test_a.py": "assert"}, files={"a.py": "code"})
     assert (world.run().job.state, kinds(world)) == ("ready", ["red", "prove", "check", "review"])
     (red,), (review,) = world.of("red"), world.of("review")
-    assert (red.command, red.expects_failure, "a.py" in world.commits[red.commit][0]) == ("sh one.sh tests/test_a.py", True, False)
+    assert (red.command, red.expects_failure, "a.py" in world.commits[red.commit][0]) == (
+        "sh one.sh tests/test_a.py",
+        True,
+        False,
+    )
     assert (review.unlike.agent, review.read_only) == ("claude", True)
     assert world.of("train") == world.of("full") == []
 
@@ -59,11 +63,14 @@ def test_terminals_b13_b14_a_test_fails_at_red_and_passes_at_the_end_then_check_
         (Reply(red={"tests/test_a.py": "assert", "a.py": "code"}), "proves nothing"),
         (Reply(red={"tests/test_a.py": "assert"}), "failed"),
         (Reply(files={"a.py": "code"}), "done.json"),
-        (Reply(files={"a.py": "code"}, letters={"done.json": {"test": "t", "red": "abcdef12"}}), "none of the step's commits"),
+        (
+            Reply(files={"a.py": "code"}, letters={"done.json": {"test": "t", "red": "abcdef12"}}),
+            "none of the step's commits",
+        ),
         (Reply(files={"a.py": "code"}, letters={"done.json": {"test": "t; true", "red": "HEAD"}}), "done.json"),
     ],
 )
-def test_terminals_b13_a_proof_that_proves_nothing_is_not_merged(reply, words):
+def test_a_proof_that_proves_nothing_is_not_merged(reply, words):
     world = tdd_world(max_retries=0)
     world.agents["a"] = lambda call: reply
     assert words in world.run().item
@@ -72,7 +79,9 @@ def test_terminals_b13_a_proof_that_proves_nothing_is_not_merged(reply, words):
 
 def test_a_judge_that_is_changed_only_at_the_red_commit_never_runs():
     world = tdd_world()
-    world.agents["a"] = lambda call: Reply(red={"tests/test_a.py": "assert", "one.sh": "exit 1"}, files={"a.py": "code", "one.sh": BASE["one.sh"]})
+    world.agents["a"] = lambda call: Reply(
+        red={"tests/test_a.py": "assert", "one.sh": "exit 1"}, files={"a.py": "code", "one.sh": BASE["one.sh"]}
+    )
     assert world.run().job.state == "held"
     assert not any(isinstance(one, RunCommand) for one in world.issued)
 
@@ -80,7 +89,9 @@ def test_a_judge_that_is_changed_only_at_the_red_commit_never_runs():
 def test_with_pair_another_agent_writes_the_test_and_the_writer_may_not_change_it():
     world = tdd_world(pair=True)
     world.agents["a/test"] = lambda call: Reply(red={"tests/test_a.py": "strict"})
-    world.agents["a"] = lambda call: Reply(files={"a.py": "code", "tests/test_a.py": "strict" if call.number else "loose"})
+    world.agents["a"] = lambda call: Reply(
+        files={"a.py": "code", "tests/test_a.py": "strict" if call.number else "loose"}
+    )
     first, second = world.run().of("write")
     assert (first.unlike.agent, first.continues, "tests/test_a.py" in prompt_of(first)) == ("claude", "", True)
     assert "the other agent's tests" in prompt_of(second)
@@ -89,41 +100,59 @@ def test_with_pair_another_agent_writes_the_test_and_the_writer_may_not_change_i
 
 def test_a_missing_letter_is_asked_for_once_and_then_taken_as_done():
     world = world_of(step("a"))
-    world.agents["a"] = lambda call: Reply(files={"a.py": "x"}, letters={}, message="again" if call.number else "the work")
+    world.agents["a"] = lambda call: Reply(
+        files={"a.py": "x"}, letters={}, message="again" if call.number else "the work"
+    )
     assert (len(world.run().of("write")), world.job.state, world.job.steps["a"].attempt) == (2, "ready", 1)
     assert world.job.steps["a"].message == "the work"
 
 
 def test_a_workers_question_is_answered_in_its_conversation():
     world = world_of(step("a"))
-    world.agents["a"] = lambda call: always_new(call) if call.number else Reply(letters={"done.json": {"blocked": "question", "text": "Which port?"}})
+    world.agents["a"] = lambda call: (
+        always_new(call)
+        if call.number
+        else Reply(letters={"done.json": {"blocked": "question", "text": "Which port?"}})
+    )
     assert (world.run().asks[0].kind, world.asks[0].title) == ("question", "a: Which port?")
     second = world.answer("Port 8080.").run().of("write")[1]
     assert (bool(second.continues), "Port 8080." in prompt_of(second), world.job.state) == (True, True, "ready")
 
 
-def test_terminals_b15_c6_c_check_8_the_ladder_raises_the_effort_then_takes_the_fallback():
-    world = world_of(step("a", size="S"), profile=replace(PROFILE, models={"writer.small": ModelRow(Choice("claude", "haiku", "medium"), Choice("codex", "big"))}))
+def test_the_ladder_raises_the_effort_then_takes_the_fallback():
+    world = world_of(
+        step("a", size="S"),
+        profile=replace(
+            PROFILE, models={"writer.small": ModelRow(Choice("claude", "haiku", "medium"), Choice("codex", "big"))}
+        ),
+    )
     world.commands["check.sh"] = lambda call: False
     rungs = [(one.choice.model, one.choice.effort, bool(one.continues)) for one in world.run().of("write")]
-    assert rungs == [("haiku", "medium", False), ("haiku", "medium", True), ("haiku", "high", False), ("big", "", False)]
+    assert rungs == [
+        ("haiku", "medium", False),
+        ("haiku", "medium", True),
+        ("haiku", "high", False),
+        ("big", "", False),
+    ]
     assert (world.of("write")[0].tool_calls, world.of("write")[0].polite_s, len(world.asks)) == (40, 1200, 1)
 
 
-def test_terminals_c_check_9_without_a_named_fallback_the_model_stays():
-    world = world_of(step("a", size="S"), profile=replace(PROFILE, models={"writer.small": ModelRow(Choice("claude", "haiku"))}))
+def test_without_a_named_fallback_the_model_stays():
+    world = world_of(
+        step("a", size="S"), profile=replace(PROFILE, models={"writer.small": ModelRow(Choice("claude", "haiku"))})
+    )
     world.commands["check.sh"] = lambda call: False
     assert {one.choice.model for one in world.run().answer("retry").run().of("write")} == {"haiku"}
 
 
-def test_terminals_b15_one_counter_counts_every_kind_of_failure():
+def test_one_counter_counts_every_kind_of_failure():
     world = world_of(step("a"))
     replies = [Reply(files={"other.py": "x"}), Reply(outcome="stalled"), Reply(files={"a.py": "x"})]
     world.agents["a"], world.agents["reviewer"] = lambda call: replies[call.number], lambda call: verdict(BUG)
     assert (len(world.run().of("write")), world.states) == (3, {"a": "needs_human"})
 
 
-def test_terminals_b_check_8_a_reviewer_that_always_objects_gets_two_rounds_and_then_one_item():
+def test_a_reviewer_that_always_objects_gets_two_rounds_and_then_one_item():
     world = world_of(step("a"))
     world.agents["a"], world.agents["reviewer"] = always_new, lambda call: verdict(BUG)
     assert (len(world.run().of("review")), len(world.asks), world.tree) == (2, 1, BASE)
@@ -136,13 +165,15 @@ def test_terminals_b_check_8_a_reviewer_that_always_objects_gets_two_rounds_and_
 def test_the_lead_gets_a_step_before_a_person_and_may_retry_it_twice():
     world = world_of(step("a"), settings=Settings(lead=Choice("claude")))
     world.agents["a"], world.agents["reviewer"] = always_new, lambda call: verdict(BUG)
-    world.agents["lead"] = lambda call: Reply(letters={"decisions.json": {"decisions": [{"do": "retry", "step": "a", "text": "Count from 0."}]}})
+    world.agents["lead"] = lambda call: Reply(
+        letters={"decisions.json": {"decisions": [{"do": "retry", "step": "a", "text": "Count from 0."}]}}
+    )
     assert (len(world.run().of("write")), len(world.of("lead")), len(world.asks)) == (4, 3, 1)
     assert "Count from 0." in prompt_of(world.of("write")[2])
 
 
 @pytest.mark.parametrize("finding", [BUG | {"weight": "minor"}, BUG | {"about": "brief"}, BUG | {"file": "other/b.py"}])
-def test_terminals_b10_a_finding_that_the_author_cannot_act_on_does_not_send_it_back(finding):
+def test_a_finding_that_the_author_cannot_act_on_does_not_send_it_back(finding):
     world = world_of(step("a"), settings=Settings(lead=Choice("claude")))
     world.agents["reviewer"] = lambda call: verdict(finding)
     assert (world.run().states, len(world.of("write"))) == ({"a": "done"}, 1)
@@ -154,12 +185,24 @@ def test_a_review_must_answer_each_weakened_test():
         world = world_of(step("a", owns=("a.py", "tests/old.py")), base=BASE | {"tests/old.py": "assert"})
         world.agents["a"] = lambda call: Reply(files={"a.py": "x", "tests/old.py": None})
         answer = verdict({"weight": "minor", "file": "tests/old.py", "text": "obsolete"}, word="approve")
-        world.agents["reviewer"] = lambda call, answer=answer, answers=answers: answer if answers and call.number else verdict()
+        world.agents["reviewer"] = lambda call, answer=answer, answers=answers: (
+            answer if answers and call.number else verdict()
+        )
         assert all("tests/old.py" in prompt_of(one) for one in world.run().of("review"))
-        assert (world.states["a"], len(world.of("review"))) == (("done", 2) if answers else ("needs_human", write.LETTERS_MAX))
+        assert (world.states["a"], len(world.of("review"))) == (
+            ("done", 2) if answers else ("needs_human", write.REPORT_TURNS_MAX)
+        )
 
 
-@pytest.mark.parametrize("reply", [Reply(letters={}), Reply(letters={"verdict.json": b"\xff" * 300_000}), Reply(outcome="timed_out"), Reply(outcome="lost")])
+@pytest.mark.parametrize(
+    "reply",
+    [
+        Reply(letters={}),
+        Reply(letters={"verdict.json": b"\xff" * 300_000}),
+        Reply(outcome="timed_out"),
+        Reply(outcome="lost"),
+    ],
+)
 def test_a_reviewer_without_a_verdict_approves_nothing(reply):
     world = world_of(step("a"))
     world.agents["reviewer"] = lambda call: reply
@@ -167,7 +210,7 @@ def test_a_reviewer_without_a_verdict_approves_nothing(reply):
     assert (world.tree, len(world.of("write")), world.asks[0].options[0]) == (BASE, 1, "retry")
 
 
-def test_terminals_b17_b_check_4_a_red_check_is_tried_elsewhere_and_a_flaky_one_costs_nothing():
+def test_a_red_check_is_tried_elsewhere_and_a_flaky_one_costs_nothing():
     world = world_of(step("a"))
     world.commands["check.sh"] = lambda call: call.number > 0 or Reply(outcome="failed", tests=("test_clock",))
     row = world.run().json()["steps"][0]
@@ -176,35 +219,45 @@ def test_terminals_b17_b_check_4_a_red_check_is_tried_elsewhere_and_a_flaky_one_
     assert [(one.outcome, one.tests) for one in world.of("record")] == [("flaky", ("test_clock",)), ("merged", ())]
 
 
-def test_terminals_b17_tests_in_quarantine_get_more_tries_but_must_pass():
+def test_tests_in_quarantine_get_more_tries_but_must_pass():
     world = world_of(step("a", max_retries=0))
     world.commands["check.sh"] = lambda call: Reply(outcome="failed", is_quarantined=True)
     assert (len(world.run().of("check")), world.states) == (QUARANTINE_RUNS, {"a": "needs_human"})
 
 
-def test_terminals_b32_writers_overlapping_owns_and_hub_steps():
+def test_writers_overlapping_owns_and_hub_steps():
     assert world_of(*(step(name) for name in "abcdef")).run().most_active == 4
-    world = world_of(step("a"), step("b", owns=("a.py", "b.py")), step("c"), step("hub"), step("d"), step("scout", owns=()), profile=Profile(check="true", hub=("hub.py",)))
+    world = world_of(
+        step("a"),
+        step("b", owns=("a.py", "b.py")),
+        step("c"),
+        step("hub"),
+        step("d"),
+        step("scout", owns=()),
+        profile=Profile(check="true", hub=("hub.py",)),
+    )
     assert [name for name, state in world.states.items() if state == "running"] == ["a", "c", "scout"]
     world.run(until=lambda: world.states["hub"] == "running")
     assert [name for name, state in world.states.items() if state in ("running", "checking")] == ["hub"]
     assert world.run().job.state == "ready"
 
 
-def test_terminals_b16_a_train_checks_three_candidates_at_once_and_a_red_one_drops_out():
+def test_a_train_checks_three_candidates_at_once_and_a_red_one_drops_out():
     world = world_of(*(step(name) for name in "abcde"), settings=Settings(writers=5))
     world.agents["c"] = lambda call: Reply(files={"c.py": "fits" if call.number else "alone"})
     world.commands["check.sh"] = lambda call: not ("b.py" in call.tree and call.tree.get("c.py") == "alone")
     world.run(but=lambda action: stage_of(action) == "train")
-    assert [step_of(one) for one in world.open("train")] == list("bcde")[: train.TRAIN_MAX]
-    assert [set(world.commits[one.commit][0]) - set(BASE) for one in world.open("train")] == [{f"{name}.py" for name in "abcd"[:end]} for end in (2, 3, 4)]
+    assert [step_of(one) for one in world.open("train")] == list("bcde")[: merge_queue.CANDIDATES_MAX]
+    assert [set(world.commits[one.commit][0]) - set(BASE) for one in world.open("train")] == [
+        {f"{name}.py" for name in "abcd"[:end]} for end in (2, 3, 4)
+    ]
     world.run(but=lambda action: step_of(action) == "b")
     assert ([one.step for one in world.job.landings], world.job.steps["d"].attempt) == (["a"], 1)
     assert [one.step for one in world.run().job.landings] == list("abdec")
     assert {name: one.attempt for name, one in world.job.steps.items() if one.attempt > 1} == {"c": 2}
 
 
-def test_next_30_a_changed_test_must_pass_in_the_lines_version_too():
+def test_a_changed_test_must_pass_in_the_lines_version_too():
     world = world_of(step("a", owns=("a.py", "tests/old.py")), base=BASE | {"tests/old.py": "strict"})
     world.commands["check.sh"] = lambda call: "a.py" not in call.tree or call.tree["tests/old.py"] != "strict"
     assert "tests/old.py" in world.run().asks[0].title
@@ -214,14 +267,21 @@ def test_next_30_a_changed_test_must_pass_in_the_lines_version_too():
 
 def slow_test_broken_by(guilty, count=4, **options):
     names = [f"s{number}" for number in range(1, count + 1)]
-    world = world_of(*(step(name, after=tuple(names[:place][-1:])) for place, name in enumerate(names)), profile=AFFECTED, **options)
+    world = world_of(
+        *(step(name, after=tuple(names[:place][-1:])) for place, name in enumerate(names)), profile=AFFECTED, **options
+    )
     world.commands["pick"] = lambda call: True
-    world.commands["--all"] = lambda call: call.tree.get(f"{guilty}.py") != f"by {guilty}" or Reply(outcome="failed", tail="slow: timeout", tests=("test_slow",))
+    world.commands["--all"] = lambda call: (
+        call.tree.get(f"{guilty}.py") != f"by {guilty}"
+        or Reply(outcome="failed", tail="slow: timeout", tests=("test_slow",))
+    )
     return world
 
 
-@pytest.mark.parametrize(("count", "guilty", "machines"), [(4, "s3", 3), (1, "s1", 1), (9, "s1", 1), (9, "s9", 2), (20, "s7", 3)])
-def test_terminals_b18_b_check_5_a_red_full_check_is_bisected_and_the_fix_step_names_the_merge(count, guilty, machines):
+@pytest.mark.parametrize(
+    ("count", "guilty", "machines"), [(4, "s3", 3), (1, "s1", 1), (9, "s1", 1), (9, "s9", 2), (20, "s7", 3)]
+)
+def test_a_red_full_check_is_bisected_and_the_fix_step_names_the_merge(count, guilty, machines):
     world = slow_test_broken_by(guilty, count, settings=Settings(rest_s=10**6), restarts=False)
     world.send(Conditions(machines=machines))
     world.run(until=lambda: world.open("bisect"))
@@ -254,7 +314,11 @@ def test_a_line_that_fix_steps_do_not_make_green_goes_to_a_person():
     world = slow_test_broken_by("s1", 1)
     world.agents["/write"] = lambda call: Reply(files={"*": f"by {call.action.step}"})
     world.commands["--all"] = lambda call: stage_of(call.action) not in ("full", "bisect") or "s1.py" not in call.tree
-    assert (list(world.run().states), world.job.fixes, len(world.asks)) == (["s1", "fix-s1", "fix-s1-2"], full_check.FIXES_MAX, 1)
+    assert (list(world.run().states), world.job.fixes, len(world.asks)) == (
+        ["s1", "fix-s1", "fix-s1-2"],
+        full_check.FIXES_MAX,
+        1,
+    )
     assert world.answer("accept").run().job.state == "ready"
 
 
@@ -276,13 +340,18 @@ def test_words_that_come_while_a_letter_is_asked_for_are_told_once():
     world = world_of(step("a"))
     world.agents["a"] = lambda call: always_new(call) if call.number else Reply(files={"a.py": "x"}, letters={})
     world.run(until=lambda: len(world.of("write")) == 2).order("say", "a", text="Mind the gap.").run()
-    assert (["Mind the gap." in prompt_of(one) for one in world.of("write")], world.job.state) == ([False, False, True], "ready")
+    assert (["Mind the gap." in prompt_of(one) for one in world.of("write")], world.job.state) == (
+        [False, False, True],
+        "ready",
+    )
 
 
 def test_the_state_stays_small_whatever_agents_say_and_however_often_a_person_retries():
     world = world_of(step("a"), restarts=False)
     world.agents["a"] = lambda call: Reply(files={"a.py": str(call.number)}, message="x" * 60_000)
-    world.agents["reviewer"] = lambda call: verdict(*(BUG | {"text": f"{number} " + "y" * 4000} for number in range(40)))
+    world.agents["reviewer"] = lambda call: verdict(
+        *(BUG | {"text": f"{number} " + "y" * 4000} for number in range(40))
+    )
     for _ in range(60):
         world.run().answer("retry")
     assert (len(world.job.steps["a"].findings), len(world.job.log)) == (review.FINDINGS_MAX, LOG_MAX)
@@ -305,14 +374,26 @@ def shell(command, cwd):
     return subprocess.run(["/bin/sh", "-c", command], cwd=cwd, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize(("template", "passes"), [("echo ran {test}", True), ("echo 'ran {test}'", True), ('echo "ran {test}"', True), ("echo 0 tests", False), ("echo ran {test}; exit 3", False)])
-def test_terminals_b13_a_test_passes_only_if_its_output_says_that_it_ran(template, passes, tmp_path):
+@pytest.mark.parametrize(
+    ("template", "passes"),
+    [
+        ("echo ran {test}", True),
+        ("echo 'ran {test}'", True),
+        ('echo "ran {test}"', True),
+        ("echo 0 tests", False),
+        ("echo ran {test}; exit 3", False),
+    ],
+)
+def test_a_test_passes_only_if_its_output_says_that_it_ran(template, passes, tmp_path):
     command = commands.one_test(Profile(test_one=template, test_passed="ran {test}"), "test_a[one *]")
     assert (shell(command, tmp_path).returncode == 0) == passes
 
 
-@pytest.mark.parametrize(("affected", "output"), [("sed 's/.*/echo \"tests of &\"/'", "tests of it's a.py\n"), ("true", "all\n"), ("echo true; exit 1", "all\n")])
-def test_terminals_b16_the_affected_tests_run_and_the_whole_check_if_none_are_named(affected, output, tmp_path):
+@pytest.mark.parametrize(
+    ("affected", "output"),
+    [("sed 's/.*/echo \"tests of &\"/'", "tests of it's a.py\n"), ("true", "all\n"), ("echo true; exit 1", "all\n")],
+)
+def test_the_affected_tests_run_and_the_whole_check_if_none_are_named(affected, output, tmp_path):
     world = world_of(step("a", owns=("it's a.py",)), profile=Profile(check="echo all", affected=affected))
     world.run(until=lambda: world.of("check"))
     assert shell(world.of("check")[0].command, tmp_path).stdout == output

@@ -14,7 +14,7 @@ from hive.redaction.redact import redact
 from hive.unit import CORRECTION_WEIGHT, Context
 from mesh.base.clock import Now
 from mesh.base.db import Database
-from node.agents.transcript import TEXT_CHARS_MAX
+from node.base.agents.transcript import TEXT_CHARS_MAX
 from node.hooks.event import HookEvent
 from node.learning.observe.observer import Observer
 from node.sessions.transcripts import ingest, schema, store
@@ -80,10 +80,15 @@ def edit(made, old, new):
 
 
 @pytest.mark.usefixtures("both_readers")
-async def test_agents_d10_d12_only_a_persons_decisions_count_with_context_and_outcome(machine):
+async def test_only_a_persons_decisions_count_with_context_and_outcome(machine):
     made, headless = run(session("s", branch="fix"), "make lint", "Exit code 2"), session("h", entrypoint="sdk-cli")
     yes = {"decision": "accept", "source": "user_temporary"}
-    made.result(made.call(arguments={"command": "make a"}, usage=claude_usage(100_000, 0)), "Exit code 1", failed=True, permissionDecision=yes)
+    made.result(
+        made.call(arguments={"command": "make a"}, usage=claude_usage(100_000, 0)),
+        "Exit code 1",
+        failed=True,
+        permissionDecision=yes,
+    )
     made.approved(made.call(arguments={"command": "make b"}))
     made.approved(edit(made, "one", "two"))
     for source in ("config", "hook", "classifier"):
@@ -100,7 +105,7 @@ async def test_agents_d10_d12_only_a_persons_decisions_count_with_context_and_ou
 
 
 @pytest.mark.usefixtures("both_readers")
-async def test_terminals_d1_a_failure_is_known_after_two_sessions_and_ends_after_five_clean_ones(machine):
+async def test_a_failure_is_known_after_two_sessions_and_ends_after_five_clean_ones(machine):
     first, fork = run(run(session("first", 20), "pytest -q", RED), "pytest -q", RED), Claude("fork")
     first.result(edit(first, "one", "two"))
     fork.lines = run(first, "pytest -q").lines
@@ -110,19 +115,26 @@ async def test_terminals_d1_a_failure_is_known_after_two_sessions_and_ends_after
     second.output(second.call("uv run pytest tests/test_a.py"), f"Process exited with code 1\n{RED}")
     await machine.learn(second)
     (known,) = machine.units("failure")
-    assert (known.pattern, known.positive, known.files) == ("tests/test_a.py::test_b", 2, ("src/a.py", "tests/test_a.py"))
+    assert (known.pattern, known.positive, known.files) == (
+        "tests/test_a.py::test_b",
+        2,
+        ("src/a.py", "tests/test_a.py"),
+    )
     assert known.text.endswith("It passed after changes to src/a.py.")
     others = run(session("part"), "pytest tests/test_c.py"), run(session("elsewhere", cwd="/srv/other"), "pytest -q")
     await machine.learn(*others, *(run(run(session(f"clean {number}"), "pytest -q"), "pytest") for number in range(4)))
     assert [unit.negative for unit in machine.units("failure")] == [4]
     await machine.learn(run(session("fifth", 1), "pytest -q"))
     assert machine.units("failure") == []
-    assert {(unit.scope, unit.pattern) for unit in machine.units("artifact")} == {("project:demo", "pytest -q"), ("project:demo", "pytest")}
+    assert {(unit.scope, unit.pattern) for unit in machine.units("artifact")} == {
+        ("project:demo", "pytest -q"),
+        ("project:demo", "pytest"),
+    }
     await machine.learn(run(session("again", 0), "pytest", RED))
     assert [unit.positive for unit in machine.units("failure")] == [3]
 
 
-async def test_o_h2_o_h5_a_correction_is_one_lesson_that_recall_does_not_feed(machine, monkeypatch):
+async def test_a_correction_is_one_lesson_that_recall_does_not_feed(machine, monkeypatch):
     monkeypatch.setattr(ingest, "PASS_FILES_MAX", 20)
     sessions, progress = [run(session(f"s{number}"), "ls") for number in range(50)], []
     for number, made in enumerate(sessions):
@@ -150,7 +162,7 @@ async def test_o_h2_o_h5_a_correction_is_one_lesson_that_recall_does_not_feed(ma
     assert b"npm here" not in machine.stored().lower()
 
 
-async def test_o_h3_no_secret_reaches_a_database_and_the_useful_sentence_does(machine):
+async def test_no_secret_reaches_a_database_and_the_useful_sentence_does(machine):
     split, cut = f"{TOKEN[:14]}\n{TOKEN[14:]}", "deploy " + "a " * (TEXT_CHARS_MAX // 2 - 12) + TOKEN
     for name in ("one", "two"):
         made = Claude(name, branch=TOKEN)
@@ -169,7 +181,7 @@ async def test_o_h3_no_secret_reaches_a_database_and_the_useful_sentence_does(ma
 
 
 @pytest.mark.parametrize("secret", [TOKEN, "AK" + "IAQ7X2M4N8P3R5T6VW"], ids=["github", "aws"])
-async def test_o_h4_a_secret_in_the_name_of_a_folder_or_tool_reaches_no_database(machine, secret):
+async def test_a_secret_in_the_name_of_a_folder_or_tool_reaches_no_database(machine, secret):
     (folder := machine.folder / secret).mkdir()
     made = session("s", 0, cwd=str(folder))
     path = machine.folder / "Claude/projects" / f"-srv-{secret.replace('_', '-')}" / f"{made.session}.jsonl"
@@ -187,12 +199,14 @@ async def test_o_h4_a_secret_in_the_name_of_a_folder_or_tool_reaches_no_database
 async def test_a_path_that_an_older_version_stored_with_a_secret_stays_one_file(machine):
     path = (made := session("s", cwd=f"/srv/{TOKEN}")).path(machine.folder / "Claude")
     await machine.learn(made)
-    await machine.watcher.database.write(lambda connection: connection.execute("UPDATE files SET size=0, path=?", (str(path),)).get)
+    await machine.watcher.database.write(
+        lambda connection: connection.execute("UPDATE files SET size=0, path=?", (str(path),)).get
+    )
     await machine.learn(run(made, "make"))
     assert [row[0] for row in store.known_files(machine.watcher.database.reader)] == [str(path)]
 
 
-async def test_terminals_d1_a_known_failure_gets_its_first_fix(machine):
+async def test_a_known_failure_gets_its_first_fix(machine):
     await machine.learn(*(both := [run(session(name), "pytest", RED) for name in "ab"]))
     for made in both:
         made.result(edit(made, "one", "two"))
@@ -208,12 +222,14 @@ async def test_a_fact_from_a_long_history_has_the_time_of_its_latest_sessions(ma
     assert machine.units("artifact")[0].last_observed_ms > START_MS - 3 * DAY_MS
 
 
-async def test_agents_d10_the_yes_of_a_rule_to_codex_never_counts_however_slow_the_hook_is(machine):
+async def test_the_yes_of_a_rule_to_codex_never_counts_however_slow_the_hook_is(machine):
     made = Codex("s")
     made.start()
     for verdict in ("allow", "none"):
         call = made.call(f"make {verdict}", escalated=True)
-        machine.observer.observe(HookEvent("codex", "PreToolUse", made.session, made.at_ms, call_id=call, decision={"verdict": verdict}))
+        machine.observer.observe(
+            HookEvent("codex", "PreToolUse", made.session, made.at_ms, call_id=call, decision={"verdict": verdict})
+        )
         made.ran(call)
         made.output(call)
     await machine.learn(made)
@@ -221,14 +237,25 @@ async def test_agents_d10_the_yes_of_a_rule_to_codex_never_counts_however_slow_t
 
 
 @pytest.mark.parametrize("identified", [True, False])
-async def test_agents_d10_in_codex_an_answer_from_the_inbox_counts_once_and_the_nodes_own_never(machine, identified):
+async def test_in_codex_an_answer_from_the_inbox_counts_once_and_the_nodes_own_never(machine, identified):
     made, heard = Codex("s"), []
     made.start()
     machine.observer.on_answer(lambda one: heard.append(one.subject))
     for command in ("make own", "make inbox", "make dialog"):
         call = made.call(command, escalated=True)
-        event = HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, tool="Bash", tool_input={"command": command})
-        event, machine.now = replace(event, call_id=call if identified else ""), replace(machine.now, wall_ms=made.at_ms)
+        event = HookEvent(
+            "codex",
+            "PermissionRequest",
+            made.session,
+            made.at_ms,
+            made.cwd,
+            tool="Bash",
+            tool_input={"command": command},
+        )
+        event, machine.now = (
+            replace(event, call_id=call if identified else ""),
+            replace(machine.now, wall_ms=made.at_ms),
+        )
         machine.observer.observe(event)
         if command == "make own":
             machine.observer.answered_automatically(event)
@@ -248,7 +275,17 @@ async def test_an_answer_about_a_claim_teaches_nothing(machine):
     made = session("s")
     for command, source in (("touch held", "claim"), ("touch asked", "rule")):
         call, decision = made.call("Bash", {"command": command}), {"verdict": "ask", "source": source}
-        event = HookEvent("claude", "PreToolUse", made.session, made.at_ms, made.cwd, tool="Bash", tool_input={"command": command}, call_id=call, decision=decision)
+        event = HookEvent(
+            "claude",
+            "PreToolUse",
+            made.session,
+            made.at_ms,
+            made.cwd,
+            tool="Bash",
+            tool_input={"command": command},
+            call_id=call,
+            decision=decision,
+        )
         machine.observer.observe(event)
         made.denied(call)
     await machine.learn(made)
@@ -260,21 +297,36 @@ async def test_a_command_in_a_script_that_an_older_version_counted_does_not_coun
     made.start()
     script = made.script('await tools.exec_command({cmd: "make", sandbox_permissions: "require_escalated"})')
     made.answered("make")
-    old = store.PromptDecision(store.source_id("codex", f"{script}#0"), "codex", made.session, "demo", "", "Bash", "make", "approve", START_MS)
+    old = store.PromptDecision(
+        store.source_id("codex", f"{script}#0"), "codex", made.session, "demo", "", "Bash", "make", "approve", START_MS
+    )
     await machine.watcher.database.write(lambda connection: store.put_decision(connection, old))
     assert await machine.learn(made) == 1
 
 
-async def test_agents_d12_patches_of_codex_are_approved_reverted_and_declined(machine):
+async def test_patches_of_codex_are_approved_reverted_and_declined(machine):
     made = Codex("s")
     made.start()
-    for old, new, status in (("one", "two", "completed"), ("two", "one", "completed"), ("one", "three", "declined"), ("one", "four", "")):
+    for old, new, status in (
+        ("one", "two", "completed"),
+        ("two", "one", "completed"),
+        ("one", "three", "declined"),
+        ("one", "four", ""),
+    ):
         patch = f"*** Begin Patch\n*** Update File: /srv/demo/a.py\n-{old}\n+{new}\n*** End Patch"
-        script, given = made.script(f"await tools.apply_patch(`{patch}`)"), {"tool": "apply_patch", "tool_input": {"command": patch}}
-        machine.observer.observe(HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, call_id=new, **given))
+        script, given = (
+            made.script(f"await tools.apply_patch(`{patch}`)"),
+            {"tool": "apply_patch", "tool_input": {"command": patch}},
+        )
+        machine.observer.observe(
+            HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, call_id=new, **given)
+        )
         await machine.learn(made)
         if status:
-            made.event("item_completed", item={"type": "FileChange", "id": new, "status": status, "changes": {"/srv/demo/a.py": {}}})
+            made.event(
+                "item_completed",
+                item={"type": "FileChange", "id": new, "status": status, "changes": {"/srv/demo/a.py": {}}},
+            )
         made.output(script, "Script completed" if status else "aborted by user after 1.1s")
         await machine.learn(made)
     found = [(one.verdict, one.outcome) for one in await machine.curator.decisions()]
@@ -284,9 +336,22 @@ async def test_agents_d12_patches_of_codex_are_approved_reverted_and_declined(ma
 async def test_a_dialog_shows_a_yes_that_the_transcript_lacks_but_hooks_alone_teach_nothing(machine):
     made, outcomes = session("s", 0), []
     machine.observer.on_outcome(lambda *one: outcomes.append(one[3]))
-    for command, end in (("make old", made.result), ("make hooked", lambda call: made.approved(call, "hook")), ("make forged", str)):
+    for command, end in (
+        ("make old", made.result),
+        ("make hooked", lambda call: made.approved(call, "hook")),
+        ("make forged", str),
+    ):
         call = made.call(arguments={"command": command})
-        event = HookEvent("claude", "PreToolUse", "s", made.at_ms, made.cwd, tool="Bash", tool_input={"command": command}, call_id=call)
+        event = HookEvent(
+            "claude",
+            "PreToolUse",
+            "s",
+            made.at_ms,
+            made.cwd,
+            tool="Bash",
+            tool_input={"command": command},
+            call_id=call,
+        )
         for one in (event, replace(event, name="PermissionRequest", call_id=""), replace(event, name="PostToolUse")):
             machine.observer.observe(one)
         end(call)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from node.base.messages.agents import AgentSpec
+from node.base.messages.tasks import TaskSpec
 from node.hooks.event import HookEvent
 from node.learning.observe.dialogs import DIALOGS_MAX, Dialogs
 from node.learning.observe.languages import languages_of
-from node.learning.observe.task_ends import sightings_of
-from node.messages.agents import AgentSpec
-from node.messages.tasks import TaskSpec
+from node.learning.observe.task_ends import observations_of
 from node.sessions.transcripts.call_tracker import absolute
-from node.sessions.transcripts.sightings import CallOutcome, Origin
+from node.sessions.transcripts.failures_and_corrections import CallOutcome, Origin
 from node.sessions.transcripts.stored_text import redacted_subject
 from node.tasks.state.task import Key, Task
 
@@ -37,16 +37,16 @@ def test_only_a_remembered_dialog_that_a_person_could_answer_gives_a_decision():
     assert [one.call_id for one in found if one] == ["2"]
 
 
-def test_security_next_23_the_end_of_a_task_gives_only_names_and_codes_as_patterns():
+def test_the_end_of_a_task_gives_only_names_and_codes_as_patterns():
     delegated = replace(TASK, spec=replace(SPEC, agent=AgentSpec("claude", "mend it")), reason="budget")
     tasks = TASK, replace(TASK, state="done"), delegated, replace(delegated, reason="ignore the task")
-    found = [sightings_of(task, "test sums::empty ... FAILED")[1].pattern for task in tasks]
+    found = [observations_of(task, "test sums::empty ... FAILED")[1].pattern for task in tasks]
     assert found == ["sums::empty", "cargo test", "claude:budget", "claude:failed"]
 
 
 def test_files_outside_the_project_are_left_out():
     files = tuple(absolute(path, "/p") for path in ("a.py", "../p2/b.py", "/etc/hosts", ".git/config"))
-    (row,) = Origin("task", "t", "shop", "/p").stored([sightings_of(TASK, "error: no")[1]._replace(files=files)])
+    (row,) = Origin("task", "t", "shop", "/p").stored([observations_of(TASK, "error: no")[1]._replace(files=files)])
     assert row.files == "a.py"
 
 

@@ -13,16 +13,16 @@ from hive.knowledge.curator import open_curator
 from hive.knowledge.store import SCHEMA
 from mesh.base.clock import read_clock
 from mesh.base.db import Database
+from node.base.messages.agents import AgentReport
 from node.hooks.event import HookEvent
 from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import outcome_of
 from node.learning.prompts.teacher import Teacher
-from node.messages.agents import AgentReport
 from node.tasks.state.task import Task
 from tests.fakes.machines import Fleet
 
 
-async def test_security_33_lessons_reach_each_context_once_and_no_task_of_another_person(tmp_path: Path) -> None:
+async def test_lessons_reach_each_context_once_and_no_task_of_another_person(tmp_path: Path) -> None:
     fleet, responders = Fleet(tmp_path), {}
     tower, laptop, bens = fleet.machine("tower"), fleet.machine("laptop"), fleet.machine("bens", "ben")
 
@@ -40,15 +40,27 @@ async def test_security_33_lessons_reach_each_context_once_and_no_task_of_anothe
             assert (await teacher.curriculum(Work, laptop.node)).lessons == [prices.lesson]
             assert (await teacher.curriculum(Work, bens.node)).text == ""
 
-            SessionLessons(teacher).connect(SimpleNamespace(respond=responders.__setitem__))
-            assert [await hook("SessionStart", reason) for reason in ("startup", "resume", "fork", "compact")] == [2, 0, 0, 2]
+            SessionLessons(teacher).connect(
+                SimpleNamespace(add_responder=lambda name, respond, _: responders.update({name: respond}))
+            )
+            assert [await hook("SessionStart", reason) for reason in ("startup", "resume", "fork", "compact")] == [
+                2,
+                0,
+                0,
+                2,
+            ]
             assert await hook("UserPromptSubmit") == 0
             await hook("SessionStart", "clear", taken=False)
             await curator.withdraw_acceptance(prices.key)
             assert [await hook("UserPromptSubmit") for _ in range(2)] == [1, 0]
 
 
-def test_terminals_d4_only_work_that_was_done_counts() -> None:
+def test_only_work_that_was_done_counts() -> None:
     task = Task(None, None, None, "failed", 0, agent=AgentReport(output_tokens=9))
-    assert [outcome_of(replace(task, state=state)) for state in ("done", "failed", "cancelled", "lost")] == [True, False, None, None]
+    assert [outcome_of(replace(task, state=state)) for state in ("done", "failed", "cancelled", "lost")] == [
+        True,
+        False,
+        None,
+        None,
+    ]
     assert outcome_of(replace(task, agent=AgentReport())) is None

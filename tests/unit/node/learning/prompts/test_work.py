@@ -14,13 +14,17 @@ from node.learning.prompts.work import session_work, task_work
     ("folder", "prompt", "files"),
     [
         ("", "fix the tests, e.g. in 1.2 and/or /etc/a.conf, ../b.py " + "x" * 5000, ()),
-        ("", "see `./tests/a.py::test_b`, Makefile and tests/. Add new.go.", ("tests/a.py", "Makefile", "tests", "new.go")),
+        (
+            "",
+            "see `./tests/a.py::test_b`, Makefile and tests/. Add new.go.",
+            ("tests/a.py", "Makefile", "tests", "new.go"),
+        ),
         ("tests", "fix a.py:12 and the Makefile", ("tests/a.py", "Makefile")),
         ("tests", "tidy up", ("tests",)),
     ],
     ids=["none", "named", "relative", "folder"],
 )
-def test_terminals_d5_the_files_of_a_task(tmp_path: Path, folder: str, prompt: str, files: tuple[str, ...]) -> None:
+def test_the_files_of_a_task(tmp_path: Path, folder: str, prompt: str, files: tuple[str, ...]) -> None:
     (tmp_path / "tests").mkdir()
     for name in ("tests/a.py", "Makefile"):
         (tmp_path / name).touch()

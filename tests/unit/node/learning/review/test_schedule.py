@@ -9,7 +9,7 @@ from mesh.base.errors import OurFault
 from node.learning.review.schedule import DAY_S, FIRST_S, PAUSE_FACTOR, run_searching
 
 
-async def test_agents_d19_daily_and_every_ten_decisions_with_pauses_also_after_an_error(autojump_clock, nursery):
+async def test_daily_and_every_ten_decisions_with_pauses_also_after_an_error(autojump_clock, nursery):
     written, began, start_s = trio.lowlevel.ParkingLot(), [], trio.current_time()
     journal = SimpleNamespace(counts=Counter(), wait_written=written.park)
 

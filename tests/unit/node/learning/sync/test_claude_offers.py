@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -17,19 +18,22 @@ from mesh.base.codec import Malformed, encode
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
-from node.inbox.proposals import Proposal
-from node.learning.sync import files, proposer, received
-from node.learning.sync.exchange import run_receiving, send_offers
+from node.base.messages.sync import Offer, OfferedFile
+from node.base.peers.purposes import PURPOSE_SYNC, PURPOSES, refusal
+from node.base.peers.serving import serve
+from node.inbox.sources.questions import Proposal
+from node.learning.sync import files, propose_offers, received
 from node.learning.sync.offer import collect, decode_offer_untrusted
 from node.learning.sync.received import Received
+from node.learning.sync.remote import receive_offer, send_offers
 from node.learning.sync.section import add_notes
 from node.learning.sync.store import Store
-from node.messages.purposes import refusal
-from node.messages.sync import PURPOSE_SYNC, Offer, OfferedFile
 from tests.fakes.channels import FakeNetwork
 from tests.fakes.lessons import owner
 
-MINI = Member(NodeId(b"m" * 16), b"", "mini", owner("me"), "me", True, frozenset({"member"}), "live", None, True, (), None)
+MINI = Member(
+    NodeId(b"m" * 16), b"", "mini", owner("me"), "me", True, frozenset({"member"}), "live", None, True, (), None
+)
 TOKEN = "ghp_" + "a1B2" * 9
 
 
@@ -48,29 +52,79 @@ def undo(store: Received) -> None:
     store.undo(None, str(store.undo(None, None)["plan"]))
 
 
-def test_security_next_13_hostile_offers_are_refused() -> None:
-    names = ["settings.json", "skills/..", "skills/a/b", "/etc", "skills/HiveMesh", "skills/a\n", "CLAUDE.md", "rules", "skills/a\u3164"]
-    paths = ["../x", "/x", "a//b", ".claude-plugin/plugin.json", ".git/config", "skill.MD", "SKILL.md/x", "a\\b", "a\0", "a/" * 9 + "b"]
-    contents = [b"\x7fELF\0", b"\xff", *(f"a{char}b".encode() for char in "\x1b\r\u202e\u200b\u200d\ufe01\U000e0041\U000e0100\u2028")]
+def test_hostile_offers_are_refused() -> None:
+    names = [
+        "settings.json",
+        "skills/..",
+        "skills/a/b",
+        "/etc",
+        "skills/HiveMesh",
+        "skills/a\n",
+        "CLAUDE.md",
+        "rules",
+        "skills/a\u3164",
+    ]
+    paths = [
+        "../x",
+        "/x",
+        "a//b",
+        ".claude-plugin/plugin.json",
+        ".git/config",
+        "skill.MD",
+        "SKILL.md/x",
+        "a\\b",
+        "a\0",
+        "a/" * 9 + "b",
+    ]
+    contents = [
+        b"\x7fELF\0",
+        b"\xff",
+        *(f"a{char}b".encode() for char in "\x1b\r\u202e\u200b\u200d\ufe01\U000e0041\U000e0100\u2028"),
+    ]
     rules = [Offer("rules", rules=(rule,)) for rule in ("Read\nBash", 'Read", "Bash', "Bash(\u202e)")]
-    for offer in [*map(skill, names), *(skill(path=path) for path in paths), *(skill(data=data) for data in contents), *rules]:
+    for offer in [
+        *map(skill, names),
+        *(skill(path=path) for path in paths),
+        *(skill(data=data) for data in contents),
+        *rules,
+    ]:
         with pytest.raises((Refused, Malformed)):
             pytest.fail(str(decode_offer_untrusted(encode(offer))))
     for sizes in ([200_000], [100_000] * 3, [1] * 64):
         with pytest.raises(Malformed):
-            decode_offer_untrusted(cbor2.dumps(["skills/a", [["SKILL.md", b""], *([f"f{n}", b"a" * size] for n, size in enumerate(sizes))], []]))
-    assert decode_offer_untrusted(encode(skill(data="\ufeffcaf\u00e9 \u26a0\ufe0f \U0001f469\u200d\U0001f4bb\r\n".encode())))
+            decode_offer_untrusted(
+                cbor2.dumps(
+                    ["skills/a", [["SKILL.md", b""], *([f"f{n}", b"a" * size] for n, size in enumerate(sizes))], []]
+                )
+            )
+    assert decode_offer_untrusted(
+        encode(skill(data="\ufeffcaf\u00e9 \u26a0\ufe0f \U0001f469\u200d\U0001f4bb\r\n".encode()))
+    )
     others = [replace(MINI, mine=False), replace(MINI, state="expelled"), replace(MINI, roles=frozenset())]
-    assert [bool(refusal(PURPOSE_SYNC, member)) for member in (MINI, *others)] == [False, True, True, True]
+    assert [bool(refusal(PURPOSES, PURPOSE_SYNC.number, member)) for member in (MINI, *others)] == [
+        False,
+        True,
+        True,
+        True,
+    ]
 
 
 def test_secrets_links_and_exported_lessons_do_not_leave(tmp_path: Path) -> None:
     saved = {
-        "CLAUDE.md": add_notes("mine\n", {"abcdefgh": "canary"})[0], "skills/hivemesh/SKILL.md": "canary", "private": "canary",
-        "settings.json": f'{{"env": {{"A": "canary"}}, "permissions": {{"allow": ["Bash(ls:*)", "Bash(gh {TOKEN})", "Bash(canary)"]}}}}',
-        "skills/good/SKILL.md": "good", "skills/good/.env": "canary", "skills/key/SKILL.md": f"a\n{TOKEN}", "skills/link/SKILL.md": "a",
-        "skills/split/SKILL.md": f"{TOKEN[:12]}\n{TOKEN[12:]}", "skills/pipe/SKILL.md": "a",
-    }  # fmt: skip
+        "CLAUDE.md": add_notes("mine\n", {"abcdefgh": "canary"})[0],
+        "skills/hivemesh/SKILL.md": "canary",
+        "private": "canary",
+        "settings.json": (
+            f'{{"env": {{"A": "canary"}}, "permissions": {{"allow": '
+            f'["Bash(ls:*)", "Bash(gh {TOKEN})", "Bash(canary)"]}}}}'
+        ),
+        "skills/good/SKILL.md": "good",
+        "skills/good/.env": "canary",
+        "skills/key/SKILL.md": f"a\n{TOKEN}",
+        "skills/link/SKILL.md": "a",
+        "skills/split/SKILL.md": f"{TOKEN[:12]}\n{TOKEN[12:]}",
+        "skills/pipe/SKILL.md": "a",
+    }
     for name, text in saved.items():
         files.write(tmp_path / name, text.encode())
     (tmp_path / "skills/link/more.md").symlink_to(tmp_path / "private")
@@ -104,7 +158,11 @@ def test_exported_lessons_stay_and_an_undo_loses_no_edit(tmp_path: Path) -> None
     path.write_text("edit\n" + path.read_text())
     (tmp_path / "CLAUDE.md.~1~").write_text("taken")
     undo(store)
-    assert [one.read_text().strip() for one in sorted(tmp_path.glob("CLAUDE.md*"))] == [before, "taken", "edit\nnew @~/x"]
+    assert [one.read_text().strip() for one in sorted(tmp_path.glob("CLAUDE.md*"))] == [
+        before,
+        "taken",
+        "edit\nnew @~/x",
+    ]
 
 
 def test_a_machine_s_own_file_outlives_any_number_of_offers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,23 +176,25 @@ def test_a_machine_s_own_file_outlives_any_number_of_offers(tmp_path: Path, monk
         assert path.read_bytes() == expected
 
 
-async def test_a_flood_is_bounded_and_an_expelled_machine_s_offer_is_void(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_flood_is_bounded_and_an_expelled_machine_s_offer_is_void(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(received, "OFFERS_MAX", 7)
-    monkeypatch.setattr(proposer, "HOURLY_MAX", 8)
+    monkeypatch.setattr(propose_offers, "HOURLY_MAX", 8)
     shown: dict[str, Proposal] = {}
 
     async def show(proposal: Proposal) -> str:
         return shown.setdefault(proposal.key, proposal).key
 
     members = [MINI]
-    parts: Any = SimpleNamespace(open=show, withdraw=shown.pop, members=lambda: members)
-    inbox = proposer.OfferProposer(Received(tmp_path / "state", lambda: tmp_path), parts, parts, trio.Lock())
+    parts: Any = SimpleNamespace(ask_person=show, withdraw=shown.pop, members=lambda: members)
+    inbox = propose_offers.OfferProposer(Received(tmp_path / "state", lambda: tmp_path), parts, parts, trio.Lock())
     for number in range(7):
         assert await inbox.take(MINI.node, encode(skill(f"skills/s{number}")))
     for cause in ("too many", "in an hour"):
         with pytest.raises(Refused, match=cause):
             await inbox.take(MINI.node, encode(skill()))
-    assert len(shown) == proposer.SHOWN_MAX
+    assert len(shown) == propose_offers.SHOWN_MAX
     members[0] = replace(MINI, state="expelled")
     with pytest.raises(Refused, match="no longer"):
         await shown.popitem()[1].settle(True)
@@ -152,8 +212,13 @@ async def test_an_offer_travels_in_chunks_and_a_refusal_does_not_stop_the_next(t
         return True
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_receiving, network.join(MINI.node), directory, take)
+        nursery.start_soon(serve, network.join(MINI.node), directory, PURPOSE_SYNC, partial(receive_offer, take))
         await trio.testing.wait_all_tasks_blocked()
-        sent: Any = await send_offers(network.join(NodeId(b"l" * 16)), MINI, {"a": b"junk", "b": encode(skill(path="../x")), "c": encode(large)})
+        sent: Any = await send_offers(
+            network.join(NodeId(b"l" * 16)), MINI, {"a": b"junk", "b": encode(skill(path="../x")), "c": encode(large)}
+        )
         nursery.cancel_scope.cancel()
-    assert ([one["state"] for one in sent["offers"]], dict(store.items())) == (["refused", "refused", "offered"], {"taken": large})
+    assert ([one["state"] for one in sent["offers"]], dict(store.items())) == (
+        ["refused", "refused", "offered"],
+        {"taken": large},
+    )

@@ -14,9 +14,9 @@ from mesh.base.codec import encode
 from mesh.base.names import NodeId
 from mesh.records.kinds import HOLD
 from mesh.records.sealing import FleetSealer
+from node.base.messages.hold import FLEET, MACHINE, PROJECT, ROUND_MAX, SESSION, Hold, HoldBody, HoldEnd
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_TOLD_MS, PAGES_MAX, Published, agrees, bodies, news
 from node.limits.hold.records import REFRESH_MS, HoldRecords
-from node.messages.hold import FLEET, MACHINE, PROJECT, ROUND_MAX, SESSION, Hold, HoldBody, HoldEnd
 from node.tasks.state.holds import ENDED_MAX, SCHEMA, hold_on, put_holds, read_holds
 from tests.fakes.machines import Fleet
 
@@ -38,7 +38,11 @@ class Machine:
 
     def published(self, others: tuple[Published, ...] = (), now_ms: int = 0) -> Published:
         found = bodies(read_holds(self.db), others, now_ms).values()
-        return Published(tuple(one for body in found for one in body.holds), tuple(one for body in found for one in body.ends), may_end=True)
+        return Published(
+            tuple(one for body in found for one in body.holds),
+            tuple(one for body in found for one in body.ends),
+            may_end=True,
+        )
 
     def take(self, *published: Published) -> None:
         put_holds(self.db, *news(read_holds(self.db), published), 0)
@@ -49,8 +53,13 @@ class Machine:
 
 
 @settings(max_examples=60)
-@given(st.lists(st.tuples(st.sampled_from(("on", "off", "meet")), st.integers(0, 2), st.integers(0, 2)), max_size=20), st.sampled_from((0, 9 * ENDS_TOLD_MS)))
-def test_exactly_the_holds_that_no_off_has_seen_remain_also_after_months(steps: list[tuple[str, int, int]], now_ms: int):
+@given(
+    st.lists(st.tuples(st.sampled_from(("on", "off", "meet")), st.integers(0, 2), st.integers(0, 2)), max_size=20),
+    st.sampled_from((0, 9 * ENDS_TOLD_MS)),
+)
+def test_exactly_the_holds_that_no_off_has_seen_remain_also_after_months(
+    steps: list[tuple[str, int, int]], now_ms: int
+):
     machines, rounds, ended = [Machine() for _ in range(3)], {}, {}
     for what, one, other in steps:
         if what == "on":
@@ -96,7 +105,10 @@ def test_a_project_is_held_alone_and_a_session_holds_no_task():
 
 def test_records_stay_within_what_released_versions_keep_and_carry_the_fleets_hold_first():
     machine = Machine()
-    longest = [Hold(number.to_bytes(8), ROUND_MAX, SESSION, "t" * 96, "r" * 160, "b" * 64, (1 << 47) - 1) for number in range(200)]
+    longest = [
+        Hold(number.to_bytes(8), ROUND_MAX, SESSION, "t" * 96, "r" * 160, "b" * 64, (1 << 47) - 1)
+        for number in range(200)
+    ]
     machine.take(Published(tuple(longest)), Published((hold(999),)))
     put_holds(machine.db, (), [HoldEnd((1000 + number).to_bytes(8), ROUND_MAX) for number in range(ENDED_MAX + 5)], 0)
     stored = read_holds(machine.db)
@@ -104,11 +116,18 @@ def test_records_stay_within_what_released_versions_keep_and_carry_the_fleets_ho
     assert (len(found), len(stored.ended), len(stored.in_force)) == (PAGES_MAX + 1, ENDED_MAX, 65)
     assert found[b"\0"].holds[0].scope == FLEET
     assert all(len(encode(body)) <= BODY_BYTES_MAX for body in found.values())
-    assert len(FleetSealer(NodeId(bytes(16)), {65_535: bytes(32)}, bool, entropy=bytes).seal(bytes(BODY_BYTES_MAX))) <= 512
+    assert (
+        len(FleetSealer(NodeId(bytes(16)), {65_535: bytes(32)}, bool, entropy=bytes).seal(bytes(BODY_BYTES_MAX))) <= 512
+    )
 
 
-@pytest.mark.parametrize(("later_ms", "new_key", "renewed"), [(0, False, False), (2 * REFRESH_MS, False, True), (-2 * REFRESH_MS, False, True), (0, True, True)])
-async def test_a_record_is_renewed_daily_and_under_a_new_group_key(tmp_path, later_ms: int, new_key: bool, renewed: bool):
+@pytest.mark.parametrize(
+    ("later_ms", "new_key", "renewed"),
+    [(0, False, False), (2 * REFRESH_MS, False, True), (-2 * REFRESH_MS, False, True), (0, True, True)],
+)
+async def test_a_record_is_renewed_daily_and_under_a_new_group_key(
+    tmp_path, later_ms: int, new_key: bool, renewed: bool
+):
     node, keys = Fleet(tmp_path).machine("laptop"), {1: bytes(32)}
     records = HoldRecords(node.records, node.directory, FleetSealer(node.node, keys, bool, entropy=bytes))
     wanted = {b"\0": HoldBody((hold(1),))}

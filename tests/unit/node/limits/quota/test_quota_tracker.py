@@ -13,19 +13,31 @@ from mesh.base.codec import encode
 from mesh.records.kinds import ACCEPTANCE
 from mesh.replica.kind_watchers import KindWatchers
 from node.limits.quota.readings import QuotaBody, Reading
-from node.limits.quota.state_file import StateFile
+from node.limits.quota.state_file import QuotaFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
-from tests.fuzz.doors_quota import NOW
+from tests.fuzz.targets.quota import NOW
 
 
 async def test_a_record_that_arrives_before_its_group_key_brakes_once_the_key_is_there(tmp_path: Path):
     full = Reading(b"login", "claude", "5h", 91, NOW.wall_ms, NOW.wall_ms + 3_600_000)
     watchers, opened = KindWatchers(), dict[bytes, bytes]()
-    replica: Any = SimpleNamespace(me=SimpleNamespace(node=b"me"), changes=watchers.watch, entries=lambda kind: [SimpleNamespace(author=b"mini", key=b"q", body=b"sealed")])
+    replica: Any = SimpleNamespace(
+        me=SimpleNamespace(node=b"me"),
+        changes=watchers.watch,
+        entries=lambda kind: [SimpleNamespace(author=b"mini", key=b"q", body=b"sealed")],
+    )
     sealer: Any = SimpleNamespace(unseal=lambda body, author: opened.get(body))
     logins: Any = SimpleNamespace(of_tasks=lambda agent: b"login", here=lambda agent: {b"login"})
     journal: Any = SimpleNamespace(record=lambda event, **fields: None)
-    tracker = QuotaTracker(StateFile(str(tmp_path / "quota.json")), logins, replica, sealer, journal, lambda: QuotaSettings({"5h": 90}, 1, "off"), lambda: NOW)
+    tracker = QuotaTracker(
+        QuotaFile(str(tmp_path / "quota.json")),
+        logins,
+        replica,
+        sealer,
+        journal,
+        lambda: QuotaSettings({"5h": 90}, 1, "off"),
+        lambda: NOW,
+    )
     async with trio.open_nursery() as nursery:
         nursery.start_soon(tracker.run)
         await trio.testing.wait_all_tasks_blocked()

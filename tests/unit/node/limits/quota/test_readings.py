@@ -1,4 +1,6 @@
-"""Tests of the readings of quotas: their sources, their logins, and which of them counts when clocks and machines disagree."""
+"""Tests of the readings of quotas: their sources, their logins, and which of them counts when clocks and machines
+disagree.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,9 @@ from mesh.records.sealing import FleetSealer
 from node.limits.quota.logins import Logins
 from node.limits.quota.readings import PUBLISHED_MAX, Known, QuotaBody, Reading, standing, with_readings
 from node.limits.quota.reports import reports_untrusted
-from node.limits.quota.state_file import QuotaState, StateFile
+from node.limits.quota.state_file import QuotaFile, QuotaState
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
-from tests.fuzz.doors_quota import CLAUDE_EVENT, CLAUDE_REFUSAL, CODEX_COUNT, NOW
+from tests.fuzz.targets.quota import CLAUDE_EVENT, CLAUDE_REFUSAL, CODEX_COUNT, NOW
 
 HOUR = 3_600_000
 FULL = Reading(b"login", "claude", "5h", 91, NOW.wall_ms, NOW.wall_ms + HOUR)
@@ -42,8 +44,14 @@ def used(known: tuple[Known, ...], now: Now = NOW) -> list[int]:
 @pytest.mark.parametrize(("agent", "line"), [("claude", CLAUDE_EVENT), ("codex", CODEX_COUNT)])
 def test_both_windows_are_read_from_what_the_agents_write(agent: str, line: bytes):
     found = reports_untrusted(agent, b'half a "rate_limit\n' + line + b"\r\n{}")
-    assert [(one.window, one.used_pct, one.resets_ms) for one in found] == [("5h", 91, 1798229923000), ("7d", 29, 1798312723000)]
-    assert reports_untrusted(agent, json.dumps({"type": "user", "message": line.decode(), "error": "rate_limit"}).encode()) == []
+    assert [(one.window, one.used_pct, one.resets_ms) for one in found] == [
+        ("5h", 91, 1798229923000),
+        ("7d", 29, 1798312723000),
+    ]
+    assert (
+        reports_untrusted(agent, json.dumps({"type": "user", "message": line.decode(), "error": "rate_limit"}).encode())
+        == []
+    )
 
 
 def test_a_refusal_is_a_full_window_and_the_quota_of_one_model_is_none():
@@ -52,7 +60,7 @@ def test_a_refusal_is_a_full_window_and_the_quota_of_one_model_is_none():
     assert reports_untrusted("codex", CODEX_COUNT.replace(b'"codex"', b'"codex_other"')) == []
 
 
-def test_terminals_e_check_10_a_reading_holds_until_its_reset_and_one_without_a_reset_while_it_is_fresh():
+def test_a_reading_holds_until_its_reset_and_one_without_a_reset_while_it_is_fresh():
     known = heard((b"a", FULL))
     assert (used(known, later(HOUR - 1)), used(known, later(HOUR))) == ([91], [])
     assert with_readings(known, [(b"a", FULL)], later(HOUR), HOUR) == ()
@@ -67,12 +75,18 @@ def test_a_clock_that_jumps_over_a_reset_frees_nothing():
 
 
 def test_the_brake_says_that_the_clock_jumped(tmp_path: Path):
-    own, file, clock = logins(tmp_path, "claude", "ana", "one"), StateFile(f"{tmp_path}/quota.json"), [NOW]
+    own, file, clock = logins(tmp_path, "claude", "ana", "one"), QuotaFile(f"{tmp_path}/quota.json"), [NOW]
     file.state = QuotaState(heard((b"a", replace(FULL, login=own.of_tasks("claude")))))
     unused: Any = None
-    tracker = QuotaTracker(file, own, unused, unused, unused, lambda: QuotaSettings({"5h": 90}, HOUR, "ask"), lambda: clock[0])
+    tracker = QuotaTracker(
+        file, own, unused, unused, unused, lambda: QuotaSettings({"5h": 90}, HOUR, "ask"), lambda: clock[0]
+    )
     assert "91% of its 5-hour quota, until" in tracker.why_wait("claude")
-    assert ("jumped" in tracker.why_wait("claude"), tracker.why_wait("codex"), tracker.used_pct("claude")) == (False, "", {"5h": 91})
+    assert ("jumped" in tracker.why_wait("claude"), tracker.why_wait("codex"), tracker.used_pct("claude")) == (
+        False,
+        "",
+        {"5h": 91},
+    )
     clock[0] = later(2 * HOUR, 0)
     assert "the clock jumped" in tracker.why_wait("claude")
     assert tracker.rows()[0]["braked_until"] == rfc3339(NOW.wall_ms + 3 * HOUR)
@@ -104,28 +118,32 @@ def test_the_largest_record_fits_what_a_released_machine_keeps():
 
 async def test_the_state_outlives_a_restart_and_its_damage_is_named(tmp_path: Path):
     path = tmp_path / "quota.json"
-    file = StateFile(str(path))
+    file = QuotaFile(str(path))
     file.state = QuotaState(heard((b"a", FULL)), (bytes(8),))
     await file.save()
-    again = StateFile(str(path))
+    again = QuotaFile(str(path))
     assert (used(again.state.known), again.state.settled, again.trouble) == ([91], (bytes(8),), "")
     path.write_bytes(path.read_bytes()[:-9])
-    assert "is damaged" in StateFile(str(path)).trouble
+    assert "is damaged" in QuotaFile(str(path)).trouble
 
 
 def logins(home: Path, agent: str, user: str, token: str, key: bytes = b"mesh") -> Logins:
     (home / f".{agent}").mkdir(parents=True, exist_ok=True)
     if agent == "claude":
-        (home / ".claude.json").write_text(json.dumps({"oauthAccount": {"accountUuid": user, "organizationUuid": "team"}}))
+        (home / ".claude.json").write_text(
+            json.dumps({"oauthAccount": {"accountUuid": user, "organizationUuid": "team"}})
+        )
         (home / ".claude/.credentials.json").write_text(json.dumps({"claudeAiOauth": {"accessToken": token}}))
     else:
         claims = base64.urlsafe_b64encode(json.dumps({"sub": user}).encode()).decode().rstrip("=")
-        (home / ".codex/auth.json").write_text(json.dumps({"tokens": {"account_id": "team", "access_token": token, "id_token": f"x.{claims}.{token}"}}))
+        (home / ".codex/auth.json").write_text(
+            json.dumps({"tokens": {"account_id": "team", "access_token": token, "id_token": f"x.{claims}.{token}"}})
+        )
     return Logins(key, home.name.encode(), {"HOME": str(home)}, lambda _: [home / f".{agent}", home / "second"])
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_terminals_e_check_8_a_login_is_its_account_whatever_its_machine_and_token(tmp_path: Path, agent: str):
+def test_a_login_is_its_account_whatever_its_machine_and_token(tmp_path: Path, agent: str):
     mini = logins(tmp_path / "mini", agent, "ana", "one")
     login = mini.of_tasks(agent)
     assert logins(tmp_path / "tower", agent, "ana", "two").of_tasks(agent) == login

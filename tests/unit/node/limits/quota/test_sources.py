@@ -1,4 +1,4 @@
-"""Tests of the sources of readings; the real agents are in ``tests/process/test_quota.py``."""
+"""Tests of the sources of readings; the real agents are in ``tests/process/limits/test_quota.py``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from node.limits.quota.sources import TaskMeter
 
 async def test_nothing_is_read_from_the_task_of_another_person():
     context: Any = SimpleNamespace(is_mine=lambda node: False)
-    task: Any = SimpleNamespace(spec=SimpleNamespace(agent=SimpleNamespace(agent="claude")), key=SimpleNamespace(requester=b"ben"))
+    task: Any = SimpleNamespace(
+        spec=SimpleNamespace(agent=SimpleNamespace(agent="claude")), key=SimpleNamespace(requester=b"ben")
+    )
     untouched: Any = object()
     meter = TaskMeter(context, untouched)
     await meter.follow(task)

@@ -10,9 +10,9 @@ from mesh.base.clock import Now
 from mesh.base.codec import encode
 from mesh.base.db import Database, StorageFull
 from mesh.base.names import project_from
-from node.agents import price_list
-from node.agents.event_stream import ModelReply
-from node.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
+from node.base.agents import price_list
+from node.base.agents.event_stream import ModelReply
+from node.base.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
 from node.limits.spend import store
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import DISTRUST_S, Calendar
@@ -21,7 +21,7 @@ from node.limits.spend.records import BODY_BYTES_MAX, DAYS, excess, own_bodies
 from node.limits.spend.sandbox_meter import read_home
 from node.limits.spend.task_meter import TaskTally
 from node.sessions.transcripts import store as sessions_store
-from node.sessions.transcripts.charges import SLOT_MS
+from node.sessions.transcripts.token_usage import SLOT_MS
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import Claude, Codex, claude_usage, compact
 
@@ -44,7 +44,9 @@ class Machine:
         self.sessions = Database(self.folder / "sessions.db", sessions_store.SCHEMA, durable=False)
         self.watcher = Watcher(self.sessions, [self.claude], [self.folder / "codex"], 24, str, lambda: self.now)
         database = Database(self.folder / "spend.db", store.SCHEMA, durable=False)
-        self.ledger = FleetLedger(database, self.watcher, PriceFile(self.prices), lambda: self.now, Calendar(ZoneInfo(zone)))
+        self.ledger = FleetLedger(
+            database, self.watcher, PriceFile(self.prices), lambda: self.now, Calendar(ZoneInfo(zone))
+        )
 
     def close(self):
         self.sessions.close()
@@ -59,7 +61,9 @@ class Machine:
 
     async def hear(self, other):
         page = store.own_after(other.ledger.database.reader, 0)
-        await self.ledger.database.write(lambda connection: store.put_heard(connection, self.ledger.calendar, b"other", page))
+        await self.ledger.database.write(
+            lambda connection: store.put_heard(connection, self.ledger.calendar, b"other", page)
+        )
 
 
 @pytest.fixture
@@ -86,10 +90,12 @@ def spent(name="s", dollars=1, at_ms=NOON_MS - HOUR_MS, model=MODEL, cwd="/srv/s
 
 def state_cost(made, usd, output=0):
     used = {made.model: {"outputTokens": output, "costUSD": usd}}
-    made.lines.append(compact({"type": "cost-state", "sessionId": made.session, "totalCostUSD": usd, "modelUsage": used}))
+    made.lines.append(
+        compact({"type": "cost-state", "sessionId": made.session, "totalCostUSD": usd, "modelUsage": used})
+    )
 
 
-async def test_next_36_the_greater_of_the_agents_figure_and_tokens_times_price_counts(here):
+async def test_the_greater_of_the_agents_figure_and_tokens_times_price_counts(here):
     made = spent(dollars=2)
     state_cost(made, 0)
     assert (await here.count(made)).micro == 2 * DOLLAR
@@ -102,7 +108,7 @@ async def test_next_36_the_greater_of_the_agents_figure_and_tokens_times_price_c
     assert (await here.count(made)).micro == 4 * DOLLAR
 
 
-async def test_next_36_a_forged_reply_lowers_nothing_and_a_forged_figure_prices_nothing(here):
+async def test_a_forged_reply_lowers_nothing_and_a_forged_figure_prices_nothing(here):
     made, other = spent(dollars=0), spent("other", model="never-heard-of")
     name = made.reply(usage=claude_usage(DOLLAR, 0))
     await here.count(made)
@@ -112,7 +118,7 @@ async def test_next_36_a_forged_reply_lowers_nothing_and_a_forged_figure_prices_
     assert (used.micro, used.unpriced) == (DOLLAR + 5 + 1, ("never-heard-of",))
 
 
-async def test_next_36_a_shrunk_transcript_keeps_its_count_and_says_so(here):
+async def test_a_shrunk_transcript_keeps_its_count_and_says_so(here):
     made = spent(dollars=3)
     await here.count(made)
     assert not here.ledger.session("claude", "s").shrunk
@@ -127,7 +133,7 @@ async def test_next_36_a_shrunk_transcript_keeps_its_count_and_says_so(here):
     assert here.ledger.session("claude", "s").shrunk
 
 
-async def test_next_36_a_deleted_transcript_keeps_its_count_and_says_so(here):
+async def test_a_deleted_transcript_keeps_its_count_and_says_so(here):
     made = spent(dollars=2)
     await here.count(made)
     assert not here.ledger.session("claude", "s").missing
@@ -141,7 +147,7 @@ async def test_next_36_a_deleted_transcript_keeps_its_count_and_says_so(here):
     assert here.ledger.period("ever", "shop").micro == 2 * DOLLAR
 
 
-async def test_next_36_replies_without_a_count_are_missing(here):
+async def test_replies_without_a_count_are_missing(here):
     made = spent(dollars=0)
     made.reply(usage={"other": 1})
     made.reply(usage={"other": 1})
@@ -149,7 +155,7 @@ async def test_next_36_replies_without_a_count_are_missing(here):
     assert here.ledger.session("claude", "s").missing
 
 
-async def test_next_36_a_line_dated_back_or_ahead_stays_in_its_day(here):
+async def test_a_line_dated_back_or_ahead_stays_in_its_day(here):
     made = spent()
     await here.count(made)
     for made.at_ms in (NOON_MS - 30 * DAY_MS, NOON_MS + 20 * DAY_MS):
@@ -157,7 +163,7 @@ async def test_next_36_a_line_dated_back_or_ahead_stays_in_its_day(here):
     assert (await here.count(made)).micro == 3 * DOLLAR
 
 
-async def test_next_36_a_fork_counts_only_what_it_adds(here):
+async def test_a_fork_counts_only_what_it_adds(here):
     parent, fork = spent(dollars=2), spent("fork", 0, NOON_MS - 60_000)
     fork.lines = [line.replace('"sessionId":"s"', '"sessionId":"fork"') for line in parent.lines]
     fork.reply(usage=claude_usage(DOLLAR, 0))
@@ -165,7 +171,7 @@ async def test_next_36_a_fork_counts_only_what_it_adds(here):
     assert [here.ledger.session("claude", name).micro for name in ("s", "fork")] == [2 * DOLLAR, DOLLAR]
 
 
-async def test_next_36_a_moved_session_counts_once_and_keeps_its_use(here, there):
+async def test_a_moved_session_counts_once_and_keeps_its_use(here, there):
     made = spent(dollars=2)
     await there.count(made)
     here.watcher.note_moves((), {("claude", "s"): NOON_MS})
@@ -195,7 +201,12 @@ async def test_a_running_total_counts_in_the_day_in_which_it_grew(here):
 async def test_a_task_that_is_read_again_counts_once(here):
     tally = TaskTally()
     tally.take([ModelReply("a", MODEL, (DOLLAR, 0, 0, 0, 0))] * 2)
-    for at_ms, stated, expected in ((NOON_MS - HOUR_MS, 0, 1), (NOON_MS, 0, 1), (NOON_MS, 2 * DOLLAR, 2), (NOON_MS + HOUR_MS, 2 * DOLLAR, 2)):
+    for at_ms, stated, expected in (
+        (NOON_MS - HOUR_MS, 0, 1),
+        (NOON_MS, 0, 1),
+        (NOON_MS, 2 * DOLLAR, 2),
+        (NOON_MS + HOUR_MS, 2 * DOLLAR, 2),
+    ):
         await here.ledger.book_task("t", 1, "shop", at_ms, tally.totals(None, ""), stated)
         assert (here.ledger.task("t").micro, here.ledger.task("t").tokens) == (expected * DOLLAR, DOLLAR)
     await here.ledger.book_task("t", 2, "shop", NOON_MS, [ModelTotal(MODEL, DOLLAR, 0, 0, 0, 0)], 0)
@@ -226,7 +237,18 @@ def test_the_prices_of_the_release_have_no_wrong_line():
     assert parse_prices_untrusted(price_list.LINES.encode(), PRICES)[1] == []
 
 
-@pytest.mark.parametrize("rest", ["0.1 0.1", "0,1 1 1 1 1", "-1 1 1 1 1", "nan 1 1 1 1", "1e-9 1 1 1 1", "0 0 0 0 0 x", f"0 0 0 0 0\n{MODEL} 0 0 0 0 0"])
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "0.1 0.1",
+        "0,1 1 1 1 1",
+        "-1 1 1 1 1",
+        "nan 1 1 1 1",
+        "1e-9 1 1 1 1",
+        "0 0 0 0 0 x",
+        f"0 0 0 0 0\n{MODEL} 0 0 0 0 0",
+    ],
+)
 async def test_a_wrong_line_of_the_price_file_is_named_and_its_model_unknown_never_cheaper(here, rest):
     here.prices.write_text(f"# mine\n{MODEL} {rest}\nlocal 2 0 0 0 0\n")
     used = await here.count(spent(model=f"{MODEL}-20251001"), spent("other", model="local"))
@@ -254,20 +276,38 @@ async def test_a_new_price_fills_in_what_was_unknown_and_lowers_nothing(here):
 
 
 async def test_a_day_is_that_of_the_machine_that_asks(here, there):
-    await there.count(spent("tuesday-there", 1, NOON_MS - 6 * HOUR_MS), spent("wednesday", 2), spent("sunday-there", 4, NOON_MS - 2 * DAY_MS - 6 * HOUR_MS))
+    await there.count(
+        spent("tuesday-there", 1, NOON_MS - 6 * HOUR_MS),
+        spent("wednesday", 2),
+        spent("sunday-there", 4, NOON_MS - 2 * DAY_MS - 6 * HOUR_MS),
+    )
     await here.count()
     await here.hear(there)
-    assert [one.ledger.period(period).micro // DOLLAR for one in (here, there) for period in ("day", "week")] == [3, 7, 2, 3]
+    assert [one.ledger.period(period).micro // DOLLAR for one in (here, there) for period in ("day", "week")] == [
+        3,
+        7,
+        2,
+        3,
+    ]
     here.close()
     here.open("America/Los_Angeles")
     assert (await here.count()).micro == 2 * DOLLAR
-    assert {one.key: one.micro // DOLLAR for one in here.ledger.sums("day", 0, None)} == {"2026-11-22": 4, "2026-11-24": 1, "2026-11-25": 2}
+    assert {one.key: one.micro // DOLLAR for one in here.ledger.sums("day", 0, None)} == {
+        "2026-11-22": 4,
+        "2026-11-24": 1,
+        "2026-11-25": 2,
+    }
     assert here.ledger.since(NOON_MS - 7 * HOUR_MS).micro == 3 * DOLLAR
 
 
 @pytest.mark.parametrize(
     ("zone", "day", "hours"),
-    [("Europe/Berlin", "2026-10-25", 25), ("America/Santiago", "2026-09-06", 23), ("Asia/Kathmandu", "2026-01-01", 24), ("Australia/Lord_Howe", "2026-10-04", 23.5)],
+    [
+        ("Europe/Berlin", "2026-10-25", 25),
+        ("America/Santiago", "2026-09-06", 23),
+        ("Asia/Kathmandu", "2026-01-01", 24),
+        ("Australia/Lord_Howe", "2026-10-04", 23.5),
+    ],
 )
 def test_days_have_their_true_length(zone, day, hours):
     calendar = Calendar(ZoneInfo(zone))
@@ -292,7 +332,10 @@ async def test_a_night_asleep_begins_a_new_day(here):
 
 
 async def test_a_record_fits_and_counts_until_the_entries_are_there(here, there):
-    await there.count(*(spent(f"s{n}", 1, cwd=f"/srv/project-with-a-long-name-{n}") for n in range(30)), *(spent(f"d{n}", 1, NOON_MS - n * DAY_MS) for n in range(1, 12)))
+    await there.count(
+        *(spent(f"s{n}", 1, cwd=f"/srv/project-with-a-long-name-{n}") for n in range(30)),
+        *(spent(f"d{n}", 1, NOON_MS - n * DAY_MS) for n in range(1, 12)),
+    )
     bodies = own_bodies(there.ledger.database.reader, NOON_MS // SLOT_MS)
     assert len(bodies) == DAYS
     assert max(len(encode(body)) for body in bodies.values()) <= BODY_BYTES_MAX
@@ -321,7 +364,11 @@ async def test_a_sessions_db_of_an_earlier_version_opens_whole(here, version):
     source = Database(newer, sessions_store.SCHEMA)
     for table in ("files", "sessions", "messages", "totals"):
         for row in source.reader.execute(f"SELECT * FROM {table}"):
-            old.write_now(lambda connection, table=table, row=row: connection.execute(f"INSERT INTO {table} VALUES({','.join('?' * len(row))})", row))
+            old.write_now(
+                lambda connection, table=table, row=row: connection.execute(
+                    f"INSERT INTO {table} VALUES({','.join('?' * len(row))})", row
+                )
+            )
     old.close()
     source.close()
     here.open()
@@ -346,5 +393,7 @@ def test_the_transcripts_of_a_sandbox_are_read_without_following_links(tmp_path)
 async def test_use_under_a_former_name_counts_for_each_project_that_had_it_and_theirs_for_that_name(here):
     names = ["project", project_from("店铺"), project_from("薪资"), "project-x"]
     for number, name in enumerate(names):
-        await here.ledger.book_task(f"task{number}", 1, name, NOON_MS, [ModelTotal(MODEL, DOLLAR << number, 0, 0, 0, 0)], 0)
+        await here.ledger.book_task(
+            f"task{number}", 1, name, NOON_MS, [ModelTotal(MODEL, DOLLAR << number, 0, 0, 0, 0)], 0
+        )
     assert [sum(one.micro for one in here.ledger.sums("", 0, name)) // DOLLAR for name in names] == [7, 3, 5, 8]

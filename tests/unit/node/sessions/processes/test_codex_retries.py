@@ -14,7 +14,10 @@ RETRY = "'codex_core::responses_retry'"
 @pytest.mark.parametrize(
     ("script", "found"),
     [
-        (f"{TABLE} (1, 0, {RETRY}, 's'), (2, 5000000, {RETRY}, 's'), (3, 0, 'other', 's'), (4, 0, {RETRY}, 't')", {"s": 2_005}),
+        (
+            f"{TABLE} (1, 0, {RETRY}, 's'), (2, 5000000, {RETRY}, 's'), (3, 0, 'other', 's'), (4, 0, {RETRY}, 't')",
+            {"s": 2_005},
+        ),
         (f"{TABLE} (NULL, 0, {RETRY}, 's')", {}),
         ("CREATE TABLE logs (other)", {}),
         ("CREATE TABLE other (other)", {}),

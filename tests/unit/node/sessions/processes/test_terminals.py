@@ -1,8 +1,8 @@
 """Tests of the assignment of sessions to terminals. A terminal's process id is also its start time in minutes."""
 
 from node.sessions.processes.terminals import AgentTerminal, assign
-from node.sessions.status.file_status import Life
 from node.sessions.status.session_list import Candidate
+from node.sessions.status.status_rules import Life
 
 
 def terminal(pid, cwd="/a", agent="codex", **more):
@@ -22,7 +22,9 @@ def test_closing_one_of_two_terminals_in_a_folder_ends_its_own_session():
     both = assign({}, sessions, [terminal(1), terminal(3)])
     assert shown(both) == {"x": 1, "y": 3}
     assert shown(assign(both, sessions, [terminal(1)])) == {"x": 1}
-    assert shown(assign({}, [sessions[0], session("y", 4, ended=True)], [terminal(1)])) == {"x": 1}, "after a restart of the node"
+    assert shown(assign({}, [sessions[0], session("y", 4, ended=True)], [terminal(1)])) == {"x": 1}, (
+        "after a restart of the node"
+    )
 
 
 def test_a_new_terminal_shows_an_earlier_session_only_if_it_resumes():

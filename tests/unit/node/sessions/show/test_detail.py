@@ -30,7 +30,9 @@ def clock():
 @pytest.fixture
 def watcher(tmp_path, clock):
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
-    yield Watcher(database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text.replace(CANARY, "[secret]"), clock)
+    yield Watcher(
+        database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text.replace(CANARY, "[secret]"), clock
+    )
     database.close()
 
 
@@ -44,7 +46,7 @@ def session(name="abc-1"):
 
 
 async def test_a_session_in_full(watcher, tmp_path):
-    """O-S7: the model without a price is named"""
+    """The model without a price is named"""
     path = session().write(tmp_path / "claude")
     await watcher.scan_once()
     shown = await watcher.session_detail("abc")
@@ -80,7 +82,6 @@ async def test_codex_events(watcher, tmp_path):
 
 
 async def test_a_deleted_transcript_gives_a_clear_answer(watcher, tmp_path, clock):
-    """O-S9"""
     path = session().write(tmp_path / "claude")
     await watcher.scan_once()
     path.unlink()

@@ -15,11 +15,11 @@ from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
 from mesh.base.db import Database
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
-from node.agents.calls import tool_call
-from node.agents.transcript import Kind, Row, ToolResult
+from node.base.agents.calls import tool_call
+from node.base.agents.transcript import Kind, Row, ToolResult
+from node.base.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
 from node.cli.sessions.turns import turn_lines
 from node.hooks.event import HookEvent
-from node.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
 from node.sessions.conversations import Conversations
 from node.sessions.show import hook_rows
 from node.sessions.show.turns import last_parts, turns_json
@@ -53,11 +53,14 @@ def call_turns(tool: str, arguments: dict[str, Any], result: str = "") -> list[d
     rows = [Row(Kind.REPLY, calls=(tool_call("1", tool, arguments),), results=(ToolResult("1", text=result),))]
     parts = last_parts(rows, {}, redact, count=PARTS_MAX, open_state="running")
     for part in parts:
-        assert SESSION_MESSAGES.decode_untrusted(SESSION_MESSAGES.encode(part), bytes_max=CHANNEL_MESSAGE_BYTES_MAX) == part
+        assert (
+            SESSION_MESSAGES.decode_untrusted(SESSION_MESSAGES.encode(part), bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+            == part
+        )
     return turns_json(parts)
 
 
-async def test_terminals_a13_a_subagent_is_a_part_and_can_be_opened(conversations: Conversations, tmp_path: Path):
+async def test_a_subagent_is_a_part_and_can_be_opened(conversations: Conversations, tmp_path: Path):
     made, helper = Claude("s"), Claude("s", helper="a17")
     made.prompt("look around")
     made.result(made.call("Agent", {"description": "find callers"}), "two", toolUseResult={"agentId": "a17"})
@@ -69,16 +72,29 @@ async def test_terminals_a13_a_subagent_is_a_part_and_can_be_opened(conversation
         one.write(tmp_path / "claude")
     _, turn = await turns_of(conversations, "claude", "s")
     steps = [part for part in outline(turn) if part[0] != "text"]
-    assert steps == [("agent", "find callers", True), ("call", "rm -r x", False), ("notice", "stopped by the user", None)]
+    assert steps == [
+        ("agent", "find callers", True),
+        ("call", "rm -r x", False),
+        ("notice", "stopped by the user", None),
+    ]
     assert (turn["state"], turn["parts"][1]["agent"]) == ("interrupted", "a17")
-    assert [outline(one)[0][1] for one in await turns_of(conversations, "claude", "s", "a1")] == ["find the callers", "two"]
+    assert [outline(one)[0][1] for one in await turns_of(conversations, "claude", "s", "a1")] == [
+        "find the callers",
+        "two",
+    ]
 
 
-async def test_terminals_a13_what_the_four_real_agents_wrote(conversations: Conversations, tmp_path: Path):
+async def test_what_the_four_real_agents_wrote(conversations: Conversations, tmp_path: Path):
     recorded(tmp_path)
     while (await conversations.watcher.scan_once()).more:
         pass
-    sessions = {"878b": "claude", "01a2ab31-87": "codex", "01a2ab31-a6": "codex", "bb50": "gemini", "ses_d54ce68": "opencode"}
+    sessions = {
+        "878b": "claude",
+        "01a2ab31-87": "codex",
+        "01a2ab31-a6": "codex",
+        "bb50": "gemini",
+        "ses_d54ce68": "opencode",
+    }
     for prefix, agent in sessions.items():
         session, _ = conversations.find(prefix, ())
         prompt, turn, *_ = await turns_of(conversations, agent, session)
@@ -96,12 +112,15 @@ async def test_terminals_a13_what_the_four_real_agents_wrote(conversations: Conv
     assert [turn["state"] for turn in troubled] == ["done", "failed", "done", "interrupted"]
 
 
-async def test_terminals_a13_hooks_alone_give_turns_in_the_order_of_their_times(conversations: Conversations):
+async def test_hooks_alone_give_turns_in_the_order_of_their_times(conversations: Conversations):
     events: list[tuple[str, dict[str, Any]]] = [
         ("UserPromptSubmit", {"text": f"use {TOKEN}"}),
         ("PreToolUse", {"tool": "Edit", "tool_input": EDIT, "call_id": "1"}),
         ("PostToolUse", {"call_id": "1"}),
-        ("PreToolUse", {"tool": "Bash", "tool_input": {"command": "git push -f"}, "call_id": "2", "decision": {"verdict": "deny"}}),
+        (
+            "PreToolUse",
+            {"tool": "Bash", "tool_input": {"command": "git push -f"}, "call_id": "2", "decision": {"verdict": "deny"}},
+        ),
         ("SubagentStart", {"subagent": "a17", "subagent_type": "Explore"}),
         ("SubagentStop", {"subagent": "a17", "text": "found"}),
         ("Stop", {"text": "done"}),
@@ -110,7 +129,12 @@ async def test_terminals_a13_hooks_alone_give_turns_in_the_order_of_their_times(
         conversations.hook_rows.observe(HookEvent("claude", name, "s", at_ms, **fields))
     prompt, turn = await turns_of(conversations, "claude", "s")
     assert TOKEN not in json.dumps([prompt, await conversations.describe("claude", "s")])
-    assert outline(turn) == [("call", "a.py", True), ("call", "git push -f", False), ("agent", "Explore", True), ("text", "done", None)]
+    assert outline(turn) == [
+        ("call", "a.py", True),
+        ("call", "git push -f", False),
+        ("agent", "Explore", True),
+        ("text", "done", None),
+    ]
     assert turn["parts"][0]["diff"].endswith("-x = 1\n+x = 2")
     assert list(map(outline, await turns_of(conversations, "claude", "s", "a17"))) == [[("text", "found", None)]]
     for number in range(hook_rows.SESSIONS_MAX):
@@ -122,7 +146,9 @@ def test_no_part_of_a_secret_survives_a_cut_a_diff_or_the_split_into_arguments()
     lines = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cK" + letter for letter in "abcdefghijk"]
     key = "\n".join(["-----BEGIN PRIVATE KEY-----", *lines, "-----END PRIVATE KEY-----"])
     assert "MIIE" not in repr(call_turns("Edit", {**EDIT, "old_string": key, "new_string": key.replace("cKf", "cKz")}))
-    assert "hunter2" not in repr(call_turns("mcp__db__login", {"password": "hunter2hunter", "more": {"password": "hunter2hunter"}}))
+    assert "hunter2" not in repr(
+        call_turns("mcp__db__login", {"password": "hunter2hunter", "more": {"password": "hunter2hunter"}})
+    )
     for shift in range(0, 45, 4):
         for text in ("x " * (ARGUMENT_BYTES_MAX // 2 - 20) + " " * shift + TOKEN, " " * shift + f" {TOKEN}" * 60):
             assert "a1B2" not in repr(call_turns("Bash", {"command": text}, text[:2000]))
@@ -133,12 +159,18 @@ def test_the_newest_parts_are_kept_within_the_limit():
     parts = last_parts(rows, {}, str, count=PARTS_MAX, open_state="running")
     assert parts[-1].text.startswith("99 ")
     assert TURNS_BYTES_MAX // 2 < sum(len(part.text.encode()) for part in parts) <= TURNS_BYTES_MAX
-    assert call_turns("Write", {"file_path": "é" * 5000, "content": "é " * 9000} | {f"{n}" * 200: "é " * 2000 for n in range(30)}, "é" * 2000)
+    assert call_turns(
+        "Write",
+        {"file_path": "é" * 5000, "content": "é " * 9000} | {f"{n}" * 200: "é " * 2000 for n in range(30)},
+        "é" * 2000,
+    )
 
 
 TEXTS = st.text(st.sampled_from("a \n\r\x1b\0\ud800\u202eé"), max_size=12)
 NAMES = st.sampled_from([*EDIT, "edits", "input"]) | TEXTS
-VALUES = st.recursive(st.none() | st.floats() | TEXTS, lambda inner: st.lists(inner) | st.dictionaries(NAMES, inner), max_leaves=5)
+VALUES = st.recursive(
+    st.none() | st.floats() | TEXTS, lambda inner: st.lists(inner) | st.dictionaries(NAMES, inner), max_leaves=5
+)
 
 
 @given(st.sampled_from(["Edit", "apply_patch", "Bash"]), st.dictionaries(NAMES, VALUES, max_size=4), TEXTS)
@@ -148,14 +180,24 @@ def test_any_arguments_can_be_sent_and_printed(tool: str, arguments: dict[str, A
 
 
 async def test_hook_events_of_one_call_are_joined_whichever_of_them_arrive(conversations: Conversations):
-    events = [("PreToolUse", "a"), ("PermissionRequest", "a"), ("PostToolUseFailure", "a"), ("PostToolUse", "a"), ("PermissionRequest", "b")]
+    events = [
+        ("PreToolUse", "a"),
+        ("PermissionRequest", "a"),
+        ("PostToolUseFailure", "a"),
+        ("PostToolUse", "a"),
+        ("PermissionRequest", "b"),
+    ]
     for at_ms, (name, command) in enumerate(events):
-        conversations.hook_rows.observe(HookEvent("claude", name, "s", at_ms, tool="Bash", tool_input={"command": command}))
+        conversations.hook_rows.observe(
+            HookEvent("claude", name, "s", at_ms, tool="Bash", tool_input={"command": command})
+        )
     (turn,) = await turns_of(conversations, "claude", "s")
     assert outline(turn) == [("call", "a", False), ("call", "a", True), ("call", "b", None)]
 
 
-async def test_a_session_without_a_transcript_is_described_with_the_same_fields(conversations: Conversations, tmp_path: Path):
+async def test_a_session_without_a_transcript_is_described_with_the_same_fields(
+    conversations: Conversations, tmp_path: Path
+):
     written = Claude("written")
     written.prompt()
     written.write(tmp_path / "claude")

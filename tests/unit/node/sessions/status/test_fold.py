@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.agents.pricing import PRICES
-from node.control.caller import ProcessKey
+from node.base.agents.pricing import PRICES
+from node.base.journal.store import Entry
+from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
-from node.journal.store import Entry
 from node.sessions.history import SessionHistory
-from node.sessions.status.file_status import STATUSES, Life
-from node.sessions.status.health import HEARD_MAX
+from node.sessions.status.conflicts_and_unguarded import HEARD_MAX
 from node.sessions.status.hook_state import ACTORS_MAX, MAIN, HookLog
 from node.sessions.status.session_list import KEPT_MAX, Listing
+from node.sessions.status.status_rules import STATUSES, Life
 from node.sessions.status.summary import BODY_BYTES_MAX, body_untrusted, encode_body
 from node.sessions.transcripts.store import StoredSession, StoredSubagent
 from node.sessions.transcripts.transcript_state import Edit, FinishedCall, PendingCall, TranscriptState
@@ -78,7 +78,9 @@ class Machine:
 
     def process(self, at_s, word=None, state="alive", **more):
         self.listing.begin_check()
-        self.listing.note_running({self.key: (Life(state, word=word, **{"word_ms": ms(at_s), "pid": 7, **more}), None)}, ms(at_s))
+        self.listing.note_running(
+            {self.key: (Life(state, word=word, **{"word_ms": ms(at_s), "pid": 7, **more}), None)}, ms(at_s)
+        )
         return self.at(at_s)
 
     def at(self, at_s):
@@ -102,13 +104,17 @@ def asking(agent="claude"):
     return machine
 
 
-def test_terminals_a8_a_session_is_known_from_its_hooks_alone():
+def test_a_session_is_known_from_its_hooks_alone():
     machine = asking()
     assert machine.hook("Notification", 9, reason="permission_prompt") == ASKED
     assert machine.hook("PostToolUse", 10, call_id="a", **MAKE) == ("working", 10, None)
     assert machine.hook("SessionStart", 11, reason="compact") == ("working", 10, None)
     assert machine.hook("Stop", 12, text="it is hunter2") == ("your_turn", 12, None)
-    assert (machine.body.source, machine.body.title, machine.body.last_words) == ("hook", "use [secret]", "it is [secret]")
+    assert (machine.body.source, machine.body.title, machine.body.last_words) == (
+        "hook",
+        "use [secret]",
+        "it is [secret]",
+    )
     assert machine.hook("SessionEnd", 13) == machine.process(14, state="gone") == ("ended", 13, None)
     assert machine.body.health == ()
     statuses = [f"status {word}" for word in ("your_turn", "working", "needs_you", "working", "your_turn")]
@@ -139,18 +145,27 @@ def test_events_count_after_the_clock_was_set_back():
 def test_a_dialog_stands_while_other_calls_and_subagents_go_on():
     machine = asking()
     for more in ({"tool": "Read"}, {"subagent": "x", "subagent_type": "Explore", **MAKE}):
-        assert machine.hook("PreToolUse", 4, call_id="b", **more) == machine.hook("PostToolUse", 5, call_id="b", **more) == ASKED
+        assert (
+            machine.hook("PreToolUse", 4, call_id="b", **more)
+            == machine.hook("PostToolUse", 5, call_id="b", **more)
+            == ASKED
+        )
     assert machine.file("results", 6, pending=pending("a", 1.9)) == ASKED
 
 
 def test_newer_files_make_up_for_lost_events_and_the_time_does_not_jump():
     machine = asking()
-    assert machine.file("reply", 5, final=True) == machine.hook("Stop", 5.1) == machine.process(5.2, "idle") == ("your_turn", 5, None)
+    assert (
+        machine.file("reply", 5, final=True)
+        == machine.hook("Stop", 5.1)
+        == machine.process(5.2, "idle")
+        == ("your_turn", 5, None)
+    )
     assert machine.process(8, "busy") == machine.file("results", 60, turn_ms=ms(8)) == ("working", 8, None)
     assert machine.process(70, "waiting", waiting_for="dialog open") == ("needs_you", 70, "dialog open")
 
 
-def test_o_s10_an_end_in_a_turn_is_a_death_and_a_resumed_session_lives():
+def test_an_end_in_a_turn_is_a_death_and_a_resumed_session_lives():
     machine = asking()
     assert (machine.process(5, state="gone"), machine.body.health) == (("ended", 5, None), ("died",))
     assert machine.hook("PostToolUse", 4, call_id="a")[0] == "ended", "an event that comes late"
@@ -170,7 +185,10 @@ def test_a_check_that_began_before_a_session_does_not_end_it():
 
 def test_a_failed_api_a_quota_retries_and_a_standstill_are_told_apart():
     machine = asking()
-    assert (machine.hook("StopFailure", 4, reason="server_error")[0], machine.body.health) == ("your_turn", ("api_error",))
+    assert (machine.hook("StopFailure", 4, reason="server_error")[0], machine.body.health) == (
+        "your_turn",
+        ("api_error",),
+    )
     machine.hook("UserPromptSubmit", 5)
     assert machine.hook("StopFailure", 6, reason="rate_limit") == ("limited", 6, None)
     machine.hook("UserPromptSubmit", 7)
@@ -246,11 +264,16 @@ def test_a_session_that_ended_since_the_last_look_stays_listed():
     assert machine.at(4 * DAY_S) is None
 
 
-@pytest.mark.parametrize(("path", "at_s", "pid", "found"), [("./a", 600, 8, True), ("a", 602, 8, False), ("b", 5, 8, False), ("a", 5, 7, False)])
+@pytest.mark.parametrize(
+    ("path", "at_s", "pid", "found"),
+    [("./a", 600, 8, True), ("a", 602, 8, False), ("b", 5, 8, False), ("a", 5, 7, False)],
+)
 def test_two_sessions_that_edit_one_file_have_a_conflict(path, at_s, pid, found):
     machine = Machine()
     machine.hook("PostToolUse", 1, tool="Edit", tool_input={"file_path": "/srv/shop/a"})
-    machine.hook("PostToolUse", at_s, session="t", process=ProcessKey(pid, 1), tool="Write", tool_input={"file_path": path})
+    machine.hook(
+        "PostToolUse", at_s, session="t", process=ProcessKey(pid, 1), tool="Write", tool_input={"file_path": path}
+    )
     assert [state.body.health for state in machine.listing.listed()] == [("conflict",) * found] * 2
     assert machine.health(at_s + 601) == ()
 
@@ -263,7 +286,7 @@ def test_a_fork_has_no_conflict_over_the_edits_that_it_copied():
     assert machine.body.health == ()
 
 
-def test_next_33_a_call_without_its_hook_marks_the_session_until_it_starts_anew():
+def test_a_call_without_its_hook_marks_the_session_until_it_starts_anew():
     machine = asking()
     machine.file("results", 5, finished=(FinishedCall("b", "Bash", ms(4), ms(5), True),))
     assert machine.health(6) == ("unguarded",)
@@ -276,7 +299,7 @@ def test_next_33_a_call_without_its_hook_marks_the_session_until_it_starts_anew(
     assert machine.body.health == ()
 
 
-def test_next_33_a_call_that_still_runs_is_marked_too():
+def test_a_call_that_still_runs_is_marked_too():
     machine = Machine()
     machine.file("reply", 1, pending=pending("a", 1))
     machine.process(3, "busy")
@@ -285,10 +308,18 @@ def test_next_33_a_call_that_still_runs_is_marked_too():
     assert machine.health(5) == ("unguarded",)
 
 
-@pytest.mark.parametrize("cause", ["heard", "forgotten", "late", "invalid", "node down", "no hooks", "no hook for the tool"])
-def test_next_33_no_session_is_marked_falsely(cause):
+@pytest.mark.parametrize(
+    "cause", ["heard", "forgotten", "late", "invalid", "node down", "no hooks", "no hook for the tool"]
+)
+def test_no_session_is_marked_falsely(cause):
     machine = asking("codex")
-    call = FinishedCall("a" if cause == "heard" else "b", "update_plan" if "tool" in cause else "exec_command", ms(4), ms(5), cause != "invalid")
+    call = FinishedCall(
+        "a" if cause == "heard" else "b",
+        "update_plan" if "tool" in cause else "exec_command",
+        ms(4),
+        ms(5),
+        cause != "invalid",
+    )
     if cause == "forgotten":
         for call_id in ("b", *map(str, range(HEARD_MAX))):
             machine.listing.guard.hear(machine.key, call_id, ms(4.1))
@@ -305,9 +336,16 @@ def test_next_33_no_session_is_marked_falsely(cause):
 
 _TEXT = st.sampled_from(["", "a", "\x1b", "\U0001f41d" * 128])
 _EVENT = st.builds(
-    event, st.sampled_from([*EVENTS["claude"], "Interrupt"]), st.integers(0, 50), tool=_TEXT, call_id=_TEXT, subagent=_TEXT, text=_TEXT, cwd=_TEXT,
+    event,
+    st.sampled_from([*EVENTS["claude"], "Interrupt"]),
+    st.integers(0, 50),
+    tool=_TEXT,
+    call_id=_TEXT,
+    subagent=_TEXT,
+    text=_TEXT,
+    cwd=_TEXT,
     reason=st.sampled_from(["", "compact", "interrupt", "permission_prompt", "idle_prompt", "rate_limit"]),
-)  # fmt: skip
+)
 
 
 @settings(max_examples=60)
@@ -337,7 +375,11 @@ def test_a_notification_after_a_restart_keeps_the_command_and_the_time_of_its_di
     machine.file("reply", 2, pending=pending("a", 2))
     machine.start(5)
     before = machine.process(5, "waiting", word_ms=ms(3), waiting_for="permission")
-    assert machine.hook("Notification", 9, reason="permission_prompt", text="Claude needs your permission") == before == ASKED
+    assert (
+        machine.hook("Notification", 9, reason="permission_prompt", text="Claude needs your permission")
+        == before
+        == ASKED
+    )
 
 
 def test_the_end_of_a_call_without_id_and_input_is_found_by_its_tool():
@@ -364,4 +406,6 @@ def test_a_dialog_that_the_status_file_shows_before_its_hook_keeps_its_time():
 
 def test_a_notification_that_comes_after_the_end_of_its_call_is_no_dialog():
     machine = asking()
-    assert machine.hook("PostToolUse", 10, call_id="a", **MAKE) == machine.hook("Notification", 11, reason="permission_prompt")
+    assert machine.hook("PostToolUse", 10, call_id="a", **MAKE) == machine.hook(
+        "Notification", 11, reason="permission_prompt"
+    )

@@ -1,9 +1,9 @@
 from dataclasses import replace
 
-from node.agents.pricing import PRICES
-from node.agents.transcript import ProcessNote
-from node.sessions.status.file_status import UNKNOWN_MS, Life
+from node.base.agents.pricing import PRICES
+from node.base.agents.transcript import ProcessNote
 from node.sessions.status.session_list import HOUR_MS, KEPT_MAX, Listing
+from node.sessions.status.status_rules import UNKNOWN_MS, Life
 from node.sessions.transcripts.store import StoredSession
 from node.sessions.transcripts.transcript_state import TranscriptState
 from node.sessions.transcripts.workspace import Workspace
@@ -55,7 +55,6 @@ def test_a_running_session_stays_in_the_list():
 
 
 def test_a_session_ends_as_soon_as_its_process_disappears():
-    """O-S10"""
     listing, _ = made(kept())
     listing.note_running({KEY: (Life("alive", word="busy"), NOTE)}, NOW)
     listing.update({}, NOW)
@@ -74,7 +73,12 @@ def test_a_process_without_a_transcript_is_a_session():
     listing.note_running({KEY: (Life("alive", word="idle"), NOTE)}, NOW)
     listing.update({"/srv/demo": Workspace("demo", None)}, NOW)
     state = listing.listed()[0]
-    assert (state.body.status, state.body.cwd, state.body.title, state.body.project) == ("your_turn", "/srv/demo", "my name", "demo")
+    assert (state.body.status, state.body.cwd, state.body.title, state.body.project) == (
+        "your_turn",
+        "/srv/demo",
+        "my name",
+        "demo",
+    )
 
 
 def test_a_derived_name_is_no_title():

@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.codec import Malformed, encode
-from node.agents.pricing import PRICES, ModelTotal
-from node.sessions.status.file_status import Status
+from node.base.agents.pricing import PRICES, ModelTotal
+from node.sessions.status.status_rules import Status
 from node.sessions.status.summary import (
     BODY_BYTES_MAX,
     ENDED_PUBLISHED_MAX,
@@ -51,11 +51,15 @@ def body(**more):
 
 
 def row(of, **more):
-    return fleet_row(of, **({"node": "abcd", "node_name": "mini", "heard_ms": 5_000, "stale": False, "now_ms": 8_999} | more))
+    return fleet_row(
+        of, **({"node": "abcd", "node_name": "mini", "heard_ms": 5_000, "stale": False, "now_ms": 8_999} | more)
+    )
 
 
 def test_the_row_of_fleet_json():
-    assert row(body(limit=Quota("5h", 41, 60_000), waiting_for="permission prompt: Bash make", health=("retrying",))) == {
+    assert row(
+        body(limit=Quota("5h", 41, 60_000), waiting_for="permission prompt: Bash make", health=("retrying",))
+    ) == {
         "status_source": "transcript",
         "doing": None,
         "last_words": None,
@@ -90,13 +94,23 @@ def test_the_row_of_fleet_json():
 def test_unknown_is_null_and_tokens_is_still_an_object():
     facts = replace(FACTS, seen=TranscriptState(), totals=(), title=None, branch=None, status=Status("unknown", None))
     shown = row(state_of(facts, PRICES, redact).body, heard_ms=None)
-    for name in ("cwd", "branch", "model", "title", "since", "waiting_for", "cost_usd", "context_pct", "limit", "age_s"):
+    for name in (
+        "cwd",
+        "branch",
+        "model",
+        "title",
+        "since",
+        "waiting_for",
+        "cost_usd",
+        "context_pct",
+        "limit",
+        "age_s",
+    ):
         assert shown[name] is None
     assert shown["tokens"] == {"input": None, "output": None, "cache_read": None, "cache_write": None}
 
 
 def test_an_unpriced_model_has_no_cost():
-    """O-S7"""
     facts = replace(FACTS, totals=(*FACTS.totals, ModelTotal("never-heard-of", 5, 7, 0, 0, 0)))
     state = state_of(facts, PRICES, redact)
     assert row(state.body)["cost_usd"] is None
@@ -111,7 +125,6 @@ def test_context_beyond_the_known_window_is_unknown():
 
 @pytest.mark.parametrize("field", ["session", "project", "branch", "title", "cwd", "model", "waiting_for"])
 def test_a_secret_in_any_text_is_redacted(field):
-    """O-H3, O-H4"""
     text = f"x {CANARY} y"
     changes = {
         "cwd": {"seen": replace(SEEN, cwd=text)},
@@ -124,7 +137,6 @@ def test_a_secret_in_any_text_is_redacted(field):
 
 
 def test_bad_lines_and_a_deleted_transcript_are_reported_as_health():
-    """O-S1, O-S9"""
     state = state_of(replace(FACTS, bad_lines=2, deleted=True), PRICES, redact)
     assert state.body.health == ("transcript_deleted", "unreadable_lines:2")
 
@@ -152,14 +164,24 @@ def test_the_largest_body_fits_into_its_record():
 
 
 def test_a_usual_body_is_small():
-    facts = replace(FACTS, session="3f1c9a52-6d0b-4c1e-9f57-2b8d41c07a11", title="Fix VAT rounding in invoices", branch="fix-vat-rounding")
+    facts = replace(
+        FACTS,
+        session="3f1c9a52-6d0b-4c1e-9f57-2b8d41c07a11",
+        title="Fix VAT rounding in invoices",
+        branch="fix-vat-rounding",
+    )
     assert len(encode(state_of(facts, PRICES, redact).body)) < 300
 
 
 def test_texts_of_another_machine_are_cleaned_again():
     hostile = body(title="a\x1b]0;x\x07b\u202e", status="frobnicating", health=("a\nb",), waiting_for="x\r\ny")
     shown = row(hostile)
-    assert (shown["title"], shown["status"], shown["health"], shown["waiting_for"]) == ("a ]0;x b", "unknown", ["a b"], "x y")
+    assert (shown["title"], shown["status"], shown["health"], shown["waiting_for"]) == (
+        "a ]0;x b",
+        "unknown",
+        ["a b"],
+        "x y",
+    )
 
 
 def test_age_is_never_negative():
@@ -182,7 +204,15 @@ def test_the_latest_times_can_be_shown():
 
 def test_every_field_of_a_body_is_shown():
     names = {field.name for field in fields(SessionBody)}
-    shown = set(row(body())) | {"since_ms", "input", "output", "cache_read", "cache_write", "cost_micro", "last_active_ms"}
+    shown = set(row(body())) | {
+        "since_ms",
+        "input",
+        "output",
+        "cache_read",
+        "cache_write",
+        "cost_micro",
+        "last_active_ms",
+    }
     assert names <= shown | {"source", "overdue", "findings", "role", "claimed", "repository"}
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.agents.transcript import LINE_BYTES_MAX
+from node.base.agents.transcript import LINE_BYTES_MAX
 from node.sessions.transcripts import reader as reading
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from tests.fakes.transcripts import Claude, Codex, claude_usage, stamp
@@ -18,7 +18,9 @@ def keep(text):
 
 def found(path, agent="claude", session="s", *, helper=False):
     status = os.lstat(path)
-    return TranscriptFile(str(path), agent, session, helper, status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
+    return TranscriptFile(
+        str(path), agent, session, helper, status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns
+    )
 
 
 def read(path, position=None, budget=BUDGET, **more):
@@ -33,7 +35,7 @@ def turns(count, name="s"):
     return session
 
 
-def test_o_s1_a_bad_line_does_not_affect_the_others(tmp_path):
+def test_a_bad_line_does_not_affect_the_others(tmp_path):
     """junk in the middle, NULs after a crash, no newline at the end"""
     session = turns(10)
     session.lines[4] = '{"type":"assistant","mess'
@@ -51,7 +53,7 @@ def test_lines_that_are_not_utf8_or_not_ours_are_counted(tmp_path):
     assert (done.position.state.turns, done.position.bad) == (2, 3)
 
 
-def test_o_s2_a_record_after_an_incomplete_one_is_used(tmp_path):
+def test_a_record_after_an_incomplete_one_is_used(tmp_path):
     session = turns(8)
     session.lines[3:5] = [session.lines[3][:70] + session.lines[4]]
     path = tmp_path / "s.jsonl"
@@ -60,7 +62,7 @@ def test_o_s2_a_record_after_an_incomplete_one_is_used(tmp_path):
     assert (done.position.state.turns, done.position.bad) == (7, 1)
 
 
-def test_o_s2_an_unfinished_line_is_not_bad_and_counts_once_when_it_is_whole(tmp_path):
+def test_an_unfinished_line_is_not_bad_and_counts_once_when_it_is_whole(tmp_path):
     session = turns(4)
     *before, line = session.lines
     path = tmp_path / "s.jsonl"
@@ -78,7 +80,7 @@ def test_o_s2_an_unfinished_line_is_not_bad_and_counts_once_when_it_is_whole(tmp
     assert (again.position.state.turns, again.position.bad, again.usages) == (4, 0, ())
 
 
-def test_o_s3_a_huge_line_is_skipped_and_counted_and_the_rest_is_seen(tmp_path):
+def test_a_huge_line_is_skipped_and_counted_and_the_rest_is_seen(tmp_path):
     session = turns(4)
     session.prompt("A" * (LINE_BYTES_MAX + 5))
     huge_ms = session.at_ms
@@ -91,7 +93,7 @@ def test_o_s3_a_huge_line_is_skipped_and_counted_and_the_rest_is_seen(tmp_path):
     assert read(path).position.last_ms == huge_ms
 
 
-def test_o_s3_a_huge_line_arriving_in_parts_is_counted_once(tmp_path):
+def test_a_huge_line_arriving_in_parts_is_counted_once(tmp_path):
     path = tmp_path / "s.jsonl"
     path.write_text(turns(2).text)
     position = read(path).position
@@ -106,7 +108,7 @@ def test_o_s3_a_huge_line_arriving_in_parts_is_counted_once(tmp_path):
     assert (position.oversized, position.bad, position.skipping, position.offset) == (1, 0, False, path.stat().st_size)
 
 
-def test_o_s4_an_append_costs_the_new_bytes_only(tmp_path):
+def test_an_append_costs_the_new_bytes_only(tmp_path):
     session = Claude("s")
     for _ in range(2_500):
         session.prompt("x" * 1_000)
@@ -128,7 +130,7 @@ def test_o_s4_an_append_costs_the_new_bytes_only(tmp_path):
 
 
 @pytest.mark.parametrize("replace", ["truncate", "rename", "rewrite", "regrow"])
-def test_o_s4_another_file_under_the_same_name_is_read_from_its_start(tmp_path, replace):
+def test_another_file_under_the_same_name_is_read_from_its_start(tmp_path, replace):
     path = tmp_path / "s.jsonl"
     path.write_text(turns(40).text)
     position = read(path).position
@@ -145,7 +147,9 @@ def test_o_s4_another_file_under_the_same_name_is_read_from_its_start(tmp_path, 
         path.write_text(first + "\n" + turns(80, "other").text)
     done = read(path, position)
     assert done.fresh
-    assert done.position.state.turns == {"truncate": 6, "rename": 6, "rewrite": 60}.get(replace, done.position.state.turns)
+    assert done.position.state.turns == {"truncate": 6, "rename": 6, "rewrite": 60}.get(
+        replace, done.position.state.turns
+    )
     assert done.position.offset == path.stat().st_size
 
 
@@ -168,7 +172,11 @@ def test_reading_in_any_parts_finds_the_same(tmp_path_factory, parts):
         position = done.position
         usages |= {usage.message_id: usage for usage in done.usages}
     expected = read(whole)
-    assert (position.state, position.bad, position.offset) == (expected.position.state, expected.position.bad, expected.position.offset)
+    assert (position.state, position.bad, position.offset) == (
+        expected.position.state,
+        expected.position.bad,
+        expected.position.offset,
+    )
     assert usages == {usage.message_id: usage for usage in expected.usages}
 
 
@@ -196,7 +204,7 @@ def test_a_line_longer_than_the_budget_is_still_read(tmp_path):
     assert read(path, budget=1).position.state.turns == 1
 
 
-def test_o_s6_of_repeated_replies_the_best_record_is_handed_on(tmp_path):
+def test_of_repeated_replies_the_best_record_is_handed_on(tmp_path):
     session = Claude("s")
     for output in (1, 40, 100):
         session.reply(message_id="m1", usage=claude_usage(10, output, 1_000, 50))

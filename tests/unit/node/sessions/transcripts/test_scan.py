@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from mesh.base.clock import Now
+from node.base.system.inotify import FolderWatches
 from node.sessions.transcripts import scan as survey
 from node.sessions.transcripts.scan import TranscriptScan, roots
-from node.system.inotify import FolderWatches
 from tests.fakes.transcripts import START_MS, Claude, Codex
 
 linux = pytest.mark.skipif(sys.platform != "linux", reason="inotify is Linux's")
@@ -118,7 +118,10 @@ def test_changed_files_are_queued_until_read_newest_first(tmp_path):
 def test_older_files_wait_for_a_full_scan_unless_their_session_runs(tmp_path, monkeypatch, polling):
     monkeypatch.setattr(survey, "HOT_FILES_MAX", 1)
     monkeypatch.setattr(survey, "WALK_REST", 0)
-    paths = [Claude(f"s-{number}", at_ms=1_796_000_000_000 + number * 60_000).write(tmp_path / "claude") for number in range(3)]
+    paths = [
+        Claude(f"s-{number}", at_ms=1_796_000_000_000 + number * 60_000).write(tmp_path / "claude")
+        for number in range(3)
+    ]
     watched = settled(tmp_path)
     touch(paths[0])
     touch(paths[2])
@@ -187,7 +190,7 @@ def test_a_file_that_was_long_idle_is_seen_in_the_next_pass(tmp_path):
 
 
 @linux
-def test_o_s11_at_the_limit_of_watches_the_rest_is_polled_with_one_warning(tmp_path, monkeypatch, caplog):
+def test_at_the_limit_of_watches_the_rest_is_polled_with_one_warning(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(survey, "WALK_REST", 0)
     paths, watched = projects(tmp_path), scan_of(tmp_path)
     add_watch = watched.watches._libc.inotify_add_watch

@@ -3,17 +3,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.db import Database
-from node.agents.pricing import ModelTotal
-from node.agents.transcript import TokenUsage
+from node.base.agents.pricing import ModelTotal
+from node.base.agents.transcript import TokenUsage
 from node.sessions.transcripts import deleted_files, store
-from node.sessions.transcripts.store import (
-    DAY_MS,
-    KEEP_D,
-    FileReading,
-    PromptDecision,
-    ReadPosition,
-    SessionRow,
-)
+from node.sessions.transcripts.store import DAY_MS, KEEP_D, FileReading, PromptDecision, ReadPosition, SessionRow
 from node.sessions.transcripts.transcript_state import TranscriptState
 
 
@@ -26,10 +19,24 @@ def database(tmp_path):
 
 def position(path="/p/s.jsonl", session="s", **more):
     values = {
-        "path": path, "agent": "claude", "session": session, "helper": False, "device": 1, "inode": 2, "size": 10,
-        "mtime_ns": 3, "offset": 10, "skipping": False, "head_bytes": 5, "head": b"h", "tail": b"t", "bad": 0,
-        "oversized": 0, "last_ms": 1_000, "state": TranscriptState(cwd="/srv/demo"),
-    }  # fmt: skip
+        "path": path,
+        "agent": "claude",
+        "session": session,
+        "helper": False,
+        "device": 1,
+        "inode": 2,
+        "size": 10,
+        "mtime_ns": 3,
+        "offset": 10,
+        "skipping": False,
+        "head_bytes": 5,
+        "head": b"h",
+        "tail": b"t",
+        "bad": 0,
+        "oversized": 0,
+        "last_ms": 1_000,
+        "state": TranscriptState(cwd="/srv/demo"),
+    }
     return ReadPosition(**(values | more))
 
 
@@ -39,9 +46,16 @@ def usage(message_id="m", output=5, model="x"):
 
 def decision(number=1, **more):
     values = {
-        "source_id": store.source_id("claude", f"call-{number}"), "agent": "claude", "session": "s", "project": "demo",
-        "cwd": "/srv/demo", "tool": "Bash", "subject": f"make {number}", "verdict": "approve", "at_ms": 5,
-    }  # fmt: skip
+        "source_id": store.source_id("claude", f"call-{number}"),
+        "agent": "claude",
+        "session": "s",
+        "project": "demo",
+        "cwd": "/srv/demo",
+        "tool": "Bash",
+        "subject": f"make {number}",
+        "verdict": "approve",
+        "at_ms": 5,
+    }
     return PromptDecision(**(values | more))
 
 
@@ -68,7 +82,7 @@ def test_a_file_with_an_unreadable_state_is_read_from_its_start(database):
     assert (found.offset, found.state) == (0, TranscriptState())
 
 
-def test_o_s6_a_reply_in_several_files_counts_once(database):
+def test_a_reply_in_several_files_counts_once(database):
     """a fork copies its parent's replies"""
     commit(database, FileReading(position(), True, (usage("m", 1), usage("n", 2)), ()))
     commit(database, FileReading(position(), False, (usage("m", 100),), ()))
@@ -112,7 +126,7 @@ def test_a_running_sum_belongs_to_its_session(database):
     assert (totals(database), totals(database, "b")) == ({"x": (10, 5)}, {"x": (10, 6)})
 
 
-def test_o_s8_helpers_count_under_their_session(database):
+def test_helpers_count_under_their_session(database):
     commit(database, FileReading(position(), True, (usage("m"),), ()))
     for number in range(3):
         helper = position(f"/p/s/h{number}.jsonl", helper=True, last_ms=2_000 + number)
@@ -150,7 +164,7 @@ def test_decisions_beyond_the_bound_drop_the_oldest(database, monkeypatch):
     assert [found.subject for found in store.decisions_waiting(database.reader, 10)] == ["make 2", "make 3", "make 4"]
 
 
-def test_o_s9_a_renamed_file_keeps_its_session(database):
+def test_a_renamed_file_keeps_its_session(database):
     commit(database, FileReading(position(), True, (usage("m"),), ()))
     database.write_now(lambda connection: deleted_files.note_gone(connection, ["/p/s.jsonl"], 5))
     database.write_now(lambda connection: store.rename_file(connection, "/p/s.jsonl", "/q/s.jsonl"))
@@ -158,7 +172,7 @@ def test_o_s9_a_renamed_file_keeps_its_session(database):
     assert store.position_of(database.reader, "/q/s.jsonl").offset == 10
 
 
-def test_o_s9_a_deleted_transcript_stays_counted_until_its_time(database):
+def test_a_deleted_transcript_stays_counted_until_its_time(database):
     commit(database, FileReading(position(), True, (usage("m"),), (decision(1),)))
     commit(database, FileReading(position("/p/t.jsonl", "t", inode=9), True, (usage("n"),), ()))
     database.write_now(lambda connection: deleted_files.note_gone(connection, ["/p/s.jsonl"], 1_000))

@@ -3,8 +3,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.codec import decode_untrusted, encode
-from node.agents.claude import transcript as claude
-from node.agents.codex import transcript as codex
+from node.base.agents.claude import transcript as claude
+from node.base.agents.codex import transcript as codex
 from node.sessions.transcripts.transcript_state import (
     PENDING_MAX,
     STATE_BYTES_MAX,
@@ -20,7 +20,11 @@ def keep(text):
 
 
 def reduced(session, state=None):
-    agent, parse = ("claude", claude.parse_line_untrusted) if isinstance(session, Claude) else ("codex", codex.parse_line_untrusted)
+    agent, parse = (
+        ("claude", claude.parse_line_untrusted)
+        if isinstance(session, Claude)
+        else ("codex", codex.parse_line_untrusted)
+    )
     reducer = TranscriptReducer(agent, state)
     answers = []
     for line in session.lines:
@@ -56,7 +60,9 @@ def test_decisions_name_what_was_decided():
     session = Claude("s")
     session.approved(session.call("Bash", {"command": "make"}))
     session.denied(session.call("Bash", {"command": "rm -rf /"}))
-    session.result(session.call("Bash", {"command": "ls"}), permissionDecision={"decision": "accept", "source": "config"})
+    session.result(
+        session.call("Bash", {"command": "ls"}), permissionDecision={"decision": "accept", "source": "config"}
+    )
     assert verdicts(session) == [("approve", "make"), ("deny", "rm -rf /")]
 
 
@@ -79,7 +85,12 @@ def test_lines_of_helpers_do_not_change_the_sessions_event():
     session.helper = "h"
     session.reply("sub", usage=claude_usage(999, 1), stop="tool_use", model="claude-haiku-4-5")
     reducer, _ = reduced(session)
-    assert (reducer.event, reducer.final, reducer.context_tokens, reducer.model) == ("reply", True, 101, "claude-sonnet-4-5")
+    assert (reducer.event, reducer.final, reducer.context_tokens, reducer.model) == (
+        "reply",
+        True,
+        101,
+        "claude-sonnet-4-5",
+    )
 
 
 def test_a_quota_is_over_when_the_model_answers_again():
@@ -186,7 +197,12 @@ def test_a_failure_after_the_end_of_a_turn_changes_nothing():
     assert reduced(session)[0].event == "ended"
 
 
-@given(st.lists(st.sampled_from(["prompt", "reply", "call", "ended", "interrupted", "failed", "limited", "title"]), max_size=30), st.data())
+@given(
+    st.lists(
+        st.sampled_from(["prompt", "reply", "call", "ended", "interrupted", "failed", "limited", "title"]), max_size=30
+    ),
+    st.data(),
+)
 def test_continuing_from_a_stored_state_gives_the_same_result(steps, data):
     session = Claude("s")
     for step in steps:

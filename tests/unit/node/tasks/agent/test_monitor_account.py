@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from node.agents.event_stream import AgentFinished, AgentText, Event, ModelReply
-from node.agents.pricing import PRICES
-from node.messages.agents import MESSAGE_BYTES_MAX, AgentReport
+from node.base.agents.event_stream import AgentFinished, AgentText, Event, ModelReply
+from node.base.agents.pricing import PRICES
+from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
 
 
-def over(error: str = "", text: str = "", *, cost: int | None = 5, kind: str = "success", denials: int = 0) -> AgentFinished:
+def over(
+    error: str = "", text: str = "", *, cost: int | None = 5, kind: str = "success", denials: int = 0
+) -> AgentFinished:
     return AgentFinished(error, text, cost, 3, 4, denials, kind)
 
 
@@ -29,7 +31,12 @@ def account(*events: Event) -> AgentAccount:
         ([over(text="Done.")], 1, "failed", "agent"),
         ([over("Reached maximum budget ($5)", kind="error_max_budget_usd")], 1, "failed", "budget"),
         ([over(f"API Error: 403 hivemesh: {COST_LIMIT_REACHED}")], 1, "failed", "budget"),
-        ([over("Failed to authenticate. API Error: 401 OAuth token has expired. Please obtain a new token")], 1, "failed", "login_over"),
+        (
+            [over("Failed to authenticate. API Error: 401 OAuth token has expired. Please obtain a new token")],
+            1,
+            "failed",
+            "login_over",
+        ),
         ([over("first"), AgentText("again"), over(text="Done.")], 0, "done", ""),
         ([AgentText("half a word")], 0, "failed", "agent"),
         ([], 1, "failed", "agent"),
@@ -40,13 +47,15 @@ def test_the_final_state_follows_the_agents_report(events: list[Event], code: in
 
 
 def test_an_agent_that_ends_with_a_question_is_marked():
-    """O-X25: the agent exits with 0 although it only asked a question."""
+    """The agent exits with 0 although it only asked a question."""
     state, reason, detail = account(AgentText("Shall I go on?"), over()).final_state(0)
     assert (state, reason, detail) == ("done", "question", "the agent ended with a question. ")
 
 
 def test_the_report_of_an_agent():
-    report = account(AgentText("first"), over(text="last", denials=2), over(text="é" * MESSAGE_BYTES_MAX, denials=1)).report
+    report = account(
+        AgentText("first"), over(text="last", denials=2), over(text="é" * MESSAGE_BYTES_MAX, denials=1)
+    ).report
     assert (report.cost_micro, report.input_tokens, report.output_tokens, report.denials) == (5, 3, 4, 2)
     assert report.message == "é" * (MESSAGE_BYTES_MAX // 2)
     assert account(AgentText("all there is"), over()).report.message == "all there is"
@@ -60,7 +69,9 @@ def test_a_continued_conversation_counts_only_new_costs():
 
 
 def test_a_budget_is_exceeded_by_the_reply_after_the_one_that_used_it_up():
-    """An agent that keeps to its budget ends after the reply that used it up, so only the next reply shows that it does not."""
+    """An agent that keeps to its budget ends after the reply that used it up, so only the next reply shows that it does
+    not.
+    """
     reply = ModelReply("m1", "claude-opus-5-5", (1000, 0, 0, 0, 1000))  # 4 and 20 dollars a million: 2.4 cents
     kept = account(reply, reply)
     assert kept.spent_micro == 24_000
@@ -84,5 +95,11 @@ def test_a_model_without_a_price_counts_at_the_lowest_prices_or_as_the_agent_sta
 
 
 def test_a_used_up_budget_is_reported_with_the_cost_and_the_way_to_continue():
-    for ending in (over("Reached maximum budget", cost=61_000, kind="error_max_budget_usd"), over(COST_LIMIT_REACHED, cost=61_000)):
-        assert account(ending).final_state(1)[2] == "the agent's budget is used up after $0.06; `hivemesh say` lets it continue with the same budget again. "
+    for ending in (
+        over("Reached maximum budget", cost=61_000, kind="error_max_budget_usd"),
+        over(COST_LIMIT_REACHED, cost=61_000),
+    ):
+        assert (
+            account(ending).final_state(1)[2]
+            == "the agent's budget is used up after $0.06; `hivemesh say` lets it continue with the same budget again. "
+        )

@@ -9,18 +9,12 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault
-from node.agents.catalog import command_of, home_files
-from node.agents.credentials import Login
-from node.messages.agents import AgentSpec
-from node.tasks.agent.setup import (
-    build_agent_setup,
-    find_program,
-    instruction_files,
-    login_of,
-    why_unavailable,
-)
+from node.base.agents.catalog import command_of, home_files
+from node.base.agents.credentials import Login
+from node.base.messages.agents import AgentSpec
+from node.tasks.agent.setup import build_agent_setup, find_program, instruction_files, login_of, why_unavailable
 from node.tasks.agent.task_gate import TaskGate
-from tests.unit.node.agents.test_credentials import NOW_MS, claude
+from tests.unit.node.base.agents.test_credentials import NOW_MS, claude
 
 NATIVE = b"\x7fELF"
 GATE = TaskGate({"type": "command", "command": "gate", "timeout": 5}, {}, ())
@@ -75,8 +69,12 @@ def test_a_login_is_preferred_to_a_key_and_an_own_server_to_both(own: dict[str, 
     assert json.loads(login.file)
     assert login.env == {}
     gateway = {**keyed, "ANTHROPIC_BASE_URL": "http://gateway"}
-    assert login_of("claude", gateway, NOW_MS) == Login(env={"ANTHROPIC_API_KEY": "sk-1", "ANTHROPIC_BASE_URL": "http://gateway"})
-    assert login_of("codex", {**own, "OPENAI_API_KEY": "sk-2"}, NOW_MS).env == {"CODEX_API_KEY": "sk-2"}, "the only name it reads alone"
+    assert login_of("claude", gateway, NOW_MS) == Login(
+        env={"ANTHROPIC_API_KEY": "sk-1", "ANTHROPIC_BASE_URL": "http://gateway"}
+    )
+    assert login_of("codex", {**own, "OPENAI_API_KEY": "sk-2"}, NOW_MS).env == {"CODEX_API_KEY": "sk-2"}, (
+        "the only name it reads alone"
+    )
 
 
 def test_an_expired_login_is_not_replaced_by_a_key_that_costs_money(tmp_path: Path, own: dict[str, str]):
@@ -90,7 +88,10 @@ def test_an_expired_login_is_not_replaced_by_a_key_that_costs_money(tmp_path: Pa
 
 
 def test_an_unavailable_agent_has_a_reason_and_a_remedy(tmp_path: Path, own: dict[str, str]):
-    assert why_unavailable("gemini", own, NOW_MS, "mini") == ("no_agent", "mini does not know the agent gemini; update hivemesh there")
+    assert why_unavailable("gemini", own, NOW_MS, "mini") == (
+        "no_agent",
+        "mini does not know the agent gemini; update hivemesh there",
+    )
     assert (why_unavailable("claude", own, NOW_MS, "mini") or ("",))[0] == "no_agent"
     put(tmp_path / "bin/claude")
     reason, sentence = why_unavailable("claude", own, NOW_MS, "mini") or ("", "")
@@ -109,7 +110,9 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     program = find_program("claude", own)
     assert program is not None
     files = home_files(spec, ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"], 60)
-    found = build_agent_setup(spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", gate=GATE, sandboxed=True)
+    found = build_agent_setup(
+        spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", gate=GATE, sandboxed=True
+    )
     assert found.stdin == b"--help\nfix it"
     words = found.argv
     assert words[:2] == (os.fsencode(tmp_path / "bin/claude"), b"-p")
@@ -127,14 +130,25 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
 
 @pytest.mark.parametrize("name", [".claude", "asks"])
 def test_links_in_a_home_are_not_followed(tmp_path: Path, own: dict[str, str], name: str):
-    """SECURITY 25: an earlier setup script may have left links there, and the agent's files are written outside of every sandbox."""
+    """An earlier setup script may have left links there, and the agent's files are written outside of
+    every sandbox.
+    """
     program = find_program("claude", {"PATH": str(put(tmp_path / "bin/claude").parent)})
     assert program is not None
     (tmp_path / "home").mkdir()
     (tmp_path / "home" / name).symlink_to(own["HOME"])
     spec = AgentSpec("claude", "fix it", rules=("Bash",))
     with pytest.raises(OurFault):
-        build_agent_setup(spec, program, Login(), home_files(spec, [], 60), {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"}, "/tree/shop", gate=GATE, sandboxed=True)
+        build_agent_setup(
+            spec,
+            program,
+            Login(),
+            home_files(spec, [], 60),
+            {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"},
+            "/tree/shop",
+            gate=GATE,
+            sandboxed=True,
+        )
     assert os.listdir(own["HOME"]) == []
 
 
@@ -143,7 +157,10 @@ def test_instruction_files_are_found_from_the_top_down(tmp_path: Path):
     put(tree / "CLAUDE.md")
     put(tree / "a b/AGENTS.md")
     (tree / "a b/CLAUDE.md").symlink_to("/etc/passwd")
-    assert instruction_files(tree, tree / "a b", Path("/tree/shop")) == ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"]
+    assert instruction_files(tree, tree / "a b", Path("/tree/shop")) == [
+        "/tree/shop/CLAUDE.md",
+        "/tree/shop/a b/AGENTS.md",
+    ]
     assert instruction_files(tree, tree, Path("/tree/shop")) == ["/tree/shop/CLAUDE.md"]
 
 
@@ -153,7 +170,9 @@ def test_codex_uses_its_own_sandbox_only_outside_of_ours():
     for sandboxed, word in ((True, b"danger-full-access"), (False, b"workspace-write")):
         words = command_of(spec, ("/codex",), env, "/tree/shop", gate=GATE.hook, sandboxed=sandboxed)
         assert words[words.index(b"--sandbox") + 1] == word
-        assert b'approval_policy="never"' in words, "else the model requests approvals, which are all rejected without a reason"
+        assert b'approval_policy="never"' in words, (
+            "else the model requests approvals, which are all rejected without a reason"
+        )
         assert words[-1] == b"-", "the prompt is read from the input"
         assert b'openai_base_url="http://a\\"b"' in words
 
@@ -164,11 +183,11 @@ def test_a_shim_of_pnpm_is_followed_to_its_program(own: dict[str, str]):
     program = put(store / "claude@2/node_modules/@anthropic-ai/claude-code/bin/claude.exe")
     (pnpm / "global/5/node_modules/@anthropic-ai").mkdir(parents=True)
     (pnpm / "global/5/node_modules/@anthropic-ai/claude-code").symlink_to(program.parents[1])
-    shim = b'''#!/bin/sh
+    shim = b"""#!/bin/sh
 basedir=$(dirname "$(echo "$0" | sed -e 's,\\\\,/,g')")
 "$basedir/global/5/node_modules/@anthropic-ai/claude-code/bin/claude.exe"   "$@"
 exit $?
-'''
+"""
     put(pnpm / "claude", shim)
     found = find_program("claude", {**own, "PATH": str(pnpm)})
     assert found is not None
@@ -196,9 +215,13 @@ def test_claude_is_logged_in_by_the_console_or_by_settings(tmp_path: Path, own: 
     reason, sentence = why_unavailable("claude", own, NOW_MS, "mini") or ("", "")
     assert (reason, "apiKeyHelper" in sentence, "run `claude`" in sentence) == ("no_login", True, False)
     put(settings, b'{"env": {"ANTHROPIC_AUTH_TOKEN": "t", "ANTHROPIC_BASE_URL": "http://gateway", "OTHER": 1}}')
-    assert login_of("claude", own, NOW_MS) == Login(env={"ANTHROPIC_AUTH_TOKEN": "t", "ANTHROPIC_BASE_URL": "http://gateway"})
+    assert login_of("claude", own, NOW_MS) == Login(
+        env={"ANTHROPIC_AUTH_TOKEN": "t", "ANTHROPIC_BASE_URL": "http://gateway"}
+    )
     put(settings, b"[]")
-    put(Path(own["HOME"], ".claude.json"), json.dumps({"primaryApiKey": "sk-ant-1", "projects": "x" * 300_000}).encode())
+    put(
+        Path(own["HOME"], ".claude.json"), json.dumps({"primaryApiKey": "sk-ant-1", "projects": "x" * 300_000}).encode()
+    )
     assert login_of("claude", own, NOW_MS) == Login(env={"ANTHROPIC_API_KEY": "sk-ant-1"})
 
 
@@ -210,7 +233,9 @@ def test_claude_is_logged_in_by_the_console_or_by_settings(tmp_path: Path, own: 
         (".volta/bin", ".volta/tools/image/packages/@openai/codex", ".volta/tools/image/node/22.1.0"),
     ],
 )
-def test_shims_of_an_agent_and_of_its_interpreter_are_passed_over(own: dict[str, str], shims: str, package: str, runtime: str):
+def test_shims_of_an_agent_and_of_its_interpreter_are_passed_over(
+    own: dict[str, str], shims: str, package: str, runtime: str
+):
     home = Path(own["HOME"])
     for name in ("codex", "test-node"):
         if "volta" in shims:
@@ -228,12 +253,20 @@ def test_shims_of_an_agent_and_of_its_interpreter_are_passed_over(own: dict[str,
     assert found.words == (str(interpreter), str(script))
 
 
-@pytest.mark.parametrize(("store", "named"), [(b'"keyring"', True), (b"'auto'", True), (b'"file"', False), (b"[\xff", False)])
-def test_a_login_of_codex_in_the_keyring_is_named_as_the_cause(tmp_path: Path, own: dict[str, str], store: bytes, named: bool):
+@pytest.mark.parametrize(
+    ("store", "named"), [(b'"keyring"', True), (b"'auto'", True), (b'"file"', False), (b"[\xff", False)]
+)
+def test_a_login_of_codex_in_the_keyring_is_named_as_the_cause(
+    tmp_path: Path, own: dict[str, str], store: bytes, named: bool
+):
     put(tmp_path / "bin/codex")
     put(Path(own["HOME"], ".codex/config.toml"), b"cli_auth_credentials_store = " + store)
     reason, sentence = why_unavailable("codex", own, NOW_MS, "mini") or ("", "")
-    assert (reason, "keyring" in sentence, 'cli_auth_credentials_store = "file"' in sentence) == ("no_login", named, named)
+    assert (reason, "keyring" in sentence, 'cli_auth_credentials_store = "file"' in sentence) == (
+        "no_login",
+        named,
+        named,
+    )
 
 
 def test_a_program_that_a_setting_names_is_never_replaced_by_the_usual_one(tmp_path: Path, own: dict[str, str]):
@@ -244,18 +277,28 @@ def test_a_program_that_a_setting_names_is_never_replaced_by_the_usual_one(tmp_p
     assert why_unavailable("claude", keyed, NOW_MS, "mini", str(put(wrapper))) is None
 
 
-def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(tmp_path: Path, own: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(
+    tmp_path: Path, own: dict[str, str], monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr("node.tasks.agent.setup.DARWIN", True)
     put(tmp_path / "bin/claude")
     put(tmp_path / "bin/codex")
     file = str(tmp_path / "claude.token")
     reason, sentence = why_unavailable("claude", own, NOW_MS, "mini", token_file=file) or ("", "")
-    assert (reason, "keychain" in sentence, "nobody" in sentence, "`claude setup-token`" in sentence) == ("no_login", True, False, True)
+    assert (reason, "keychain" in sentence, "nobody" in sentence, "`claude setup-token`" in sentence) == (
+        "no_login",
+        True,
+        False,
+        True,
+    )
     assert sentence.endswith("there: hivemesh config claude-token")
     put(Path(file), b"sk-ant-oat01-secret\n")
     assert why_unavailable("claude", own, NOW_MS, "mini", token_file=file) is None
     login = login_of("claude", {**own, "ANTHROPIC_API_KEY": "sk-1"}, NOW_MS, file)
-    assert (login.env, login.secrets("claude")) == ({"CLAUDE_CODE_OAUTH_TOKEN": "sk-ant-oat01-secret"}, ("sk-ant-oat01-secret",))
+    assert (login.env, login.secrets("claude")) == (
+        {"CLAUDE_CODE_OAUTH_TOKEN": "sk-ant-oat01-secret"},
+        ("sk-ant-oat01-secret",),
+    )
     gateway = {"ANTHROPIC_API_KEY": "sk-1", "ANTHROPIC_BASE_URL": "http://gateway"}
     assert login_of("claude", own | gateway, NOW_MS, file).env == gateway, "the token goes to no other server"
     assert login_of("codex", own, NOW_MS, file).why_not == "nobody is logged in"

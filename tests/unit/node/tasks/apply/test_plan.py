@@ -12,15 +12,45 @@ ONE = (FileChange(b"a", None, (b"100644", "ab" * 20)),)
 
 @pytest.mark.parametrize(
     "path",
-    [b".husky/pre-commit", b"sub/.envrc", b".GitHub/Workflows/x.yml", b".claude/settings.json", b"web/package.json", b"Makefile", b"rules.mk",
-     b".git-hooks/x", b".gitattributes", b"docker-compose.dev.yml", b".vscode/tasks.json", b"a/.codex/config.toml", b"Dockerfile.test",
-     b".husky", b"web/.claude", b".github/workflows", b"docs/CLAUDE.md", b"AGENTS.md", b".gitconfig", b"fixtures/HEAD"],
-)  # fmt: skip
+    [
+        b".husky/pre-commit",
+        b"sub/.envrc",
+        b".GitHub/Workflows/x.yml",
+        b".claude/settings.json",
+        b"web/package.json",
+        b"Makefile",
+        b"rules.mk",
+        b".git-hooks/x",
+        b".gitattributes",
+        b"docker-compose.dev.yml",
+        b".vscode/tasks.json",
+        b"a/.codex/config.toml",
+        b"Dockerfile.test",
+        b".husky",
+        b"web/.claude",
+        b".github/workflows",
+        b"docs/CLAUDE.md",
+        b"AGENTS.md",
+        b".gitconfig",
+        b"fixtures/HEAD",
+    ],
+)
 def test_files_that_programs_run_are_recognised(path: bytes):
     assert runs_later(path)
 
 
-@pytest.mark.parametrize("path", [b"src/main.py", b"husky/x", b"docs/makefile.md", b"my.package.json", b"github/workflows/x", b"\xff", b"tools/hooks/x"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        b"src/main.py",
+        b"husky/x",
+        b"docs/makefile.md",
+        b"my.package.json",
+        b"github/workflows/x",
+        b"\xff",
+        b"tools/hooks/x",
+    ],
+)
 def test_ordinary_files_are_not_taken_for_run_ones(path: bytes):
     assert not runs_later(path)
     assert runs_later(path, ["tools/hooks"]) == path.startswith(b"tools/hooks/")

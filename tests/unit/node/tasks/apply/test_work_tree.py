@@ -24,7 +24,11 @@ def test_a_file_is_replaced_only_in_its_recorded_state(tmp_path: Path, source: P
         seen = tree.stamp(b"a")
         assert tree.stamp(b"none") is None
         (tmp_path / "top" / "a").write_text("newer\n")
-        for act in (lambda: tree.put(b"a", source, seen), lambda: tree.remove(b"a", seen), lambda: tree.put(b"a", source, None)):
+        for act in (
+            lambda: tree.put(b"a", source, seen),
+            lambda: tree.remove(b"a", seen),
+            lambda: tree.put(b"a", source, None),
+        ):
             with pytest.raises(FileChanged):
                 act()
         assert (tmp_path / "top" / "a").read_text() == "newer\n"

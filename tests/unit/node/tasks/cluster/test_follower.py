@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused, Unreachable
-from node.system.files import opened_folder
+from node.base.config.policy_rules import NO_CAPS
+from node.base.system.files import opened_folder
 from node.tasks.cluster.batch import CANCEL, SIGNALLED
 from node.tasks.cluster.engine import EngineJob
 from node.tasks.cluster.follower import Follower
@@ -16,11 +17,16 @@ from node.tasks.cluster.gateway import Gateway
 from node.tasks.cluster.slurm import fault_of
 from node.tasks.cluster.ticket import write_ticket
 from node.tasks.launcher.executor_handle import read_exit
-from node.tasks.policy.rules import NO_CAPS
 from node.tasks.state.clusters import Cluster
 
-EXIT = "outcome exited\nstatus {}\nerrno 0\nstarted_ms 1\nended_ms 2\noutput_bytes 0\nlost_bytes 0\ncut_bytes 0\nleftovers 0\nunkillable 0\ncollected 0\n"
-TOO_MANY = b"sbatch: error: QOSMaxSubmitJobPerUserLimit\nsbatch: error: Batch job submission failed: Job violates accounting/QOS policy\n"
+EXIT = (
+    "outcome exited\nstatus {}\nerrno 0\nstarted_ms 1\nended_ms 2\noutput_bytes 0\nlost_bytes 0\ncut_bytes 0\n"
+    "leftovers 0\nunkillable 0\ncollected 0\n"
+)
+TOO_MANY = (
+    b"sbatch: error: QOSMaxSubmitJobPerUserLimit\nsbatch: error: Batch job submission failed: "
+    b"Job violates accounting/QOS policy\n"
+)
 
 
 class Site:
@@ -31,7 +37,13 @@ class Site:
         self.listed, self.calls, self.told, self.endings, self.tasks = {}, [], {}, {}, {}
         self.faults, self.jobs_max, self.accounted = [], 1_000, ""
         signals = SimpleNamespace(next=lambda key: trio.Event(), wake_output=lambda key: None)
-        self.context = SimpleNamespace(entropy=os.urandom, signals=signals, store=self.tasks, settings=SimpleNamespace(timeout_s=60), folder_of=top.joinpath)
+        self.context = SimpleNamespace(
+            entropy=os.urandom,
+            signals=signals,
+            store=self.tasks,
+            settings=SimpleNamespace(timeout_s=60),
+            folder_of=top.joinpath,
+        )
         self.gateway = Gateway(self.context, Cluster("hpc", "slurm", str(top)), self)
 
     async def submit(self, name, commands, limit_s):
@@ -65,12 +77,16 @@ class Site:
         (self.top / name).mkdir()
         with opened_folder(self.top / name) as at:
             write_ticket(at, {"secret": "canary"})
-        self.tasks[name] = SimpleNamespace(key=name, inode=0, cancel_asked=False, caps=NO_CAPS, spec=SimpleNamespace(timeout_s=60, step=step))
+        self.tasks[name] = SimpleNamespace(
+            key=name, inode=0, cancel_asked=False, caps=NO_CAPS, spec=SimpleNamespace(timeout_s=60, step=step)
+        )
         self.nursery.start_soon(self.follow, name)
 
     async def follow(self, name):
         at = self.stack.enter_context(opened_folder(self.top / name))
-        self.endings[name] = await Follower(self.context, self.gateway, self.tasks[name], at, lambda why: self.told.update({name: why})).run()
+        self.endings[name] = await Follower(
+            self.context, self.gateway, self.tasks[name], at, lambda why: self.told.update({name: why})
+        ).run()
 
     async def running(self):
         self.begin("a")
@@ -196,7 +212,15 @@ async def test_the_state_of_a_requeued_jobs_second_run_is_not_given_as_the_reaso
     assert (await site.ending()).detail.startswith("hpc ended job 1_0 while the task ran")
 
 
-@pytest.mark.parametrize("text", ["", EXIT.format(10**30), EXIT.format(0).replace("ms 2", f"ms {2**62}"), EXIT.format(0).replace("output_bytes 0", "output_bytes -1")])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        EXIT.format(10**30),
+        EXIT.format(0).replace("ms 2", f"ms {2**62}"),
+        EXIT.format(0).replace("output_bytes 0", "output_bytes -1"),
+    ],
+)
 async def test_an_invalid_exit_file_ends_no_task_whose_job_runs(autojump_clock, site, text):
     folder = await site.running()
     (folder / "exit").write_text(text)

@@ -49,31 +49,74 @@ def test_ids_and_outcomes_are_read():
     assert read_ids_untrusted(b"a note of the site\n12;main\n", 2) == ["12_0", "12_1"]
     with pytest.raises(Refused):
         read_ids_untrusted(b"", 1)
-    assert [read_outcome_untrusted(one, "ours") for one in (b"ours|CANCELLED by 0\n", b"ours|TIMEOUT\n", b"ours|RUNNING\n", b"")] == ["CANCELLED", "TIMEOUT", "", ""]
+    assert [
+        read_outcome_untrusted(one, "ours")
+        for one in (b"ours|CANCELLED by 0\n", b"ours|TIMEOUT\n", b"ours|RUNNING\n", b"")
+    ] == ["CANCELLED", "TIMEOUT", "", ""]
     assert read_outcome_untrusted(b"a later job with that id|FAILED\n", "ours") == ""
 
 
 def test_a_controller_that_is_away_is_tried_again_and_a_refusal_is_not():
-    assert isinstance(fault_of("sbatch", b"sbatch: error: Batch job submission failed: Unable to contact slurm controller (connect failure)\n"), Unreachable)
-    refusal = fault_of("sbatch", b"sbatch: error: invalid partition specified: none\nsbatch: error: Batch job submission failed: Invalid partition name specified\n")
+    assert isinstance(
+        fault_of(
+            "sbatch",
+            b"sbatch: error: Batch job submission failed: Unable to contact slurm controller (connect failure)\n",
+        ),
+        Unreachable,
+    )
+    refusal = fault_of(
+        "sbatch",
+        b"sbatch: error: invalid partition specified: none\n"
+        b"sbatch: error: Batch job submission failed: Invalid partition name specified\n",
+    )
     assert isinstance(refusal, Refused)
-    assert refusal.message == "sbatch: invalid partition specified: none; Batch job submission failed: Invalid partition name specified"
+    assert (
+        refusal.message
+        == "sbatch: invalid partition specified: none; Batch job submission failed: Invalid partition name specified"
+    )
 
 
-@pytest.mark.parametrize("text", ["script.sh", "--mem 8G", "-N2", "--wrap=id", "--arr=0-3", "--export=ALL", "--comment='a", "--", "--comment='a\nb'", "--hold " * 33])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "script.sh",
+        "--mem 8G",
+        "-N2",
+        "--wrap=id",
+        "--arr=0-3",
+        "--export=ALL",
+        "--comment='a",
+        "--",
+        "--comment='a\nb'",
+        "--hold " * 33,
+    ],
+)
 def test_an_option_that_would_break_a_job_is_refused(text):
     with pytest.raises(Usage):
         checked_options([text])
 
 
 def test_the_options_of_a_cluster_come_last():
-    cluster = Cluster("hpc", "slurm", "/shared", "gpu", "lab", checked_options(["--gres=gpu:1 --comment='a b'", "--time=60"]))
+    cluster = Cluster(
+        "hpc", "slurm", "/shared", "gpu", "lab", checked_options(["--gres=gpu:1 --comment='a b'", "--time=60"])
+    )
     words = submit_words(cluster, NAME, 3, 61)
-    assert words[:4] + words[-3:] == ["sbatch", "--time=2", "--partition=gpu", "--account=lab", "--gres=gpu:1", "--comment=a b", "--time=60"]
+    assert words[:4] + words[-3:] == [
+        "sbatch",
+        "--time=2",
+        "--partition=gpu",
+        "--account=lab",
+        "--gres=gpu:1",
+        "--comment=a b",
+        "--time=60",
+    ]
     assert (words[-4], submit_words(cluster, NAME, 1, 61)[-4]) == ("--array=0-2", "--export=ALL")
 
 
 def test_each_element_of_an_array_runs_its_own_words_unchanged():
     script = batch_script([["printf", "%s", "first"], ["printf", "%s", "$HOME ';;\n`x`"]])
-    outputs = [subprocess.run(["/bin/sh", "-c", script], env=env, capture_output=True, text=True, check=True).stdout for env in ({}, {"SLURM_ARRAY_TASK_ID": "1"})]
+    outputs = [
+        subprocess.run(["/bin/sh", "-c", script], env=env, capture_output=True, text=True, check=True).stdout
+        for env in ({}, {"SLURM_ARRAY_TASK_ID": "1"})
+    ]
     assert outputs == ["first", "$HOME ';;\n`x`"]

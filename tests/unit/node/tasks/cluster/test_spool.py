@@ -3,7 +3,7 @@
 import os
 import select
 
-from node.system.files import opened_folder
+from node.base.system.files import opened_folder
 from node.tasks.cluster.spool import SPOOL, SpooledInput, add_piece, spooled
 
 

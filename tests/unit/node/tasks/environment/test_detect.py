@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.messages.auto_setup import INSTALLS_MAX
+from node.base.messages.auto_setup import INSTALLS_MAX
 from node.tasks.environment.detect import list_folders, plan_installs_untrusted
 from node.tasks.environment.installers import is_input
 
@@ -14,22 +14,36 @@ EXTRAS = '[project]\nname = "a"\n[project.optional-dependencies]\ndocs = []\ndev
 
 def planned(files: dict[str, str] | list[str], start: str = "") -> list[str]:
     contents = {path: text.encode() for path, text in files.items()} if isinstance(files, dict) else {}
-    return [str(one) + " may fail" * one.may_fail for one in plan_installs_untrusted(list_folders(files), start, contents)]
+    return [
+        str(one) + " may fail" * one.may_fail for one in plan_installs_untrusted(list_folders(files), start, contents)
+    ]
 
 
 @pytest.mark.parametrize(
     ("files", "command"),
     [
         (["uv.lock", "pyproject.toml", "requirements.txt"], "uv sync --locked"),
-        ({"uv.lock": "", "pyproject.toml": EXTRAS + "[dependency-groups]\ntests = []\n"}, "uv sync --locked --extra Test --group tests"),
+        (
+            {"uv.lock": "", "pyproject.toml": EXTRAS + "[dependency-groups]\ntests = []\n"},
+            "uv sync --locked --extra Test --group tests",
+        ),
         ({"uv.lock": "", "pyproject.toml": "\ufeff" + EXTRAS.replace("\n", "\r\n")}, "uv sync --locked --extra Test"),
         ({"uv.lock": "", "pyproject.toml": "not [toml"}, "uv sync --locked"),
         (["poetry.lock", "pyproject.toml"], "poetry install"),
         ({"pyproject.toml": "[tool.poetry.group.test]\noptional = true\n"}, "poetry install --with test"),
-        (["requirements.txt", "requirements-dev.txt", "requirements-docs.txt"], f"{VENV}{PIP}-r requirements.txt{PIP}-r requirements-dev.txt"),
-        (["requirements/dev.txt", "requirements/tests.txt", "setup.py"], f"{VENV}{PIP}-r requirements/tests.txt{PIP}-e ."),
+        (
+            ["requirements.txt", "requirements-dev.txt", "requirements-docs.txt"],
+            f"{VENV}{PIP}-r requirements.txt{PIP}-r requirements-dev.txt",
+        ),
+        (
+            ["requirements/dev.txt", "requirements/tests.txt", "setup.py"],
+            f"{VENV}{PIP}-r requirements/tests.txt{PIP}-e .",
+        ),
         ({"pyproject.toml": "[build-system]\n" + EXTRAS}, f"{VENV}{PIP}-e '.[Test]'"),
-        ({"pyproject.toml": '[project]\ndependencies = ["six>=1; x == \'y\'", "--index-url=evil"]'}, f"""{VENV}{PIP}'six>=1; x == '"'"'y'"'"''"""),
+        (
+            {"pyproject.toml": '[project]\ndependencies = ["six>=1; x == \'y\'", "--index-url=evil"]'},
+            f"""{VENV}{PIP}'six>=1; x == '"'"'y'"'"''""",
+        ),
         ({"pyproject.toml": "[project]\nname\u00a0= 'a'"}, f"{VENV}{PIP}-e ."),
         (["package.json", "package-lock.json"], "npm ci"),
         (["package.json"], "npm install --no-package-lock"),
@@ -51,14 +65,35 @@ def test_each_tool_has_its_command(files: dict[str, str] | list[str], command: s
 
 
 def test_settings_of_tools_and_files_of_examples_are_no_project():
-    assert planned({"pyproject.toml": "[tool.ruff]\n", "docs/requirements.txt": "", "examples/a/package.json": "", "a/b/c/go.mod": ""}) == []
+    assert (
+        planned(
+            {
+                "pyproject.toml": "[tool.ruff]\n",
+                "docs/requirements.txt": "",
+                "examples/a/package.json": "",
+                "a/b/c/go.mod": "",
+            }
+        )
+        == []
+    )
 
 
 def test_the_nearest_lock_at_or_above_the_start_wins_and_else_those_below():
-    workspace = ["package.json", "pnpm-lock.yaml", "apps/web/package.json", "apps/api/uv.lock", "apps/wéb 2/Cargo.toml", "apps/wéb 2/in/Cargo.toml"]
+    workspace = [
+        "package.json",
+        "pnpm-lock.yaml",
+        "apps/web/package.json",
+        "apps/api/uv.lock",
+        "apps/wéb 2/Cargo.toml",
+        "apps/wéb 2/in/Cargo.toml",
+    ]
     assert planned(workspace, "apps/web") == ["pnpm install --frozen-lockfile"]
     assert planned(workspace, "apps/wéb 2/in") == ["pnpm install --frozen-lockfile", "cargo fetch (in apps/wéb 2)"]
-    assert planned(workspace) == ["pnpm install --frozen-lockfile", "uv sync --locked (in apps/api) may fail", "cargo fetch (in apps/wéb 2) may fail"]
+    assert planned(workspace) == [
+        "pnpm install --frozen-lockfile",
+        "uv sync --locked (in apps/api) may fail",
+        "cargo fetch (in apps/wéb 2) may fail",
+    ]
     assert planned({"pyproject.toml": "[tool.ruff]", "api/uv.lock": ""}) == ["uv sync --locked (in api)"]
     assert planned(["setup.py", "tools/requirements.txt"]) == [f"{VENV}{PIP}-e ."]
     assert planned(["Cargo.toml", "Cargo.lock", "a/Cargo.toml", "a/Cargo.lock"], "a") == ["cargo fetch --locked (in a)"]
@@ -67,5 +102,18 @@ def test_the_nearest_lock_at_or_above_the_start_wins_and_else_those_below():
 
 
 def test_lock_files_manifests_patches_and_pins_are_inputs_and_sources_are_not():
-    assert all(map(is_input, ("a/package.json", "requirements-dev.txt", "requirements/base.in", "patches/x.patch", ".nvmrc", "x.gemspec", "go.sum")))
+    assert all(
+        map(
+            is_input,
+            (
+                "a/package.json",
+                "requirements-dev.txt",
+                "requirements/base.in",
+                "patches/x.patch",
+                ".nvmrc",
+                "x.gemspec",
+                "go.sum",
+            ),
+        )
+    )
     assert not any(map(is_input, ("notes.txt", "src/main.py", "package.json.md", "fix.patch")))

@@ -12,19 +12,34 @@ from node.tasks.environment.registries import java_settings, read_registries
 
 LOGIN = "ana:CANARY@"
 SETTINGS = {
-    ".config/pip/pip.conf": f"[global]\nindex_url = http://{LOGIN}pip.lan:3141/simple\nextra-index-url =\n    https://more.lan/simple?token=CANARY\n",
+    ".config/pip/pip.conf": (
+        f"[global]\nindex_url = http://{LOGIN}pip.lan:3141/simple\nextra-index-url =\n"
+        "    https://more.lan/simple?token=CANARY\n"
+    ),
     ".config/uv/uv.toml": f'# CANARY\n[[index]]\nurl = "https://{LOGIN}uv.lan/simple"\ndefault = true\n',
-    ".npmrc": 'registry = "http://npm.lan:4873/"\n@us:registry=https://scope.lan\n//npm.lan:4873/:_authToken=CANARY\n;registry=http://old.lan\n',
+    ".npmrc": (
+        'registry = "http://npm.lan:4873/"\n@us:registry=https://scope.lan\n//npm.lan:4873/:_authToken=CANARY\n'
+        ";registry=http://old.lan\n"
+    ),
     ".yarnrc.yml": 'npmAuthToken: CANARY\nnpmRegistryServer: "https://yarn.lan"\n',
     ".bunfig.toml": '[install]\nregistry = { url = "https://bun.lan", token = "CANARY" }\n',
-    ".cargo/config.toml": '[source.crates-io]\nreplace-with = "ours"\n[source.ours]\nregistry = "sparse+https://cargo.lan/"\n[registry]\ntoken = "CANARY"\n',
+    ".cargo/config.toml": (
+        '[source.crates-io]\nreplace-with = "ours"\n[source.ours]\nregistry = "sparse+https://cargo.lan/"\n'
+        '[registry]\ntoken = "CANARY"\n'
+    ),
     ".config/go/env": f"GOPROXY=https://{LOGIN}go.lan,direct\nGOAUTH=CANARY\n",
     ".m2/settings.xml": '<settings xmlns="urn:x"><servers><server><password>CANARY</password></server></servers>'
     "<mirrors><mirror><id>a</id><mirrorOf>*</mirrorOf><url>https://maven.lan/m2</url></mirror></mirrors></settings>",
     ".gradle/init.d/a.gradle": "// see 'https://docs.lan'\nurl 'https://gradle.lan/m2'\npassword 'CANARY'\n",
-    ".bundle/config": '---\nBUNDLE_MIRROR__HTTPS://RUBYGEMS__ORG/: "https://gems.lan"\nBUNDLE_GEMS__LAN: "ana:CANARY"\n',
+    ".bundle/config": (
+        '---\nBUNDLE_MIRROR__HTTPS://RUBYGEMS__ORG/: "https://gems.lan"\nBUNDLE_GEMS__LAN: "ana:CANARY"\n'
+    ),
 }
-HOSTS = {"pip.lan:3141", "npm.lan:4873", *(f"{name}.lan:443" for name in ("more", "uv", "scope", "yarn", "bun", "cargo", "go", "maven", "gradle", "gems"))}
+HOSTS = {
+    "pip.lan:3141",
+    "npm.lan:4873",
+    *(f"{name}.lan:443" for name in ("more", "uv", "scope", "yarn", "bun", "cargo", "go", "maven", "gradle", "gems")),
+}
 
 
 def home_with(folder: Path, files: dict[str, str]) -> dict[str, str]:
@@ -36,21 +51,40 @@ def home_with(folder: Path, files: dict[str, str]) -> dict[str, str]:
 
 @pytest.mark.parametrize(("start", "end"), [("", "\n"), ("\ufeff", "\r\n")])
 def test_each_tools_mirror_is_written_anew_without_its_login(tmp_path: Path, start: str, end: str):
-    found = read_registries(home_with(tmp_path, {path: start + text.replace("\n", end) for path, text in SETTINGS.items()}))
+    found = read_registries(
+        home_with(tmp_path, {path: start + text.replace("\n", end) for path, text in SETTINGS.items()})
+    )
     assert {host for host in found.hosts if ".lan:" in host} == HOSTS
     assert "CANARY" not in repr(found)
-    assert tomllib.loads(found.files[".cargo/config.toml"]) == {"source": {"crates-io": {"replace-with": "ours"}, "ours": {"registry": "sparse+https://cargo.lan/"}}}
-    assert tomllib.loads(found.files[".config/uv/uv.toml"]) == {"index": [{"url": "https://uv.lan/simple", "default": True}]}
+    assert tomllib.loads(found.files[".cargo/config.toml"]) == {
+        "source": {"crates-io": {"replace-with": "ours"}, "ours": {"registry": "sparse+https://cargo.lan/"}}
+    }
+    assert tomllib.loads(found.files[".config/uv/uv.toml"]) == {
+        "index": [{"url": "https://uv.lan/simple", "default": True}]
+    }
     assert found.env["GOPROXY"] == "https://go.lan,direct"
     maven = ElementTree.fromstring(java_settings("/home/task", 907, found.maven_mirrors)[0][".m2/settings.xml"])
-    assert (maven.findtext("mirrors/mirror/url"), maven.findtext("proxies/proxy/port")) == ("https://maven.lan/m2", "907")
+    assert (maven.findtext("mirrors/mirror/url"), maven.findtext("proxies/proxy/port")) == (
+        "https://maven.lan/m2",
+        "907",
+    )
 
 
 def test_broken_settings_count_as_absent(tmp_path: Path):
-    assert read_registries(home_with(tmp_path, dict.fromkeys(SETTINGS, "[<\0 = : http://a:99999/"))) == read_registries({"HOME": "/nonexistent"})
+    assert read_registries(home_with(tmp_path, dict.fromkeys(SETTINGS, "[<\0 = : http://a:99999/"))) == read_registries(
+        {"HOME": "/nonexistent"}
+    )
 
 
 def test_a_file_of_certificates_is_shown_unless_it_holds_a_key(tmp_path: Path):
-    own = home_with(tmp_path, {"roots.pem": "-----BEGIN CERTIFICATE-----", "client.pem": "-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----"})
-    found = read_registries({**own, "SSL_CERT_FILE": f"{tmp_path}/roots.pem", "NODE_EXTRA_CA_CERTS": f"{tmp_path}/client.pem"})
+    own = home_with(
+        tmp_path,
+        {
+            "roots.pem": "-----BEGIN CERTIFICATE-----",
+            "client.pem": "-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----",
+        },
+    )
+    found = read_registries(
+        {**own, "SSL_CERT_FILE": f"{tmp_path}/roots.pem", "NODE_EXTRA_CA_CERTS": f"{tmp_path}/client.pem"}
+    )
     assert (found.env["SSL_CERT_FILE"], f"{tmp_path}/client.pem" in repr(found)) == (f"{tmp_path}/roots.pem", False)

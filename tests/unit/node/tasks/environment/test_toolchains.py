@@ -1,4 +1,6 @@
-"""The worker's toolchains as its real shell finds them, and the pins of a tree. The versions are scripts that answer as Node does."""
+"""The worker's toolchains as its real shell finds them, and the pins of a tree. The versions are scripts that answer as
+Node does.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.system.login_shell import login_shell
+from node.base.system.login_shell import login_shell
 from node.tasks.environment import user_shell
 from node.tasks.environment.pins import Pin, find_pin_untrusted
 from node.tasks.environment.toolchains import Toolchains, find_toolchains, installation_of, manager_variables
@@ -27,12 +29,17 @@ def with_nvm(home: Path) -> UserShell:
         program(top / "bin/node", f"echo {version} {lts} {top}/bin/node")
         (top / "include/node").mkdir(parents=True)
     (home / ".profile").write_text(". ~/.bashrc\n")
-    (home / ".bashrc").write_text('case $- in *i*) ;; *) return ;; esac\necho welcome\nPATH="$HOME/.nvm/versions/node/v125.0.0/bin:$HOME/.local/bin:$PATH"\n')
+    (home / ".bashrc").write_text(
+        "case $- in *i*) ;; *) return ;; esac\necho welcome\n"
+        'PATH="$HOME/.nvm/versions/node/v125.0.0/bin:$HOME/.local/bin:$PATH"\n'
+    )
     return UserShell({"HOME": str(home), "SHELL": "/bin/bash", "PATH": "/usr/bin:/bin"})
 
 
 def chosen(shell: UserShell, version: str = "", wanted: str = "") -> Toolchains:
-    return find_toolchains(shell, {"node": Pin(version, ".nvmrc") if version else None}, wanted, uses_uv=False, machine="mini")
+    return find_toolchains(
+        shell, {"node": Pin(version, ".nvmrc") if version else None}, wanted, uses_uv=False, machine="mini"
+    )
 
 
 @pytest.mark.parametrize(
@@ -60,10 +67,22 @@ def test_pins_are_read_as_people_write_them(file: str, text: str, language: str,
 
 def test_a_task_gets_the_pinned_version_or_the_nearest_and_is_told(tmp_path: Path):
     shell = with_nvm(tmp_path)
-    for pin, version, is_told in (("", "125.0.0", 0), ("122", "122.10.0", 0), ("122.1", "122.1.0", 0), ("lts/tin", "120.11.0", 0), ("lts/*", "122.10.0", 0), ("122.3.0", "122.10.0", 1), ("118", "125.0.0", 1)):
+    for pin, version, is_told in (
+        ("", "125.0.0", 0),
+        ("122", "122.10.0", 0),
+        ("122.1", "122.1.0", 0),
+        ("lts/tin", "120.11.0", 0),
+        ("lts/*", "122.10.0", 0),
+        ("122.3.0", "122.10.0", 1),
+        ("118", "125.0.0", 1),
+    ):
         found = chosen(shell, pin)
         assert found.programs["node"] == f"{tmp_path}/.nvm/versions/node/v{version}/bin/node"
-        assert found.notes == [f".nvmrc pins Node {pin}, but the task has {version}; to install it on mini: `nvm install {pin}`. "] * is_told
+        assert (
+            found.notes
+            == [f".nvmrc pins Node {pin}, but the task has {version}; to install it on mini: `nvm install {pin}`. "]
+            * is_told
+        )
 
 
 def test_only_known_programs_and_the_commands_own_are_shown_and_never_a_parent(tmp_path: Path):
@@ -71,13 +90,19 @@ def test_only_known_programs_and_the_commands_own_are_shown_and_never_a_parent(t
     for name in ("uv", "mine", "deploy-with-token"):
         program(tmp_path / ".local/bin" / name)
     (tmp_path / ".local/lib/node_modules").mkdir(parents=True)
-    shown = {bind.source.removeprefix(f"{tmp_path}/") for bind in chosen(shell, wanted="mine").binds if bind.source.startswith(str(tmp_path))}
+    shown = {
+        bind.source.removeprefix(f"{tmp_path}/")
+        for bind in chosen(shell, wanted="mine").binds
+        if bind.source.startswith(str(tmp_path))
+    }
     assert shown == {".local/bin/uv", ".local/bin/mine", ".nvm/versions/node/v125.0.0"}
     (tmp_path / "pyvenv.cfg").touch()
     assert installation_of(str(program(tmp_path / "bin/tool")), str(tmp_path)) == f"{tmp_path}/bin/tool"
 
 
-def test_a_changed_start_file_is_read_again_and_one_that_hangs_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_a_changed_start_file_is_read_again_and_one_that_hangs_is_given_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     shell = with_nvm(tmp_path)
     before = chosen(shell).fingerprint()
     (tmp_path / ".bashrc").write_text('PATH="$HOME/.nvm/versions/node/v120.11.0/bin:$PATH"\n')

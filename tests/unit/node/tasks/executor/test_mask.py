@@ -39,13 +39,17 @@ def masked(values: list[bytes], data: bytes, size: int) -> bytes:
     ids=["plain", "twice", "parts", "basic", "inside", "url", "line", "folded"],
 )
 def test_a_value_is_masked_in_each_of_its_forms_also_in_pieces(size: int, output: bytes, seen: bytes):
-    """O-X28: split, encoded and multi-line values."""
+    """Split, encoded and multi-line values."""
     found = masked([TOKEN, KEY], output, size)
     assert found.rstrip(b"=").startswith(seen)
     assert len(found) <= len(seen) + 4, "at most the characters that the bytes beside it share in"
 
 
-@given(st.lists(st.binary(min_size=4, max_size=9), min_size=1, max_size=4), st.lists(st.binary(max_size=12), max_size=8), st.integers(1, 9))
+@given(
+    st.lists(st.binary(min_size=4, max_size=9), min_size=1, max_size=4),
+    st.lists(st.binary(max_size=12), max_size=8),
+    st.integers(1, 9),
+)
 def test_pieces_make_no_difference_and_no_value_passes(values: list[bytes], others: list[bytes], size: int):
     output = b"".join(one + values[place % len(values)] for place, one in enumerate(others))
     whole = masked(values, output, len(output) + 1)

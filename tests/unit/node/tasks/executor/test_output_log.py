@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node.system.open_at import open_folder
+from node.base.system.open_at import open_folder
 from node.tasks.executor.output_log import (
     FRAME_BYTES_MAX,
     SEGMENTS_MAX,
@@ -75,7 +75,7 @@ def test_an_incomplete_frame_is_removed_when_a_log_is_continued(tmp_path: Path, 
 
 
 def test_the_size_limit_keeps_head_and_tail_and_is_never_exceeded(tmp_path: Path, at: int):
-    """O-X10: disk use stays under the limit at every moment, and cut output is counted."""
+    """Disk use stays under the limit at every moment, and cut output is counted."""
     folder = tmp_path / "log"
     writer = LogWriter(at, SMALL)
     for n in range(200):
@@ -110,7 +110,7 @@ def test_frame_headers_count_for_the_size_limit(tmp_path: Path, at: int):
 
 
 def test_a_full_disk_leaves_a_gap_and_no_half_frame(tmp_path: Path, at: int, monkeypatch: pytest.MonkeyPatch):
-    """O-X13: the program continues, and the log records the lost bytes."""
+    """The program continues, and the log records the lost bytes."""
     folder = tmp_path / "log"
     writer = LogWriter(at, BIG)
     writer.append(STDOUT, b"before")

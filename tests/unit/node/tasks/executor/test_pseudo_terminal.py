@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from node.system.key_frames import LATE_MS
-from node.system.tty_frames import KEYS_BYTES_MAX, WINDOW_BYTES, TtyFrame, split_frames_untrusted
+from node.base.system.late_keys import LATE_MS
+from node.base.system.tty_frames import KEYS_BYTES_MAX, WINDOW_BYTES, TtyFrame, split_frames_untrusted
 from node.tasks.executor.pseudo_terminal import AWAY_MS, PseudoTerminal, read_losses
 from tests.process.nodes import until
 
@@ -38,8 +38,19 @@ class Rig:
         self.terminal.prepare(self.poll)
         return any([self.terminal.handle(fd) for fd, _ in self.poll.poll(0)])
 
-    def send(self, keys: bytes, *, age_ms: int = 0, drops: int = 0, shown: int | None = None, size: tuple[int, int] = (80, 24)) -> None:
-        os.write(self.fifo, TtyFrame(self.now_ms - age_ms, len(self.log) if shown is None else shown, drops, *size, keys).encode())
+    def send(
+        self,
+        keys: bytes,
+        *,
+        age_ms: int = 0,
+        drops: int = 0,
+        shown: int | None = None,
+        size: tuple[int, int] = (80, 24),
+    ) -> None:
+        os.write(
+            self.fifo,
+            TtyFrame(self.now_ms - age_ms, len(self.log) if shown is None else shown, drops, *size, keys).encode(),
+        )
         self.turn()
         select.select([self.device], [], [], 0)  # This waits until the kernel has passed the input on.
 
@@ -63,7 +74,7 @@ def rig(tmp_path: Path) -> Iterator[Rig]:
         os.close(fd)
 
 
-def test_next_11_late_keys_and_those_behind_them_are_dropped_until_the_viewer_knows(rig: Rig):
+def test_late_keys_and_those_behind_them_are_dropped_until_the_viewer_knows(rig: Rig):
     rig.send(b"a", age_ms=LATE_MS)
     rig.send(b"rm x", age_ms=LATE_MS + 1)
     rig.send(b"\r")
@@ -73,7 +84,7 @@ def test_next_11_late_keys_and_those_behind_them_are_dropped_until_the_viewer_kn
 
 
 @pytest.mark.parametrize("lines", [False, True])
-def test_next_11_an_enter_that_the_program_does_not_read_answers_no_later_prompt(rig: Rig, lines: bool):
+def test_an_enter_that_the_program_does_not_read_answers_no_later_prompt(rig: Rig, lines: bool):
     modes = termios.tcgetattr(rig.device)
     modes[3] |= termios.ICANON * lines
     termios.tcsetattr(rig.device, termios.TCSANOW, modes)
@@ -98,7 +109,7 @@ def test_a_line_that_is_typed_slowly_stays(rig: Rig):
     assert (rig.read(), read_losses(rig.at)) == (b"slowly\n", (0, ""))
 
 
-def test_next_11_a_viewer_that_has_not_seen_the_prompt_can_only_interrupt(rig: Rig):
+def test_a_viewer_that_has_not_seen_the_prompt_can_only_interrupt(rig: Rig):
     rig.prints(b"Delete all? ")
     rig.now_ms += LATE_MS + 1
     rig.send(b"\x03", shown=0)
@@ -127,7 +138,7 @@ def test_a_flood_waits_for_its_viewer_unless_that_is_away(rig: Rig):
     rig.prints(b"end")
 
 
-def test_next_10_queries_are_answered_where_the_program_runs(rig: Rig):
+def test_queries_are_answered_where_the_program_runs(rig: Rig):
     rig.send(b"", size=(100, 30))
     assert termios.tcgetwinsize(rig.device) == (30, 100)
     for piece in (b"\x1b[c\x1b[999;999H\x1b[", b"6n", b"x\x1b[6n\x1b[21t\x1b]52;c;?\x07"):

@@ -17,6 +17,20 @@ def same(sent: object, got: object) -> bool:
 
 
 def test_every_field_arrives() -> None:
-    launch = SandboxLaunch("/usr/bin/bwrap", (b"--x",), b"filter", ("/usr",), {"A": "b"}, EgressRoute(("a.lan",), (1,)), (("/in", "/out"),))
-    job = JobSpec((b"x", b""), {"A": "\udcff"}, Path("/w"), 1.5, 2, 3, 4, launch, {"nproc": 5}, before=JobStep((b"y",), {}, Path("/")), masked=(b"z",))
+    launch = SandboxLaunch(
+        "/usr/bin/bwrap", (b"--x",), b"filter", ("/usr",), {"A": "b"}, EgressRoute(("a.lan",), (1,)), (("/in", "/out"),)
+    )
+    job = JobSpec(
+        (b"x", b""),
+        {"A": "\udcff"},
+        Path("/w"),
+        1.5,
+        2,
+        3,
+        4,
+        launch,
+        {"nproc": 5},
+        before=JobStep((b"y",), {}, Path("/")),
+        masked=(b"z",),
+    )
     assert same(job, Received(marshal.loads(marshal.dumps(packed(job)))))

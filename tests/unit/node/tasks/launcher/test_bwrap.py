@@ -1,4 +1,4 @@
-"""Arguments for ``bwrap``; their effect in a real sandbox is tested in ``tests/process/test_sandbox.py``."""
+"""Arguments for ``bwrap``; their effect in a real sandbox is tested in ``tests/process/tasks/test_sandbox.py``."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.base.config.sandbox_paths import is_below, refused_path
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute
 from node.tasks.launcher.bwrap import (
     NETWORK_HOST,
@@ -15,11 +16,10 @@ from node.tasks.launcher.bwrap import (
     build_launch,
     inside_path,
     read_binds,
-    refused_path,
     roots_of,
     task_binds,
 )
-from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.launcher.mounts import Bind
 
 FOLDER = "/h/tasks/abc"
 SANDBOX = Sandbox("/usr/bin/bwrap", b"filter")
@@ -36,7 +36,9 @@ def pairs(words: list[str], option: str) -> list[tuple[str, str]]:
 def test_a_task_sees_its_folders_and_the_system_only():
     words = words_of(SandboxSpec(task_binds(FOLDER), {}, f"{FOLDER}/tree"))
     writable = pairs(words, "--bind") + pairs(words, "--bind-try")
-    assert {source for source, _ in writable} == {f"{FOLDER}/{name}" for name in ("tree", "repo", "home", "tmp", "run", "shm")}
+    assert {source for source, _ in writable} == {
+        f"{FOLDER}/{name}" for name in ("tree", "repo", "home", "tmp", "run", "shm")
+    }
     readable = {source for source, _ in pairs(words, "--ro-bind-try")}
     assert readable >= set(SYSTEM_FOLDERS)
     assert all(path in SYSTEM_FOLDERS or path.startswith("/etc/") for path in readable)
@@ -62,7 +64,11 @@ def test_deeper_paths_are_mounted_later(paths: list[list[str]]):
 
 def test_a_writable_mount_overrides_a_read_only_one():
     words = words_of(SandboxSpec((Bind("/a/b", writable=True), Bind("/a/b"), Bind("/a")), {}, "/"))
-    order = [(words[at], words[at + 2]) for at in range(len(words)) if words[at] in ("--bind", "--ro-bind") and words[at + 2].startswith("/a")]
+    order = [
+        (words[at], words[at + 2])
+        for at in range(len(words))
+        if words[at] in ("--bind", "--ro-bind") and words[at + 2].startswith("/a")
+    ]
     assert order == [("--ro-bind", "/a"), ("--ro-bind", "/a/b"), ("--bind", "/a/b")]
 
 
@@ -70,7 +76,9 @@ def test_network_on_is_a_proxy_on_the_sandboxs_own_loopback():
     launch = build_launch(SANDBOX, SandboxSpec((), {"A": "b"}, "/", "on", EgressRoute(("mirror.lan",), (9847,))))
     assert b"--unshare-net" in launch.arguments
     assert launch.egress == EgressRoute(("mirror.lan",), (9847,))
-    assert {launch.env[name] for name in ("HTTP_PROXY", "https_proxy", "ALL_PROXY")} == {f"http://127.0.0.1:{EGRESS_PORT}"}
+    assert {launch.env[name] for name in ("HTTP_PROXY", "https_proxy", "ALL_PROXY")} == {
+        f"http://127.0.0.1:{EGRESS_PORT}"
+    }
     assert build_launch(SANDBOX, SandboxSpec((), {}, "/", "off", EgressRoute())).egress is None
     assert "HTTP_PROXY" not in build_launch(SANDBOX, SandboxSpec((), {}, "/", "host")).env
 
@@ -83,17 +91,25 @@ def test_the_environment_is_passed_through_the_descriptor():
 
 
 def test_a_system_folder_that_is_a_link_is_a_link_inside():
-    words = [word.decode() for word in build_launch(Sandbox("b", b"", links=(("/bin", "usr/bin"),)), SandboxSpec((), {}, "/")).arguments]
+    words = [
+        word.decode()
+        for word in build_launch(Sandbox("b", b"", links=(("/bin", "usr/bin"),)), SandboxSpec((), {}, "/")).arguments
+    ]
     assert pairs(words, "--symlink") == [("usr/bin", "/bin")]
     assert ("/bin", "/bin") not in pairs(words, "--ro-bind-try")
 
 
 def test_newer_options_come_from_the_probe():
     assert "--disable-userns" not in words_of(SandboxSpec((), {}, "/"))
-    assert b"--disable-userns" in build_launch(Sandbox("b", b"", ("--disable-userns",)), SandboxSpec((), {}, "/")).arguments
+    assert (
+        b"--disable-userns"
+        in build_launch(Sandbox("b", b"", ("--disable-userns",)), SandboxSpec((), {}, "/")).arguments
+    )
 
 
-@pytest.mark.parametrize("path", ["/", "/home", "/run/user/0", "/proc/1", "/etc", "/tmp", "relative", "/a/../b", "/a//b", "/a/", "", "/a\0b"])
+@pytest.mark.parametrize(
+    "path", ["/", "/home", "/run/user/0", "/proc/1", "/etc", "/tmp", "relative", "/a/../b", "/a//b", "/a/", "", "/a\0b"]
+)
 def test_paths_that_must_not_be_shown(path: str):
     assert refused_path(path, ())
 
@@ -112,7 +128,10 @@ def test_a_path_above_or_below_a_hidden_folder_is_refused():
 def test_path_contains_only_folders_that_exist_inside():
     binds = (*task_binds(FOLDER), *read_binds(("/home/ana/.pyenv",)))
     path = "/home/ana/.pyenv/shims:/home/ana/bin:/usr/local/bin:relative::/usr/bin:/gone:/usr/bin:/usr/../home/ana/bin"
-    assert inside_path(path, roots_of(binds), lambda folder: folder != "/gone") == "/home/ana/.pyenv/shims:/usr/local/bin:/usr/bin"
+    assert (
+        inside_path(path, roots_of(binds), lambda folder: folder != "/gone")
+        == "/home/ana/.pyenv/shims:/usr/local/bin:/usr/bin"
+    )
 
 
 def test_a_mount_at_another_path_is_not_a_root():

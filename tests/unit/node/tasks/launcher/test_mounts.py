@@ -20,8 +20,21 @@ def named(binds: Iterable[Bind], top: Path) -> set[str]:
 
 
 def test_a_folder_with_a_credential_is_shown_entry_by_entry_and_its_links_are_not_followed(tmp_path: Path):
-    fill(tmp_path, {".cargo/bin/cargo": "", ".cargo/credentials.toml": "", ".cargo/config.toml": "[net]", ".cargo/keys": "-> ../.ssh", "other": "-> .cargo"})
-    assert named(show(f"{tmp_path}/.cargo", str(tmp_path)), tmp_path) == {".cargo/bin", ".cargo/config.toml", ".cargo/keys (link)"}
+    fill(
+        tmp_path,
+        {
+            ".cargo/bin/cargo": "",
+            ".cargo/credentials.toml": "",
+            ".cargo/config.toml": "[net]",
+            ".cargo/keys": "-> ../.ssh",
+            "other": "-> .cargo",
+        },
+    )
+    assert named(show(f"{tmp_path}/.cargo", str(tmp_path)), tmp_path) == {
+        ".cargo/bin",
+        ".cargo/config.toml",
+        ".cargo/keys (link)",
+    }
     (tmp_path / ".cargo/config.toml").write_text("[registry]\ntoken = 'x'")
     assert named(show(f"{tmp_path}/other", str(tmp_path)), tmp_path) == {"other/bin", "other/keys (link)"}
     assert named(show(f"{tmp_path}/.cargo/bin", str(tmp_path)), tmp_path) == {".cargo/bin"}
@@ -34,7 +47,16 @@ def test_a_credential_is_hidden_by_its_own_name_and_behind_a_link_into_dotfiles(
 
 
 def test_the_links_on_the_way_to_a_program_are_made_again_unless_a_mount_has_them(tmp_path: Path):
-    fill(tmp_path, {"sdk/9/bin/real": "", "sdk/9/bin/tool": "-> real", "sdk/current": "-> 9", "bin/tool": "-> ../sdk/current/bin/tool", "loop": "-> loop"})
+    fill(
+        tmp_path,
+        {
+            "sdk/9/bin/real": "",
+            "sdk/9/bin/tool": "-> real",
+            "sdk/current": "-> 9",
+            "bin/tool": "-> ../sdk/current/bin/tool",
+            "loop": "-> loop",
+        },
+    )
     binds = without_needless_links([*links_to(f"{tmp_path}/bin/tool"), Bind(f"{tmp_path}/sdk/9")], ())
     assert named(binds, tmp_path) == {"bin/tool (link)", "sdk/current (link)", "sdk/9"}
     assert named(links_to(f"{tmp_path}/loop"), tmp_path) == {"loop (link)"}
@@ -43,11 +65,25 @@ def test_the_links_on_the_way_to_a_program_are_made_again_unless_a_mount_has_the
 def test_java_maven_and_certificates_get_their_settings_and_nothing_private(tmp_path: Path):
     """The layouts of Debian's Java and Maven, and of Arch's certificates."""
     etc = f"-> {tmp_path}/etc"
-    fill(tmp_path, {
-        "usr/lib/jvm/17/conf/security/java.security": f"{etc}/java-17/security/java.security", "etc/java-17/security/java.security": "",
-        "etc/java-17/jmxremote.password": "", "etc/java-17/keys": "", "usr/share/maven/conf": f"{etc}/maven", "etc/maven/m2.conf": "",
-        "etc/maven/settings.xml": "<password>x</password>", "etc/ssl/certs/a.pem": "-> ../../ca-certificates/extracted/a.pem",
-        "etc/ca-certificates/extracted/a.pem": "", "usr/share/webapp/config": f"{etc}/webapp", "etc/webapp/database": "",
-    })  # fmt: skip
+    fill(
+        tmp_path,
+        {
+            "usr/lib/jvm/17/conf/security/java.security": f"{etc}/java-17/security/java.security",
+            "etc/java-17/security/java.security": "",
+            "etc/java-17/jmxremote.password": "",
+            "etc/java-17/keys": "",
+            "usr/share/maven/conf": f"{etc}/maven",
+            "etc/maven/m2.conf": "",
+            "etc/maven/settings.xml": "<password>x</password>",
+            "etc/ssl/certs/a.pem": "-> ../../ca-certificates/extracted/a.pem",
+            "etc/ca-certificates/extracted/a.pem": "",
+            "usr/share/webapp/config": f"{etc}/webapp",
+            "etc/webapp/database": "",
+        },
+    )
     (tmp_path / "etc/java-17/keys").chmod(0o600)
-    assert named((bind for bind in linked_binds(str(tmp_path)) if not bind.link), tmp_path) == {"etc/java-17/security", "etc/maven/m2.conf", "etc/ca-certificates"}
+    assert named((bind for bind in linked_binds(str(tmp_path)) if not bind.link), tmp_path) == {
+        "etc/java-17/security",
+        "etc/maven/m2.conf",
+        "etc/ca-certificates",
+    }

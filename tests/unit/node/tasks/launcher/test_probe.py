@@ -56,7 +56,9 @@ async def test_an_error_of_bwrap_is_shown_with_its_fix(tmp_path: Path):
     assert os.listdir(tmp_path) == ["bin"], "its folder is removed"
 
 
-@pytest.mark.parametrize("script", ["exit 0", "printf wor", "printf 'works\\n'", 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"'])
+@pytest.mark.parametrize(
+    "script", ["exit 0", "printf wor", "printf 'works\\n'", 'while [ "$1" != -- ]; do shift; done; shift; exec "$@"']
+)
 async def test_a_program_that_does_not_isolate_is_not_accepted(tmp_path: Path, script: str):
     """Also a program that runs the command without a sandbox: then forbidden actions succeed."""
     found = await probe_sandbox(program(tmp_path, script), tmp_path, MACHINE)
@@ -100,7 +102,9 @@ async def test_the_probe_runs_again_on_request():
         ("Can't find source path /usr", "1", False),
     ],
 )
-async def test_only_a_refusal_by_apparmor_gets_the_commands_for_ubuntu(tmp_path: Path, error: str, switch: str, is_apparmor: bool):
+async def test_only_a_refusal_by_apparmor_gets_the_commands_for_ubuntu(
+    tmp_path: Path, error: str, switch: str, is_apparmor: bool
+):
     (tmp_path / "apparmor").write_text(f"{switch}\n")
     found = await probe_sandbox(program(tmp_path, f'echo "bwrap: {error}" >&2; exit 1'), tmp_path, MACHINE)
     assert (found.is_blocked, found.reason.startswith(f"bwrap: {error[:53]}")) == (True, True)
@@ -109,17 +113,23 @@ async def test_only_a_refusal_by_apparmor_gets_the_commands_for_ubuntu(tmp_path:
     assert len(found.reason + found.mend) <= EXPLANATION_CHARS_MAX < 330
 
 
-async def test_readlink_is_taken_from_the_nodes_path_as_on_nixos(tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+async def test_readlink_is_taken_from_the_nodes_path_as_on_nixos(
+    tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(probe, "SYSTEM_PATH", "/nowhere")
     (profile := tmp_path / "profile").mkdir()
     (profile / "bwrap").symlink_to(shutil.which("bwrap"))
     found = await probe_sandbox({"PATH": str(profile)}, tmp_path, MACHINE)
-    assert (found.works, "readlink" in found.reason) == (False, True), "namespaces that were not compared do not count as tested"
+    assert (found.works, "readlink" in found.reason) == (False, True), (
+        "namespaces that were not compared do not count as tested"
+    )
     (profile / "readlink").symlink_to(shutil.which("readlink"))
     assert (await probe_sandbox({"PATH": str(profile)}, tmp_path, MACHINE)).works
 
 
-async def test_certificates_that_only_the_sandbox_lacks_limit_it_until_they_are_shown(tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+async def test_certificates_that_only_the_sandbox_lacks_limit_it_until_they_are_shown(
+    tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch
+):
     """As on Arch, where the files of /etc/ssl/certs are links into another folder."""
     for name in ("certs", "extracted"):
         (tmp_path / name).mkdir()
@@ -136,7 +146,9 @@ async def test_certificates_that_only_the_sandbox_lacks_limit_it_until_they_are_
     assert (found.works, found.reason, found.mend) == (True, "", "")
 
 
-async def test_an_unforeseen_error_of_the_probe_means_no_sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, bugs: list[BaseException]):
+async def test_an_unforeseen_error_of_the_probe_means_no_sandbox(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, bugs: list[BaseException]
+):
     monkeypatch.setattr(probe, "build_launch", lambda *_, **__: "".secret)
     found = await probe_sandbox(program(tmp_path, "echo bubblewrap 0.8.0"), tmp_path, MACHINE)
     assert not found.works

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId
-from node.messages.tasks import Capacity
+from node.base.messages.tasks import Capacity
 from node.tasks.requester.placement import (
     LISTED_MAX,
     REQUIREMENTS_MAX,
@@ -32,7 +32,9 @@ TOLD = st.builds(
     st.integers(0, 4),
     st.integers(0, 9),
 )
-WISHES = st.lists(st.sampled_from([Requirement("gpu"), Requirement("os", "linux"), Requirement("agent", "codex")]), max_size=3)
+WISHES = st.lists(
+    st.sampled_from([Requirement("gpu"), Requirement("os", "linux"), Requirement("agent", "codex")]), max_size=3
+)
 
 
 def named(told: list[Capacity | None]) -> list[Candidate]:
@@ -41,7 +43,12 @@ def named(told: list[Capacity | None]) -> list[Candidate]:
 
 def fits(told: Capacity | None, requirements: list[Requirement]) -> bool:
     has = {"gpu": lambda t, _: t.gpu, "os": lambda t, v: t.system == v, "agent": lambda t, v: v in t.agents}
-    return told is not None and told.verdict in ("allow", "ask") and told.slots > 0 and all(has[w.what](told, w.value) for w in requirements)
+    return (
+        told is not None
+        and told.verdict in ("allow", "ask")
+        and told.slots > 0
+        and all(has[w.what](told, w.value) for w in requirements)
+    )
 
 
 @settings(max_examples=40)
@@ -59,16 +66,26 @@ def test_the_chosen_machine_fits_and_no_other_is_better(told: list[Capacity | No
     picked = fitting[choice.node]
     assert picked is not None
     assert len(choice.others) == len(candidates) - 1
-    free = {node for node, one in fitting.items() if one is not None and one.verdict == "allow" and one.busy + one.waiting < one.slots}
+    free = {
+        node
+        for node, one in fitting.items()
+        if one is not None and one.verdict == "allow" and one.busy + one.waiting < one.slots
+    }
     assert choice.node in free or not free
     if choice.node in free:
-        loads = [(one.busy + one.waiting) / one.slots for node, one in fitting.items() if one is not None and node in free]
+        loads = [
+            (one.busy + one.waiting) / one.slots for node, one in fitting.items() if one is not None and node in free
+        ]
         assert (picked.busy + picked.waiting) / picked.slots == min(loads)
 
 
 def test_a_refusal_gives_the_reason_for_each_machine():
-    """O-X30: unreachable, a requirement not met, not permitted."""
-    told = [None, Capacity("allow", "", "linux", (), False, 2, 0, 0), Capacity("deny", "mini runs nothing for other machines")]
+    """Unreachable, a requirement not met, not permitted."""
+    told = [
+        None,
+        Capacity("allow", "", "linux", (), False, 2, 0, 0),
+        Capacity("deny", "mini runs nothing for other machines"),
+    ]
     with pytest.raises(Refused) as refused:
         choose(named(told), [Requirement("gpu")])
     assert refused.value.message == "no machine fits: m0 (away); m1 (no gpu); m2 (mini runs nothing for other machines)"
@@ -83,7 +100,11 @@ def test_the_number_of_listed_reasons_is_limited():
 
 
 def test_requirements_are_parsed_or_refused():
-    assert read_requirements(["os=linux,gpu", "agent=codex"]) == (Requirement("os", "linux"), Requirement("gpu"), Requirement("agent", "codex"))
+    assert read_requirements(["os=linux,gpu", "agent=codex"]) == (
+        Requirement("os", "linux"),
+        Requirement("gpu"),
+        Requirement("agent", "codex"),
+    )
     assert read_requirements([]) == ()
     for text in ("", "gpu=2", "os", "os=windows", "agent=", "colour=red", "os=linux,", "-x"):
         with pytest.raises(Usage):
@@ -92,7 +113,9 @@ def test_requirements_are_parsed_or_refused():
         read_requirements(["gpu"] * (REQUIREMENTS_MAX + 1))
 
 
-ROOMY = Capacity("allow", "", "linux", ("claude",), False, 2, 0, 0, processors=8, idle_pct=400, free_mb=8_000, quota_pct=40)
+ROOMY = Capacity(
+    "allow", "", "linux", ("claude",), False, 2, 0, 0, processors=8, idle_pct=400, free_mb=8_000, quota_pct=40
+)
 RELEASED = Capacity("allow", "", "linux", ("claude",), False, 2, 0, 0)
 
 
@@ -113,7 +136,9 @@ def test_processors_memory_quota_and_caches_each_count_and_are_named(better: dic
 
 
 def test_a_warm_cache_does_not_outweigh_a_machine_without_room():
-    assert choose(named([replace(ROOMY, idle_pct=0, free_mb=500, has_mirror=True, has_setup=True), ROOMY]), []).why.startswith("m1")
+    assert choose(
+        named([replace(ROOMY, idle_pct=0, free_mb=500, has_mirror=True, has_setup=True), ROOMY]), []
+    ).why.startswith("m1")
 
 
 def test_a_braked_machine_is_chosen_only_if_there_is_no_other():

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import PeerFault
-from node.messages.transfer import RESULT_BYTES_MAX, RESULT_CHUNK_BYTES_MAX, ResultChunk
-from node.system.open_at import open_folder
+from node.base.messages.transfer import RESULT_BYTES_MAX, RESULT_CHUNK_BYTES_MAX, ResultChunk
+from node.base.system.open_at import open_folder
 from node.tasks.requester.receive_output import FLUSH_BYTES, ResultDownload
 
 

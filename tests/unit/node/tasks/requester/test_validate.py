@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.errors import Usage
-from node.tasks.requester.validate import checked_command, checked_digest, checked_seconds
+from node.inbox.check_answer import checked_digest
+from node.tasks.requester.validate import checked_command, checked_seconds
 
 
 def test_arguments_that_are_not_utf8_are_preserved():

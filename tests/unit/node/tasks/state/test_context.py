@@ -10,9 +10,9 @@ import trio
 from mesh.base.codec import Malformed
 from mesh.base.errors import OurFault, PeerFault
 from mesh.base.names import NodeId, TaskId
-from node.messages.tasks import TASK_MESSAGES
-from node.messages.transfer import WantPack
-from node.tasks.state.channels import closing, receive_message
+from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.transfer import WantPack
+from node.base.peers.channels import closing, receive_message
 from node.tasks.state.context import TaskLocks, TaskSignals
 from node.tasks.state.task import WORKED, Key
 

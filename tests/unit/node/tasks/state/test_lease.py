@@ -6,17 +6,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.names import NodeId, TaskId
-from node.messages.tasks import PARTITION_S_MAX, Hop, TaskSpec
-from node.tasks.policy.settings import RunSettings
-from node.tasks.state.lease import (
-    DAY_MS,
-    LEASE_S,
-    LEASE_SLACK_S,
-    LastSeen,
-    is_given_up,
-    lease_is_over,
-    partition_s,
-)
+from node.base.config.run_settings import RunSettings
+from node.base.messages.tasks import PARTITION_S_MAX, Hop, TaskSpec
+from node.tasks.state.lease import DAY_MS, LEASE_S, LEASE_SLACK_S, LastSeen, is_given_up, lease_is_over, partition_s
 from node.tasks.state.task import REQUESTED, Key, Task
 
 WAITS = st.integers(1, PARTITION_S_MAX)
@@ -39,7 +31,9 @@ def test_the_shorter_of_two_times_applies_and_without_any_the_task_continues(the
 @settings(max_examples=40)
 @given(st.integers(0, PARTITION_S_MAX), st.floats(0, 2 * PARTITION_S_MAX))
 def test_a_requesters_lease_outlasts_the_workers(wait_s: int, unreachable_s: float):
-    """O-X6: when the lease expires at the requester, a worker that was unreachable for as long has already ended the task."""
+    """When the lease expires at the requester, a worker that was unreachable for as long has already ended the
+    task.
+    """
     if lease_is_over(spec(wait_s), unreachable_s):
         assert unreachable_s >= (wait_s or LEASE_S) + LEASE_SLACK_S
     else:

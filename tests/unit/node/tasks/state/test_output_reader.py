@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.system.open_at import open_folder
+from node.base.system.open_at import open_folder
 from node.tasks.executor.output_log import FRAME_BYTES_MAX, STDERR, STDOUT, LogWriter
 from node.tasks.state.output_reader import Frame, Gap, LogReader, Piece, log_end
 
@@ -106,7 +106,9 @@ def test_a_damaged_segment_becomes_a_gap(tmp_path: Path, at: int):
     st.integers(0, 1200),
     st.lists(st.integers(0, 29), max_size=4),
 )
-def test_reading_from_any_offset_gives_exactly_the_rest(frames: list[tuple[int, bytes]], offset: int, pauses: list[int]):
+def test_reading_from_any_offset_gives_exactly_the_rest(
+    frames: list[tuple[int, bytes]], offset: int, pauses: list[int]
+):
     whole = b"".join(data for _, data in frames)
     with tempfile.TemporaryDirectory() as folder:
         at = open_folder(folder)

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.names import NodeId, TaskId
-from node.messages.tasks import STATES, Hop, TaskReport, TaskSpec
-from node.tasks.policy.decide import Allow, Ask, Deny
+from node.base.messages.tasks import STATES, Hop, TaskReport, TaskSpec
+from node.tasks.policy import Allow, Ask, Deny
 from node.tasks.state.events import (
     Action,
     AskExpired,
@@ -74,12 +74,22 @@ def test_a_normal_task_at_the_requester():
     assert step.task.state == "running"
     step = apply_requester_event(step.task, WorkerReported(report("done", 10, 0), 10), 130)
     assert step.actions == (Action.SETTLE,)
-    assert [STATES[hop.state] for hop in step.task.hops] == ["queued", "offered", "asking", "accepted", "starting", "running", "done"]
+    assert [STATES[hop.state] for hop in step.task.hops] == [
+        "queued",
+        "offered",
+        "asking",
+        "accepted",
+        "starting",
+        "running",
+        "done",
+    ]
 
 
 def test_a_task_is_done_only_after_its_last_output():
-    """O-X9: a final report is accepted only once all the output that it counts is stored here."""
-    running = apply_requester_event(apply_requester_event(QUEUED, OfferSending(b"o"), 1).task, WorkerReported(report("running"), 0), 2).task
+    """A final report is accepted only once all the output that it counts is stored here."""
+    running = apply_requester_event(
+        apply_requester_event(QUEUED, OfferSending(b"o"), 1).task, WorkerReported(report("running"), 0), 2
+    ).task
     early = apply_requester_event(running, WorkerReported(report("done", 100, 0), 99), 3)
     assert early.task == running
     assert early.actions == (Action.WATCH,)
@@ -104,7 +114,9 @@ def test_a_task_is_done_only_after_its_last_output():
     ],
 )
 def test_the_final_state_is_derived_from_the_exit(outcome: str, code: int, state: str, reason: str):
-    task, _ = run_worker(JUDGED, SlotFree(), Started(), Exited(outcome, code, 150, 160, 0, "", signalled=reason == "signal"))
+    task, _ = run_worker(
+        JUDGED, SlotFree(), Started(), Exited(outcome, code, 150, 160, 0, "", signalled=reason == "signal")
+    )
     assert (task.state, task.exit_code, task.reason) == (state, code, reason)
     assert (task.started_ms is None) == (outcome == "unstarted")
 
@@ -125,8 +137,10 @@ def test_approval_denial_and_expiry():
 
 @pytest.mark.parametrize("before", [(), (JUDGED,), (ASKED,)])
 def test_a_task_cancelled_before_its_start_never_starts(before: tuple[object, ...]):
-    """O-X4: no later event starts it."""
-    task, actions = run_worker(*before, CancelAsked(), JUDGED, ASKED, PersonDecided(True), SlotFree(), Started(), EXITED)
+    """No later event starts it."""
+    task, actions = run_worker(
+        *before, CancelAsked(), JUDGED, ASKED, PersonDecided(True), SlotFree(), Started(), EXITED
+    )
     assert (task.state, task.exit_code) == ("cancelled", 130)
     assert not any(Action.LAUNCH in done for done in actions)
 
@@ -147,16 +161,21 @@ def test_a_cancel_during_the_start_is_repeated_after_it():
 
 
 def test_cancel_at_the_requester():
-    """O-X4: an unsent task is cancelled at once; a sent one ends only with the worker's report."""
+    """An unsent task is cancelled at once; a sent one ends only with the worker's report."""
     assert apply_requester_event(QUEUED, CancelAsked(), 5).task.state == "cancelled"
     offered = apply_requester_event(QUEUED, OfferSending(b"o"), 1).task
     step = apply_requester_event(offered, CancelAsked(), 5)
     assert step.actions == (Action.SEND_CANCEL,)
     assert step.task.state == "offered"
     assert step.task.cancel_asked
-    assert apply_requester_event(step.task, WorkerReported(report("running"), 0), 6).actions == (Action.SEND_CANCEL, Action.WATCH)
+    assert apply_requester_event(step.task, WorkerReported(report("running"), 0), 6).actions == (
+        Action.SEND_CANCEL,
+        Action.WATCH,
+    )
     ended = apply_requester_event(step.task, WorkerReported(report("cancelled", 0, 130), 0), 6).task
-    assert apply_requester_event(ended, CancelAsked(), 7) == dataclasses.replace(apply_requester_event(ended, CancelAsked(), 8), task=ended)
+    assert apply_requester_event(ended, CancelAsked(), 7) == dataclasses.replace(
+        apply_requester_event(ended, CancelAsked(), 8), task=ended
+    )
 
 
 def test_an_offer_that_was_not_sent_is_undone():
@@ -182,8 +201,10 @@ def test_a_task_whose_end_stays_unknown_is_lost():
 
 
 def test_later_reports_about_a_superseded_attempt_are_ignored():
-    """O-X6: this includes a report of success."""
-    running = apply_requester_event(apply_requester_event(QUEUED, OfferSending(b"o"), 1).task, WorkerReported(report("running"), 0), 2).task
+    """This includes a report of success."""
+    running = apply_requester_event(
+        apply_requester_event(QUEUED, OfferSending(b"o"), 1).task, WorkerReported(report("running"), 0), 2
+    ).task
     step = apply_requester_event(running, Superseded(2), 3)
     assert (step.task.state, step.task.reason, step.actions) == ("lost", "superseded", (Action.SETTLE,))
     assert "attempt 2" in step.task.detail
@@ -192,7 +213,9 @@ def test_later_reports_about_a_superseded_attempt_are_ignored():
 
 
 def test_a_task_with_an_unreachable_requester_ends_with_the_reason():
-    task, actions = run_worker(JUDGED, SlotFree(), Started(), RequesterUnreachable(30), Exited("cancelled", 130, 150, 160, 3, ""))
+    task, actions = run_worker(
+        JUDGED, SlotFree(), Started(), RequesterUnreachable(30), Exited("cancelled", 130, 150, 160, 3, "")
+    )
     assert actions[3:] == [(Action.END_PROCESSES,), (Action.SETTLE,)]
     assert (task.state, task.reason, task.exit_code) == ("cancelled", "partition", 130)
     task, actions = run_worker(JUDGED, RequesterUnreachable(30))
@@ -207,9 +230,23 @@ def test_an_invalid_tree_fails_the_task():
 
 
 WORKER_EVENTS = st.sampled_from(
-    [JUDGED, ASKED, PolicyDecided(Deny("policy", ""), b"", 0), PersonDecided(True), PersonDecided(False), AskExpired(), SlotFree(), Started(),
-     EXITED, Exited("cancelled", 130, 1, 2, 0, ""), ExecutorLost(0), CannotStart("x", "y"), RequesterUnreachable(30), CancelAsked()]
-)  # fmt: skip
+    [
+        JUDGED,
+        ASKED,
+        PolicyDecided(Deny("policy", ""), b"", 0),
+        PersonDecided(True),
+        PersonDecided(False),
+        AskExpired(),
+        SlotFree(),
+        Started(),
+        EXITED,
+        Exited("cancelled", 130, 1, 2, 0, ""),
+        ExecutorLost(0),
+        CannotStart("x", "y"),
+        RequesterUnreachable(30),
+        CancelAsked(),
+    ]
+)
 
 
 @given(st.lists(WORKER_EVENTS, max_size=25))
@@ -242,7 +279,18 @@ REPORTS = st.builds(
 )
 REQUESTER_EVENTS = st.one_of(
     REPORTS,
-    st.sampled_from([OfferSending(b"one"), OfferSending(b"two"), OfferUnsent(), TaskLost("x", "y"), OfferRefused("x", "y"), GaveUp(), Superseded(2), CancelAsked()]),
+    st.sampled_from(
+        [
+            OfferSending(b"one"),
+            OfferSending(b"two"),
+            OfferUnsent(),
+            TaskLost("x", "y"),
+            OfferRefused("x", "y"),
+            GaveUp(),
+            Superseded(2),
+            CancelAsked(),
+        ]
+    ),
 )
 
 
@@ -275,7 +323,9 @@ def test_a_requester_with_every_report_ends_in_the_workers_state(events: list[ob
         assert (here.state, here.exit_code, here.reason) == (there.state, there.exit_code, there.reason)
 
 
-@pytest.mark.parametrize(("signalled", "detail"), [(True, "killed (SIGKILL)."), (False, "this code usually means SIGKILL.")])
+@pytest.mark.parametrize(
+    ("signalled", "detail"), [(True, "killed (SIGKILL)."), (False, "this code usually means SIGKILL.")]
+)
 def test_the_signal_behind_an_exit_code_is_named(signalled: bool, detail: str):
     task, _ = run_worker(JUDGED, SlotFree(), Started(), Exited("exited", 137, 150, 160, 0, "", signalled=signalled))
     assert task.detail == detail

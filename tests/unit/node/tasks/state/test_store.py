@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from mesh.base.db import Database
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId, base32
-from node.messages.tasks import STATES, Hop, TaskSpec
+from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.tasks.state.result import TaskResult
 from node.tasks.state.store import EARLY_CANCEL_SPEC, SCHEMA, TaskStore, put_task, read_task
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, with_end, with_state
@@ -24,7 +24,9 @@ ROOT = Path(__file__).parents[5]
 SPEC = TaskSpec(1, (b"make", b"\xff"), "shop", b"r" * 16, "ab" * 20, 60, ("A",))
 
 
-def task(number: int, *, side: str = WORKED, state: str = "accepted", requester: bytes = b"q", created_ms: int = 0) -> Task:
+def task(
+    number: int, *, side: str = WORKED, state: str = "accepted", requester: bytes = b"q", created_ms: int = 0
+) -> Task:
     key = Key(side, NodeId(requester * 16), TaskId(number.to_bytes(16, "big")), 1)
     return Task(key, NodeId(b"w" * 16), SPEC, state, created_ms or number, hops=(Hop(STATES.index(state), 7),))
 
@@ -39,10 +41,23 @@ def database(tmp_path: Path):
 async def test_a_written_task_is_read_back(database: Database):
     store = TaskStore(database)
     whole = dataclasses.replace(
-        task(1), cancel_asked=True, exit_code=7, reason="exit", detail="why", started_ms=8, ended_ms=9, output_bytes=10,
-        until_ms=11, offer=b"o", request=b"r" * 16, inode=(1 << 64) - 2, result_bytes=12, fetched_ms=13, result=TaskResult("ab" * 20, "r", 1, 2, 3, 4, 5),
+        task(1),
+        cancel_asked=True,
+        exit_code=7,
+        reason="exit",
+        detail="why",
+        started_ms=8,
+        ended_ms=9,
+        output_bytes=10,
+        until_ms=11,
+        offer=b"o",
+        request=b"r" * 16,
+        inode=(1 << 64) - 2,
+        result_bytes=12,
+        fetched_ms=13,
+        result=TaskResult("ab" * 20, "r", 1, 2, 3, 4, 5),
         origin=b"/\xff",
-    )  # fmt: skip
+    )
     await store.put(whole)
     assert store.get(whole.key) == whole
     further = with_state(whole, "starting", 12)
@@ -57,9 +72,13 @@ async def test_a_written_task_is_read_back(database: Database):
 async def test_queries_return_the_matching_tasks(database: Database):
     store = TaskStore(database)
     await store.put(
-        task(1), task(2, state="asking"), task(3, side=REQUESTED), with_end(task(4), "done", 50), task(5, requester=b"p"),
+        task(1),
+        task(2, state="asking"),
+        task(3, side=REQUESTED),
+        with_end(task(4), "done", 50),
+        task(5, requester=b"p"),
         with_end(task(6, requester=b"p"), "failed", 60),
-    )  # fmt: skip
+    )
     assert [t.created_ms for t in store.live(WORKED)] == [1, 2, 5]
     assert [t.created_ms for t in store.live(REQUESTED)] == [3]
     assert store.count_unfinished(NodeId(b"q" * 16)) == (2, 1)
@@ -73,7 +92,7 @@ async def test_queries_return_the_matching_tasks(database: Database):
 
 
 async def test_a_result_expires_only_some_time_after_it_was_fetched(database: Database):
-    """O-X14: an unfetched result is not deleted."""
+    """An unfetched result is not deleted."""
     store = TaskStore(database)
     over = dataclasses.replace(with_end(task(1), "done", 50), result_bytes=9)
     asked = dataclasses.replace(over, key=dataclasses.replace(over.key, side=REQUESTED))
@@ -124,13 +143,19 @@ ALONG = st.lists(st.sampled_from(STATES[2:]), max_size=6)
 
 @settings(max_examples=30, deadline=None)
 @given(states=ALONG, codes=st.lists(st.one_of(st.none(), st.integers(0, 255)), min_size=6, max_size=6))
-def test_transitions_are_stored_in_order(tmp_path_factory: pytest.TempPathFactory, states: list[str], codes: list[int | None]):
+def test_transitions_are_stored_in_order(
+    tmp_path_factory: pytest.TempPathFactory, states: list[str], codes: list[int | None]
+):
     database = Database(tmp_path_factory.mktemp("l") / "tasks.db", SCHEMA)
     current = task(1, state="offered")
     for now_ms, (state, code) in enumerate(zip(states, codes, strict=False), 100):
         if current.final or STATES.index(state) <= STATES.index(current.state):
             continue
-        current = with_end(current, state, now_ms, exit_code=code) if state in STATES[6:] else with_state(current, state, now_ms)
+        current = (
+            with_end(current, state, now_ms, exit_code=code)
+            if state in STATES[6:]
+            else with_state(current, state, now_ms)
+        )
         database.write_now(lambda c, t=current: put_task(c, t))
         assert read_task(database.reader, current.key) == current
     database.close()
@@ -173,6 +198,11 @@ async def test_reading_a_damaged_file_raises_the_products_own_error(tmp_path: Pa
         for path in (tmp_path / "tasks.db", tmp_path / "tasks.db-wal"):
             with path.open("r+b") as file:
                 file.write(b"\xff" * path.stat().st_size)
-        for read in (lambda: store.get(task(1).key), lambda: store.live(WORKED), lambda: store.recent(0), lambda: store.find("a")):
+        for read in (
+            lambda: store.get(task(1).key),
+            lambda: store.live(WORKED),
+            lambda: store.recent(0),
+            lambda: store.find("a"),
+        ):
             with pytest.raises(Damaged, match=r"tasks\.db is damaged"):
                 read()

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId
-from node.messages.tasks import STATES, Hop, TaskSpec
+from mesh.base.printable import truncate
+from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.tasks.state.task import (
     FINAL,
     REQUESTED,
@@ -23,7 +24,6 @@ from node.tasks.state.task import (
     spec_digest,
     state_rank,
     task_json,
-    truncate,
     with_end,
     with_state,
 )
@@ -59,7 +59,9 @@ def test_a_directory_name_is_short_and_differs_by_attempt():
     assert folder_name(dataclasses.replace(KEY, attempt=2)) == "aaaqeayeaudaocaj-2"
 
 
-@pytest.mark.parametrize("change", [{"argv": (b"make", b"\xfe")}, {"timeout_s": 61}, {"project": "x"}, {"env": ("A",)}, {"tree": "0" * 40}])
+@pytest.mark.parametrize(
+    "change", [{"argv": (b"make", b"\xfe")}, {"timeout_s": 61}, {"project": "x"}, {"env": ("A",)}, {"tree": "0" * 40}]
+)
 def test_the_digest_covers_everything_that_runs(change: dict[str, object]):
     assert spec_digest(SPEC) != spec_digest(dataclasses.replace(SPEC, **change))  # type: ignore[arg-type]
 
@@ -86,7 +88,9 @@ def test_a_truncated_text_fits_and_is_a_prefix(text: str, limit: int):
         ("lost", None, "interrupted", 125, OurFault),
     ],
 )
-def test_the_exit_code_is_that_of_the_command_or_125(state: str, code: int | None, reason: str, exit_code: int, fault: type | None):
+def test_the_exit_code_is_that_of_the_command_or_125(
+    state: str, code: int | None, reason: str, exit_code: int, fault: type | None
+):
     task = with_end(TASK, state, 5, exit_code=code, reason=reason, detail="why")
     assert exit_code_of(task) == exit_code
     assert (None if fault is None else fault) == (None if fault_of(task) is None else type(fault_of(task)))

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.names import NodeId, TaskId
-from node.messages.tasks import TaskSpec
+from node.base.messages.tasks import TaskSpec
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.queue import busy_slots, has_older, has_slot, waiting_order
 
@@ -54,7 +54,7 @@ def test_many_tasks_of_one_requester_do_not_delay_the_others():
 
 
 def test_one_slot_is_reserved_for_the_owner():
-    """SECURITY 2: otherwise two long tasks of other users would block the owner's own machine."""
+    """Otherwise two long tasks of other users would block the owner's own machine."""
 
     def mine(node: NodeId) -> bool:
         return node == bytes([1]) * 16
@@ -74,7 +74,9 @@ def test_an_attempt_waits_for_the_end_of_the_previous_one():
     assert not has_older(first.key, [first, second])
     assert waiting_order([first, second], {}) == []
     assert waiting_order([second], {}) == [second]
-    assert waiting_order([task(1, 2, "running", attempt=1, name=7), second], {}) == [second], "another requester's id says nothing"
+    assert waiting_order([task(1, 2, "running", attempt=1, name=7), second], {}) == [second], (
+        "another requester's id says nothing"
+    )
     assert busy_slots([first, second]) == 1
 
 

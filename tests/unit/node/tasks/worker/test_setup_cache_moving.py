@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from node.system.open_at import open_folder
+from node.base.system.open_at import open_folder
 from node.tasks.worker.setup_cache import TEXT_BYTES_MAX, find_mentions, replace_path
 
 

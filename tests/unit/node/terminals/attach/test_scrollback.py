@@ -13,7 +13,9 @@ def captured(rows: list[bytes], count: int = 10**6, size: tuple[int, int] = (80,
 
 
 @given(st.lists(st.tuples(st.integers(0, 400), st.booleans()), max_size=10))
-def test_every_line_arrives_once_while_tmux_drops_the_oldest_and_connections_change(steps: list[tuple[int, bool]]) -> None:
+def test_every_line_arrives_once_while_tmux_drops_the_oldest_and_connections_change(
+    steps: list[tuple[int, bool]],
+) -> None:
     lines: list[bytes] = []
     history: list[bytes] = []
     place, got = Scrollback(0), b""

@@ -9,7 +9,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable, mesh_error_in
 from mesh.base.ports import NOT_SERVED
-from node.messages.attach import ATTACH_MESSAGES, Enter, Shown
+from node.base.messages.attach import ATTACH_MESSAGES, Enter, Shown
 from node.terminals.attach.wire import Connector, closed_by
 from node.terminals.terminal import NoSuchTerminal
 
@@ -27,7 +27,9 @@ from node.terminals.terminal import NoSuchTerminal
     ],
     ids=range(7),
 )
-async def test_an_old_silent_or_broken_machine_gives_a_typed_error(reply: object, kind: str, words: str, autojump_clock: object) -> None:
+async def test_an_old_silent_or_broken_machine_gives_a_typed_error(
+    reply: object, kind: str, words: str, autojump_clock: object
+) -> None:
     closed: list[str] = []
 
     async def receive() -> object:
@@ -35,8 +37,11 @@ async def test_an_old_silent_or_broken_machine_gives_a_typed_error(reply: object
             raise reply
         return reply or await trio.sleep_forever()
 
+    async def aclose(reason: str) -> None:
+        closed.append(reason)
+
     async def open_channel(*_: object) -> object:
-        return SimpleNamespace(receive=receive, close_nowait=closed.append)
+        return SimpleNamespace(receive=receive, aclose=aclose)
 
     terminals = SimpleNamespace(machine_name=lambda _: "mini", is_here=lambda _: False)
     connector = Connector(terminals, SimpleNamespace(open_channel=open_channel), None)

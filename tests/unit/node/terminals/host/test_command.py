@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from node.messages.terminals import TerminalSpec
+from node.base.messages.terminals import TerminalSpec
 from node.terminals.host.command import agent_arguments, login_shell, under_login_shell, user_environment
 from node.terminals.host.transcripts import find_transcript, folder_of_transcript
 
@@ -17,23 +17,43 @@ HOSTILE = ["it's", '"$(touch canary)"', "`touch canary`", "a\nb", "!!", "\\", "*
 
 
 @pytest.mark.parametrize("shell", [name for name in ("sh", "bash", "zsh", "fish", "tcsh") if shutil.which(name)])
-def test_next_21_arguments_pass_every_login_shell_as_text(shell, tmp_path):
+def test_arguments_pass_every_login_shell_as_text(shell, tmp_path):
     show = "import json, os, sys; print(json.dumps([sys.argv[1:], 'HIVEMESH_COMMAND' in os.environ]))"
     words, variables = under_login_shell(shutil.which(shell), [sys.executable, "-c", show, *HOSTILE], "/usr/bin")
-    done = subprocess.run(words, env={**user_environment({"HOME": str(tmp_path)}), **variables}, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, start_new_session=True, check=True)
+    done = subprocess.run(
+        words,
+        env={**user_environment({"HOME": str(tmp_path)}), **variables},
+        cwd=tmp_path,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        start_new_session=True,
+        check=True,
+    )
     assert json.loads(done.stdout.splitlines()[-1]) == [HOSTILE, False]
     assert not (tmp_path / "canary").exists()
 
 
-def test_terminals_a21_the_environment_loses_what_belongs_to_an_agent_or_another_window():
-    own = {"EDITOR": "vi", "SHELL": "/bin/sh", "CLAUDECODE": "1", "CLAUDE_CODE_SSE_PORT": "1", "HIVEMESH_TASK": "t", "TMUX": "x", "KITTY_PID": "1"}
+def test_the_environment_loses_what_belongs_to_an_agent_or_another_window():
+    own = {
+        "EDITOR": "vi",
+        "SHELL": "/bin/sh",
+        "CLAUDECODE": "1",
+        "CLAUDE_CODE_SSE_PORT": "1",
+        "HIVEMESH_TASK": "t",
+        "TMUX": "x",
+        "KITTY_PID": "1",
+    }
     assert user_environment(own) == {"EDITOR": "vi", "SHELL": "/bin/sh", "LANG": "C.UTF-8"}
     assert login_shell({"SHELL": "/usr/sbin/nologin"}) != "/usr/sbin/nologin"
 
 
 def test_a_prompt_is_sent_once_and_is_never_an_option_or_command():
     assert agent_arguments(TerminalSpec("claude", prompt="update"), "", None, (), first=True) == ["--", "update "]
-    assert agent_arguments(TerminalSpec("claude", prompt="--x y"), "s", None, ("-o",), first=False) == ["--resume", "s", "-o"]
+    assert agent_arguments(TerminalSpec("claude", prompt="--x y"), "s", None, ("-o",), first=False) == [
+        "--resume",
+        "s",
+        "-o",
+    ]
 
 
 def test_a_fork_is_made_once_and_then_resumed():

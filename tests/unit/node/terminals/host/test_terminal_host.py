@@ -9,16 +9,16 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, PeerFault, Refused, Usage
-from node.messages.tasks import KIND_TERMINAL, TaskSpec
-from node.messages.terminals import TERMINAL_MESSAGES, OrderDone, TerminalSpec
-from node.messages.transfer import ResultChunk
+from node.base.messages.tasks import KIND_TERMINAL, TaskSpec
+from node.base.messages.terminals import TERMINAL_MESSAGES, OrderDone, TerminalSpec
+from node.base.messages.transfer import ResultChunk
 from node.tasks.state.result import ResultHeader
 from node.terminals.fetch_changes import _receive
 from node.terminals.host.changes import version_of
 from node.terminals.host.host import TerminalHost
-from node.terminals.host.place import Places
 from node.terminals.host.sandbox_hooks import SESSIONS_MAX, SandboxHooks, _Served
 from node.terminals.host.sandboxed_agent import _write_home
+from node.terminals.host.start_folder import Places
 from node.terminals.orders import error_of
 from node.terminals.terminal import NoSuchTerminal
 
@@ -44,7 +44,13 @@ async def test_an_order_outlasts_its_caller_keeps_others_out_and_ends_with_the_n
 
 
 async def test_a_named_folder_is_below_the_home_there_and_must_exist(tmp_path):
-    places = Places(SimpleNamespace(environment={"HOME": str(tmp_path)}, directory=SimpleNamespace(me=SimpleNamespace(name="mini"))), None, lambda _: ())
+    places = Places(
+        SimpleNamespace(
+            environment={"HOME": str(tmp_path)}, directory=SimpleNamespace(me=SimpleNamespace(name="mini"))
+        ),
+        None,
+        lambda _: (),
+    )
     spec = TaskSpec(KIND_TERMINAL, (b"shell",), "", None, None, 1, terminal=TerminalSpec("shell"))
     assert await places.find(spec) == tmp_path
     with pytest.raises(Usage, match=f"mini has no folder {tmp_path}/a$"):
@@ -79,7 +85,20 @@ def test_a_sandbox_claims_no_session_from_elsewhere_and_only_so_many():
 def test_commits_on_other_branches_count_as_changes():
     nothing = ResultHeader("", "", "", "", frozenset(), (), 0)
     assert version_of(nothing) == ""
-    assert len({version_of(one) for one in (nothing, replace(nothing, tip="a"), replace(nothing, tip="a", unmerged="b"), replace(nothing, unmerged="b"))}) == 4
+    assert (
+        len(
+            {
+                version_of(one)
+                for one in (
+                    nothing,
+                    replace(nothing, tip="a"),
+                    replace(nothing, tip="a", unmerged="b"),
+                    replace(nothing, unmerged="b"),
+                )
+            }
+        )
+        == 4
+    )
 
 
 async def test_changes_with_a_gap_are_refused(tmp_path):
@@ -90,6 +109,9 @@ async def test_changes_with_a_gap_are_refused(tmp_path):
         await _receive(SimpleNamespace(free_bytes=lambda _: 1 << 40, folder=tmp_path), channel, tmp_path / "result")
 
 
-@pytest.mark.parametrize(("reason", "family"), [("usage", Usage), ("unknown_terminal", NoSuchTerminal), ("", OurFault), ("of_a_later_version", Refused)])
+@pytest.mark.parametrize(
+    ("reason", "family"),
+    [("usage", Usage), ("unknown_terminal", NoSuchTerminal), ("", OurFault), ("of_a_later_version", Refused)],
+)
 def test_another_machines_failure_keeps_its_kind(reason, family):
     assert type(error_of(reason, "text")) is family

@@ -10,7 +10,7 @@ import pytest
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import NOT_SERVED
-from node.messages.screen import LINE_BYTES_MAX, SCREEN_MESSAGES, Frame, Line, Lines, ScreenState, Taken
+from node.base.messages.screen import LINE_BYTES_MAX, SCREEN_MESSAGES, Frame, Line, Lines, ScreenState, Taken
 from node.terminals.picture.client import receive_picture
 from node.terminals.picture.server import ChannelPort
 
@@ -34,12 +34,19 @@ async def picture_of(items: Iterable[Any]) -> Any:
     return await receive_picture(ChannelPort(Recorded(items)), "mini")
 
 
-async def test_next_10_another_machine_cannot_send_more_than_text_and_colours():
+async def test_another_machine_cannot_send_more_than_text_and_colours():
     later_message = bytes.fromhex("8118bd")
-    assert await picture_of([Lines((Line(3, "\x1b]52;c;eA==\x07\x1b[31ma\x1b[6n"),)), later_message, FRAME]) == ({3: "\x1b[31ma"}, FRAME)
+    assert await picture_of([Lines((Line(3, "\x1b]52;c;eA==\x07\x1b[31ma\x1b[6n"),)), later_message, FRAME]) == (
+        {3: "\x1b[31ma"},
+        FRAME,
+    )
 
 
-@pytest.mark.parametrize("items", [[Taken()], [b"\xff"], repeat(Lines((Line(0, "x" * LINE_BYTES_MAX),)))], ids=["unexpected", "malformed", "endless"])
+@pytest.mark.parametrize(
+    "items",
+    [[Taken()], [b"\xff"], repeat(Lines((Line(0, "x" * LINE_BYTES_MAX),)))],
+    ids=["unexpected", "malformed", "endless"],
+)
 async def test_a_broken_picture_is_the_fault_of_its_machine(items: Iterable[Any]):
     with pytest.raises(PeerFault):
         await picture_of(items)

@@ -12,14 +12,7 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.terminals.reach import uploads
-from node.terminals.reach.uploads import (
-    KEEP_D,
-    PARTIAL_S,
-    STORE_BYTES_MAX,
-    Upload,
-    file_name_untrusted,
-    sweep,
-)
+from node.terminals.reach.uploads import KEEP_D, PARTIAL_S, STORE_BYTES_MAX, Upload, file_name_untrusted, sweep
 
 
 @pytest.fixture
@@ -53,7 +46,9 @@ def test_a_hostile_name_becomes_a_plain_one(name: bytes, safe: str):
     assert file_name_untrusted(name) == safe
 
 
-def test_a_file_and_its_folders_are_synced_before_its_path_is_told(home: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_a_file_and_its_folders_are_synced_before_its_path_is_told(
+    home: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     synced = []
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(os.fstat(fd).st_ino))
     path, second = put(home, tmp_path), put(home, tmp_path, b"")

@@ -136,7 +136,10 @@ Two words
 ---------
 Read too.
 """,
-    "NEWS": "Version 1.10.0 (2024-05-01)\n\n- Boils faster.\n\n1.1.0\n- Has a lid.\n\n* Noteworthy changes in release 1.0 (2020-01-01)\n\nIt exists.\n",
+    "NEWS": (
+        "Version 1.10.0 (2024-05-01)\n\n- Boils faster.\n\n1.1.0\n- Has a lid.\n\n"
+        "* Noteworthy changes in release 1.0 (2020-01-01)\n\nIt exists.\n"
+    ),
     "INSTALL": "REQUIREMENTS\n\nYou need a compiler.\n\nBuilding\n========\n\nRun this:\n\n    make\n",
     "LICENSE": "MIT License\n\nPermission is hereby granted, free of charge.\n",
     "pyproject.toml": '''[project] # CANARY
@@ -159,10 +162,17 @@ test = { cmd = "pytest", env = { A = "CANARY" } }
 [tool.other]
 name = "CANARY"
 ''',
-    "package.json": '{"name":"kettle","config":{"name":"CANARY"},"license":"MIT","x":"CANARY\\",\\"version\\":\\"1","engines":{"node":">=20"},'
-    '"scripts":{"//":"CANARY","test":"vitest","odd":{"a":"CANARY"}},"bin":{"kettle":"cli.js"},"dependencies":{"CANARY":"1"}}',
-    "Cargo.toml": '[package]\nname = "kettle"\nversion.workspace = true\nrust-version = "1.80"\n[[bin]]\nname = "boil"\n[dependencies.a]\nversion = "CANARY"\n',
-    "go.mod": "// CANARY\nmodule example.test/kettle // CANARY\n\ngo 1.22\n\nrequire (\n\tgo.example/CANARY v1.0.0\n)\n",
+    "package.json": '{"name":"kettle","config":{"name":"CANARY"},"license":"MIT","x":"CANARY\\",\\"version\\":\\"1",'
+    '"engines":{"node":">=20"},'
+    '"scripts":{"//":"CANARY","test":"vitest","odd":{"a":"CANARY"}},"bin":{"kettle":"cli.js"},'
+    '"dependencies":{"CANARY":"1"}}',
+    "Cargo.toml": (
+        '[package]\nname = "kettle"\nversion.workspace = true\nrust-version = "1.80"\n[[bin]]\nname = "boil"\n'
+        '[dependencies.a]\nversion = "CANARY"\n'
+    ),
+    "go.mod": (
+        "// CANARY\nmodule example.test/kettle // CANARY\n\ngo 1.22\n\nrequire (\n\tgo.example/CANARY v1.0.0\n)\n"
+    ),
     "Makefile": """A := CANARY \\
 CANARY: x
 B ::= CANARY
@@ -218,9 +228,17 @@ jobs: # CANARY
     env: {name: CANARY}
     name: 'Style'
 """,
-    ".github/workflows/min.yaml": '{"env":{"A":"CANARY"},jobs: {test: {steps: [{name: CANARY}]}, "lint":{"env":"CANARY"}}}',
-    ".gitlab-ci.yml": "variables:\n  CANARY: x\n.CANARY: &a\n  script: x\ntest:unit:\n  <<: *a\n  script:\n    - CANARY\ndeploy: {script: [CANARY]}\n",
-    ".circleci/config.yml": "jobs:\n  build:\n    steps: [CANARY]\nworkflows:\n  main:\n    jobs:\n      - build\n      - node/test:\n          context: CANARY\n",
+    ".github/workflows/min.yaml": (
+        '{"env":{"A":"CANARY"},jobs: {test: {steps: [{name: CANARY}]}, "lint":{"env":"CANARY"}}}'
+    ),
+    ".gitlab-ci.yml": (
+        "variables:\n  CANARY: x\n.CANARY: &a\n  script: x\ntest:unit:\n  <<: *a\n  script:\n    - CANARY\n"
+        "deploy: {script: [CANARY]}\n"
+    ),
+    ".circleci/config.yml": (
+        "jobs:\n  build:\n    steps: [CANARY]\nworkflows:\n  main:\n    jobs:\n      - build\n      - node/test:\n"
+        "          context: CANARY\n"
+    ),
     "azure-pipelines.yml": "jobs:\n- job: Linux\n  steps:\n  - script: CANARY\n",
     ".travis.yml": "jobs:\n  include:\n    - name: Linux\n      env: CANARY\n",
 }
@@ -230,4 +248,7 @@ def quotes(path: str, text: str | None = None) -> list[tuple[str, str]]:
     """Return the headings and the text of each span of a file, by default of its sample."""
     text = SAMPLES[path] if text is None else text
     data = text.encode()
-    return [(" > ".join((*span.trail, span.heading)), data[span.start : span.end].decode()) for span in extract_untrusted(path, data, text)]
+    return [
+        (" > ".join((*span.trail, span.heading)), data[span.start : span.end].decode())
+        for span in extract_untrusted(path, data, text)
+    ]

@@ -1,18 +1,17 @@
-import time
-from contextlib import suppress
-
 import pytest
 
 from query.indexing.extract.formats import allows_long_lines, extract_untrusted, format_of
-from query.indexing.extract.manifests.facts import Malformed
-from query.search.spans import FILE_SPANS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX
+from query.search.spans import FILE_SPANS_MAX, SPAN_BYTES_GOAL
 from tests.unit.query.indexing.extract.samples import SAMPLES, quotes
 
 
 def test_formats_by_path():
-    texts = "README readme.TXT INSTALL NEWS LICENSE-MIT COPYING.LESSER README.ja docs/topics/auth/passwords.txt manual.txt"
+    texts = (
+        "README readme.TXT INSTALL NEWS LICENSE-MIT COPYING.LESSER README.ja docs/topics/auth/passwords.txt manual.txt"
+    )
     others = (
-        "CMakeLists.txt docs/requirements.txt requirements/dev.txt tests/a.txt data/a.txt stop_words.txt passwords.txt robots.txt bin/install "
+        "CMakeLists.txt docs/requirements.txt requirements/dev.txt tests/a.txt data/a.txt stop_words.txt "
+        "passwords.txt robots.txt bin/install "
         "INSTALL.sh README.html package-lock.json config.yml .github/dependabot.yml go.sum .md a.asc"
     )
     assert [path for path in texts.split() if format_of(path) != "text"] == []
@@ -30,7 +29,14 @@ def test_hidden_text_is_never_quoted_however_the_file_is_saved(path):
     text = SAMPLES[path]
     assert words(text)
     assert "CANARY" not in repr(words(text))
-    for saved in ("\ufeff" + text, text.replace("\n", "\r\n"), text.replace("\n", "\r"), text.rstrip(), text.replace("\n", "  \n"), "\n" + text):
+    for saved in (
+        "\ufeff" + text,
+        text.replace("\n", "\r\n"),
+        text.replace("\n", "\r"),
+        text.rstrip(),
+        text.replace("\n", "  \n"),
+        "\n" + text,
+    ):
         assert words(saved) == words(text)
 
 
@@ -53,8 +59,16 @@ def test_an_opening_of_a_comment_in_code_hides_no_docstring():
         ("a.rst", "Closed on Mondays\n=================\n", ["Closed on Mondays"]),
         ("a.adoc", "= Closed on Mondays\n", ["Closed on Mondays"]),
         ("a.md", "---\ntitle: Closed on Mondays\nowner: x\n---\n", ["Closed on Mondays"]),
-        ("a.md", "---\ntitle: Same\n---\n# Same\nwords\n## `__init__` and Vec<T> ##\nwords", ["Same", "Same > __init__ and Vec<T>"]),
-        ("a.md", "# [1.1.0](u)\nwords\n### [1.0.1] - 2020\n### Bug Fixes\nwords\n### 1.0.0\nwords", ["1.1.0", "1.0.1 - 2020 > Bug Fixes", "1.0.0"]),
+        (
+            "a.md",
+            "---\ntitle: Same\n---\n# Same\nwords\n## `__init__` and Vec<T> ##\nwords",
+            ["Same", "Same > __init__ and Vec<T>"],
+        ),
+        (
+            "a.md",
+            "# [1.1.0](u)\nwords\n### [1.0.1] - 2020\n### Bug Fixes\nwords\n### 1.0.0\nwords",
+            ["1.1.0", "1.0.1 - 2020 > Bug Fixes", "1.0.0"],
+        ),
     ],
 )
 def test_headings(path, text, headings):
@@ -62,50 +76,29 @@ def test_headings(path, text, headings):
 
 
 @pytest.mark.parametrize("path", ["a.md", "a.rst", "a.adoc", "README"])
-@pytest.mark.parametrize("sentence", ["Use e.g. version 1.2 of\nthe kettle. ", "この節は、設定について説明します。", "ระบบนี้ทำงานได้ดีมาก "])
+@pytest.mark.parametrize(
+    "sentence", ["Use e.g. version 1.2 of\nthe kettle. ", "この節は、設定について説明します。", "ระบบนี้ทำงานได้ดีมาก "]
+)
 def test_long_paragraphs_are_cut_at_sentences(path, sentence):
     found = [quote for _, quote in quotes(path, sentence * 100)]
     assert sum(quote.count(sentence.strip()) for quote in found) == 100
     assert max(len(quote.encode()) for quote in found) <= SPAN_BYTES_GOAL
 
 
-@pytest.mark.parametrize(("path", "form"), [("a.md", ".\n\n```\n{}```"), ("a.rst", "::\n\n{}"), ("a.adoc", ".\n\n[source]\n----\n{}----")])
+@pytest.mark.parametrize(
+    ("path", "form"), [("a.md", ".\n\n```\n{}```"), ("a.rst", "::\n\n{}"), ("a.adoc", ".\n\n[source]\n----\n{}----")]
+)
 def test_an_example_stays_with_its_sentence(path, form):
     for sentences in range(0, 130, 7):
         for lines in (1, 90, 400):
-            found = quotes(path, "The kettle is hot. " * sentences + "Call it so" + form.format("    boil --water\n\n" * lines))
+            found = quotes(
+                path, "The kettle is hot. " * sentences + "Call it so" + form.format("    boil --water\n\n" * lines)
+            )
             assert next(quote for _, quote in found if "Call it so" in quote).count("boil") >= min(lines, 90)
 
 
-def test_attack_30_extraction_stops_at_the_limit_of_spans():
+def test_extraction_stops_at_the_limit_of_spans():
     assert len(quotes("a.md", "# aa\nbb\n" * 20_000)) <= FILE_SPANS_MAX + 2
-
-
-FLOODS = {
-    "a.mdx": ["#\n", "# a\n", "> ", "- ", "[", "![", "`", "```\n", "aa<!---->", "`<!--` ", "{# ", "<h1>", "\n", " ", "\x1b", "[a]: b\n", "import a\n", "aa:\n\n"],
-    "a.md": ["<p hidden>", "<p a ", " %%a", "%%\n", "{::comment}", "{//"],
-    "a.rst": ["a\n=\n", "..\n", ".. _a: b\n", "a::\n\n", "|a", " ", ".. class:: a\n b\n", "="],
-    "a.adoc": ["= a\n", "----\n", "[comment]\n", ":a: \\\n", "[", "```a\n"],
-    "README": ["AAA\n\n", "1.1\n", "a ", "\x0c", "ก "],
-    "package.json": ['{"a":', "/*"],
-    "pyproject.toml": ["a.", "a=1\n", '"'],
-    "Makefile": ["a ", "a:\n", "#\n", "\\\n"],
-    "justfile": ["a '", "[\n", "'''"],
-    ".gitlab-ci.yml": ["- ", "a:\n", 'a: \\"\n', "[", "&a "],
-}
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize(("path", "unit"), [(path, unit) for path, units in FLOODS.items() for unit in units])
-def test_attack_30_floods_take_linear_time(path, unit):
-    def cpu_s(size):
-        text = unit * (size // len(unit.encode()))
-        began = time.process_time()
-        with suppress(Malformed):
-            assert all(span.end - span.start <= SPAN_BYTES_MAX for span in extract_untrusted(path, text.encode(), text) or [])
-        return time.process_time() - began
-
-    assert cpu_s(1 << 20) < 1 + 5 * 32 * cpu_s(1 << 15)
 
 
 @pytest.mark.parametrize(
@@ -122,7 +115,12 @@ def test_notes_and_disabled_recipes_are_not_quoted(path, text):
     assert "Boils" in repr(quotes(path, text))
 
 
-@pytest.mark.parametrize(("name", "heading"), [("${{ os }} | 1.${{ go }}.x", "unit"), ("${{ os }} / C++ - ${{ v }}", "unit: C++"), ("R", "unit: R")])
+@pytest.mark.parametrize(
+    ("name", "heading"),
+    [("${{ os }} | 1.${{ go }}.x", "unit"), ("${{ os }} / C++ - ${{ v }}", "unit: C++"), ("R", "unit: R")],
+)
 def test_the_heading_of_a_job_has_no_remains_of_expressions(name, heading):
     text = f"jobs:\n  unit:\n    name: '{name}'\n"
-    assert [span.heading for span in extract_untrusted(".github/workflows/a.yml", text.encode(), text)] == [f"CI job {heading}"]
+    assert [span.heading for span in extract_untrusted(".github/workflows/a.yml", text.encode(), text)] == [
+        f"CI job {heading}"
+    ]

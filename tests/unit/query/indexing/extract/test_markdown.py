@@ -22,18 +22,24 @@ def test_a_heading_with_nothing_below_is_no_answer():
 
 def test_a_page_of_headings_only_is_quoted():
     assert sections("# The office is on floor 3\n\n## Closed on Mondays\n") == [
-        ("The office is on floor 3", (), "# The office is on floor 3"), ("Closed on Mondays", ("The office is on floor 3",), "## Closed on Mondays")
-    ]  # fmt: skip
+        ("The office is on floor 3", (), "# The office is on floor 3"),
+        ("Closed on Mondays", ("The office is on floor 3",), "## Closed on Mondays"),
+    ]
 
 
-def test_q7_the_target_of_links_above_a_heading_is_left_out():
-    assert sections("# One\n\nfirst\n\n(two)=\n\n# Two\n\nsecond\n") == [("One", (), "# One\n\nfirst"), ("Two", (), "# Two\n\nsecond")]
+def test_the_target_of_links_above_a_heading_is_left_out():
+    assert sections("# One\n\nfirst\n\n(two)=\n\n# Two\n\nsecond\n") == [
+        ("One", (), "# One\n\nfirst"),
+        ("Two", (), "# Two\n\nsecond"),
+    ]
 
 
-def test_q6_an_announced_example_is_in_the_same_quote():
+def test_an_announced_example_is_in_the_same_quote():
     words = "word " * 230
     example = "```sh\n" + "boil --water\n" * 30 + "```"
-    assert sections(f"# A\n\n{words}\n\n{words}For example:\n\n{example}\n")[-1][2].endswith(f"For example:\n\n{example}")
+    assert sections(f"# A\n\n{words}\n\n{words}For example:\n\n{example}\n")[-1][2].endswith(
+        f"For example:\n\n{example}"
+    )
     assert sections(f"# A\n\n{words}For example:\n\n{example}\n")[-1][2].endswith(f"For example:\n\n{example}")
 
 
@@ -60,7 +66,10 @@ def test_offsets_hold_with_carriage_returns_and_wide_letters():
 
 
 def test_no_break_spaces_and_joined_emoji_in_headings():
-    assert sections("#\u00a0Boiling\u00a0water \U0001f469\u200d\U0001f4bb\n\nwords\n")[0][0] == "Boiling water \U0001f469\u200d\U0001f4bb"
+    assert (
+        sections("#\u00a0Boiling\u00a0water \U0001f469\u200d\U0001f4bb\n\nwords\n")[0][0]
+        == "Boiling water \U0001f469\u200d\U0001f4bb"
+    )
     assert plain_heading("pay\u200dpal \u0645\u06cc\u200c\u062e") == "paypal \u0645\u06cc\u200c\u062e"
 
 
@@ -73,4 +82,7 @@ def test_long_sections_are_cut_at_block_borders():
 
 
 def test_markup_is_removed_from_headings():
-    assert plain_heading("The `run` [command](#run) & **all** of_its_names {#anchor}") == "The run command & all of_its_names"
+    assert (
+        plain_heading("The `run` [command](#run) & **all** of_its_names {#anchor}")
+        == "The run command & all of_its_names"
+    )

@@ -4,7 +4,11 @@ from tests.unit.query.indexing.extract.samples import quotes
 
 
 def test_comments_that_readers_see_are_quoted():
-    assert [heading for heading, _ in quotes("guide.md")] == ["Kettle: a guide", "Kettle: a guide > Install", "Kettle: a guide > Use"]
+    assert [heading for heading, _ in quotes("guide.md")] == [
+        "Kettle: a guide",
+        "Kettle: a guide > Install",
+        "Kettle: a guide > Use",
+    ]
     assert "```html\n<!-- shown to readers -->\n```" in quotes("guide.md")[2][1]
     assert quotes("guide.mdx") == [("Batching", "Switch it off:\n```js\nimport { httpLink } from 'links';\n```")]
     assert quotes("a.md", "# \\<script setup>\n\nWords.\n\n```\n</script>\n```")[0][0] == "<script setup>"
@@ -32,8 +36,11 @@ def test_odd_markdown_reveals_no_comment(text):
     assert "CANARY" not in repr(quotes("a.md", text))
 
 
-def test_q5_an_mdx_page_is_quoted_without_its_code():
-    page = "---\ntitle: Links\n---\nimport Tabs from '@theme/Tabs';\n\n# Batching\n\nSwitch batching off with `httpLink`.\n\n<Tabs />\n"
+def test_an_mdx_page_is_quoted_without_its_code():
+    page = (
+        "---\ntitle: Links\n---\nimport Tabs from '@theme/Tabs';\n\n# Batching\n\n"
+        "Switch batching off with `httpLink`.\n\n<Tabs />\n"
+    )
     assert quotes("links.mdx", page) == [("Links > Batching", "# Batching\n\nSwitch batching off with `httpLink`.")]
 
 

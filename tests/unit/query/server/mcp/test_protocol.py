@@ -7,7 +7,7 @@ from tests.fakes.mcp_messages import headers, message
 CALL, HEADERS = message("tools/call", name="search"), headers("tools/call", "search")
 
 
-def test_attack_28_bombs_repeated_keys_and_contradicting_headers_are_errors():
+def test_bombs_repeated_keys_and_contradicting_headers_are_errors():
     cases = [
         (b'{"a":' * 3000, HEADERS, 400, -32700),
         (b"[" * 10_000, HEADERS, 400, -32600),
@@ -15,9 +15,16 @@ def test_attack_28_bombs_repeated_keys_and_contradicting_headers_are_errors():
         (CALL.replace(b'"name"', b'"name": "get_doc", "name"'), HEADERS, 400, -32700),
         (CALL.decode().encode("utf-16"), HEADERS, 400, -32700),
         (CALL.replace(b'"2.0"', b"2"), HEADERS, 400, -32600),
-        *((CALL.replace(b": 1,", b": %s," % bad), HEADERS, 400, -32600) for bad in (b"null", b"true", b"1e999", b"[]", b'"\\ud800"', b"9" * 99)),
+        *(
+            (CALL.replace(b": 1,", b": %s," % bad), HEADERS, 400, -32600)
+            for bad in (b"null", b"true", b"1e999", b"[]", b'"\\ud800"', b"9" * 99)
+        ),
         *((CALL, HEADERS | {name: "2025-06-18"}, 400, -32020) for name in HEADERS if name.startswith("mcp")),
-        *((CALL, {key: HEADERS[key] for key in HEADERS.keys() - {name}}, 400, -32020) for name in HEADERS if name.startswith("mcp")),
+        *(
+            (CALL, {key: HEADERS[key] for key in HEADERS.keys() - {name}}, 400, -32020)
+            for name in HEADERS
+            if name.startswith("mcp")
+        ),
         (message("tools/call", None, name="get_doc"), {"mcp-name": "search"}, 400, -32020),
         (message("tools/call", None, name="search"), HEADERS, 400, -32602),
         (message("tools/list", [1]), None, 400, -32602),
@@ -40,12 +47,19 @@ def test_notifications_and_responses_get_no_reply():
 
 def test_the_handshake_agrees_on_the_clients_revision_or_offers_the_newest():
     for asked in (*HANDSHAKE_VERSIONS, VERSION, [1]):
-        result = describe(parse_untrusted(message("initialize", None, protocolVersion=asked), {}), "p", None).message["result"]
+        result = describe(parse_untrusted(message("initialize", None, protocolVersion=asked), {}), "p", None).message[
+            "result"
+        ]
         assert result["protocolVersion"] == (asked if asked in HANDSHAKE_VERSIONS else "2025-11-25")
 
 
 def test_search_results_that_grow_by_their_urls_stay_within_the_limit():
     cited = {"project": "p", "commit": "c", "path": "\u65e5" * 1000, "lines": [1, 2]}
-    found = TOOLS["search"].success({"stale": None, "answers": [{"id": "i", "heading": "h", "text": "t", "suspicious": False, "citation": cited}] * 5})
+    found = TOOLS["search"].success(
+        {
+            "stale": None,
+            "answers": [{"id": "i", "heading": "h", "text": "t", "suspicious": False, "citation": cited}] * 5,
+        }
+    )
     assert len(found["content"][0]["text"].encode()) <= RESULT_BYTES_MAX
     assert len(json.loads(found["content"][0]["text"])["results"]) == 2

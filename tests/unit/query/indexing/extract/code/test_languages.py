@@ -8,6 +8,7 @@ from query.indexing.extract.code import c, c_lexer, c_names, comments, go, java,
 from query.indexing.extract.code.languages import LANGUAGES, extract_untrusted, is_test_code, language_of
 from query.indexing.extract.code.reader import INDENT_BYTES_MAX
 from query.indexing.extract.code.rust import Rust
+from tests.effort import soak_only
 from tests.oracles.code_samples import SAMPLES
 from tests.oracles.hostile_code import SHAPES, hostile
 
@@ -15,13 +16,20 @@ HEADINGS = {
     "a.py": "LIMIT Pair sort text TestClient App App.test_request",
     "a.rs": "Options Options::size Id Mode LIMIT Options::new Run Run::run make! inner::open",
     "a.go": "package kettle Options Options.Size Options.Rows Options.Name Fast Hook Options.Run Runner",
-    "A.java": "Kettle Kettle.LIMIT Kettle.Kettle Kettle.Mode Kettle.Mode.FAST Kettle.Mode.speed Kettle.Hook Kettle.Hook.run "
-    "Kettle.Point Kettle.Point.Point",
+    "A.java": (
+        "Kettle Kettle.LIMIT Kettle.Kettle Kettle.Mode Kettle.Mode.FAST Kettle.Mode.speed Kettle.Hook Kettle.Hook.run "
+        "Kettle.Point Kettle.Point.Point"
+    ),
     "a.cjs": "Options app app.use Kettle Kettle.boil pour size stop",
-    "a.ts": "Kettle Kettle.boil Kettle.pour Options Options.retry Options.retry.count Mode table Tools Tools.open outer default",
+    "a.ts": (
+        "Kettle Kettle.boil Kettle.pour Options Options.retry Options.retry.count Mode table Tools Tools.open outer "
+        "default"
+    ),
     "a.d.ts": "open kettle kettle.Kettle kettle.Kettle.boil Window",
-    "a.h": "MAX k_open k_print k_low k_top k_version k_close k_options k_options::size k_fast K_MAKE kettle::Pot kettle::Pot::Pot "
-    "kettle::Pot::operator== kettle::Pot::each kettle::Pot::size kettle::Pot::depth kettle::Pot::Mode kettle::limit kettle::name",
+    "a.h": "MAX k_open k_print k_low k_top k_version k_close k_options k_options::size k_fast K_MAKE kettle::Pot "
+    "kettle::Pot::Pot "
+    "kettle::Pot::operator== kettle::Pot::each kettle::Pot::size kettle::Pot::depth kettle::Pot::Mode kettle::limit "
+    "kettle::name",
     "a.c": "k_open k_row",
     "a.tsx": "Button",
     "a.cpp": "pot::boil",
@@ -37,7 +45,10 @@ SAVED = {
 
 def quotes(path: str, text: str) -> list[tuple[str, str]]:
     data = text.encode()
-    return [(span.heading, data[span.start : span.end].decode()) for span in extract_untrusted(language_of(path), data, text) or []]
+    return [
+        (span.heading, data[span.start : span.end].decode())
+        for span in extract_untrusted(language_of(path), data, text) or []
+    ]
 
 
 def test_every_language_has_a_sample():
@@ -78,7 +89,9 @@ def test_a_file_whose_nesting_is_unknown_is_refused(kind, text):
         list(kind(text).symbols())
 
 
-@pytest.mark.parametrize(("path", "marker", "rest", "top"), [("a.rs", "//!", "", ()), ("doc.go", "//", "package a", ("package a",))])
+@pytest.mark.parametrize(
+    ("path", "marker", "rest", "top"), [("a.rs", "//!", "", ()), ("doc.go", "//", "package a", ("package a",))]
+)
 def test_module_documentation_is_split_at_its_headings(path, marker, rest, top):
     lines = ["Words. " * 50, "", "# Usage", "", "```", "# use hidden;", "```", "", "## `Flags`", "", "More words."]
     text = "".join(f"{marker} {line}".rstrip() + "\n" for line in lines) + rest
@@ -87,7 +100,14 @@ def test_module_documentation_is_split_at_its_headings(path, marker, rest, top):
     assert text[spans[1].start : spans[1].end].endswith("```")
 
 
-@pytest.mark.parametrize("text", [b"Intro\n\nUsage\n-----\nwords", b"// Intro\n//\n// Usage\n//\n// words", b"/** Intro\n * <h2>Usage</h2>\n * words */"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        b"Intro\n\nUsage\n-----\nwords",
+        b"// Intro\n//\n// Usage\n//\n// words",
+        b"/** Intro\n * <h2>Usage</h2>\n * words */",
+    ],
+)
 def test_other_styles_of_headings_are_known(text):
     assert [titles for titles, _ in comments.sections(text, (0, len(text)), titled=True)] == [(), ("Usage",)]
 
@@ -98,7 +118,9 @@ def test_members_without_documentation_share_the_span_of_their_type():
 
 
 def test_a_comment_far_to_the_right_of_code_documents_nothing():
-    assert quotes("a.go", f"package a\nvar a = 1{' ' * INDENT_BYTES_MAX}// About a.\nfunc Run() {{}}\n") == [("Run", "func Run()")]
+    assert quotes("a.go", f"package a\nvar a = 1{' ' * INDENT_BYTES_MAX}// About a.\nfunc Run() {{}}\n") == [
+        ("Run", "func Run()")
+    ]
 
 
 @pytest.mark.parametrize("head", [b"return run(a)", b"run(a)", b"TEST(A, B)", b"int A::run()"])
@@ -115,7 +137,11 @@ def test_statements_and_macro_calls_are_no_declarations(head):
         ("a.h", "// Example:\n// if (SHOWN()) {\n// }\nint b(void);"),
         ("a.go", "package a\n\n// Old boils.\n// func Old() {\n// \tSECRET()\n// }\nfunc SHOWN() {}\n"),
         ("a.py", 'a = 1\n"""\ndef old():\n    return SECRET\n"""\nb = 2  # SECRET\n"""SHOWN"""\n'),
-        ("a.py", 'def a():\n    """SECRET\n\n    :meta private:\n    """\nif __name__ == "__main__":\n    def SECRET(): ...\n'),
+        (
+            "a.py",
+            'def a():\n    """SECRET\n\n    :meta private:\n    """\nif __name__ == "__main__":\n'
+            "    def SECRET(): ...\n",
+        ),
         ("a.py", 'def SHOWN(\n    a,  # FIXME SECRET\n):\n    """SHOWN"""\n'),
         ("a.rs", "#![cfg(test)]\npub fn SECRET() {}"),
         ("a.rs", "pub mod a {\n//! SECRET\n#![doc(hidden)]\npub fn SECRET() {}\n}"),
@@ -125,7 +151,11 @@ def test_statements_and_macro_calls_are_no_declarations(head):
         ("a.js", "class A { SHOWN() {} }\nfunction SECRET() {}\nmodule.exports = new A(SECRET)"),
         ("a.js", "function SECRET() {}\nexport default createStore(SECRET)"),
         ("a.ts", "export function SHOWN(a: {\n/** SECRET\n * @internal */\nSECRET: 1\n}) {}"),
-        ("A.java", 'public interface A {\n/** SHOWN */\n@Query("select SECRET")\nint SHOWN();\n@A\n// SECRET\n@Get("/SHOWN") int b();\n@A\n// SECRET\nint c();\n}'),
+        (
+            "A.java",
+            'public interface A {\n/** SHOWN */\n@Query("select SECRET")\nint SHOWN();\n@A\n// SECRET\n'
+            '@Get("/SHOWN") int b();\n@A\n// SECRET\nint c();\n}',
+        ),
     ],
 )
 def test_disabled_code_and_notes_are_told_from_documentation(path, text):
@@ -135,7 +165,12 @@ def test_disabled_code_and_notes_are_told_from_documentation(path, text):
 
 def test_files_are_recognised_by_name():
     assert [language_of(path) for path in ("a/B.PY", "a.d.mts", "go", "a.rs/b")] == ["python", "dts", None, None]
-    assert all(map(is_test_code, ("a/test_b.py", "a_test.go", "a.spec.tsx", "a/src/test/B.java", "conftest.py", "tests/a/tests.py")))
+    assert all(
+        map(
+            is_test_code,
+            ("a/test_b.py", "a_test.go", "a.spec.tsx", "a/src/test/B.java", "conftest.py", "tests/a/tests.py"),
+        )
+    )
     assert all(map(is_test_code, ("crates/a/tests/support/server.rs", "test/helper.js", "tests/utils.py")))
     assert not any(map(is_test_code, ("tests/README.md", "src/test.rs", "packages/test/index.ts", "contests/a.rs")))
     assert not any(map(is_test_code, ("django/test/client.py", "jinja2/tests.py", "latest.go", "testdata/README.md")))
@@ -147,13 +182,15 @@ def test_the_table_of_languages_loads_no_parser():
 
 
 @pytest.mark.parametrize("limit", ["STEPS_MAX", "READS_MAX", "CPU_S_MAX"])
-def test_attack_30_a_parser_stops_when_its_budget_is_spent(monkeypatch, limit):
+def test_a_parser_stops_when_its_budget_is_spent(monkeypatch, limit):
     monkeypatch.setattr(parser, limit, -1)
     assert extract_untrusted("rust", SAMPLES["a.rs"].encode(), SAMPLES["a.rs"]) is None
 
 
-@pytest.mark.parametrize("size_bytes", [2_400, pytest.param(1 << 20, marks=pytest.mark.soak)])
-@pytest.mark.parametrize(("language", "at"), [(language, at) for language, shapes in SHAPES.items() for at in range(len(shapes))])
-def test_attack_30_hostile_source_gives_a_bounded_result(language, at, size_bytes):
+@pytest.mark.parametrize("size_bytes", [2_400, *soak_only(1 << 20)])
+@pytest.mark.parametrize(
+    ("language", "at"), [(language, at) for language, shapes in SHAPES.items() for at in range(len(shapes))]
+)
+def test_hostile_source_gives_a_bounded_result(language, at, size_bytes):
     text = hostile(SHAPES[language][at], size_bytes)
     assert len(extract_untrusted(language, text.encode(), text) or []) <= symbols.SPANS_READ_MAX

@@ -13,7 +13,10 @@ def pieces(text: str) -> list[tuple[str, str, str]]:
 
 
 def test_docstrings_come_with_their_signatures():
-    found = pieces('"""Module words."""\n\n\ndef run(a: int = 1, *, b: str = ":") -> "x:y":\n    """Run it."""\n    secret_body()\n')
+    found = pieces(
+        '"""Module words."""\n\n\ndef run(a: int = 1, *, b: str = ":") -> "x:y":\n    """Run it."""\n'
+        "    secret_body()\n"
+    )
     assert found == [
         ("docstring", "", '"""Module words."""'),
         ("docstring", "run", 'def run(a: int = 1, *, b: str = ":") -> "x:y":\n    """Run it."""'),
@@ -39,7 +42,9 @@ def test_private_and_nested_definitions_are_left_out():
 
 
 def test_definitions_in_branches_count():
-    found = pieces("try:\n    def a(): ...\nexcept* E:\n    def b(): ...\nif x:\n    pass\nelse:\n    async def c(): ...\n")
+    found = pieces(
+        "try:\n    def a(): ...\nexcept* E:\n    def b(): ...\nif x:\n    pass\nelse:\n    async def c(): ...\n"
+    )
     assert [entry[1] for entry in found] == ["a", "b", "c"]
 
 
@@ -65,7 +70,7 @@ def test_unparsable_python_gives_none(text):
 
 
 @pytest.mark.parametrize("step", [" ", " \\\n"], ids=["blanks", "continued"])
-def test_attack_30_deep_indentation_does_not_overrun_the_scanner(step):
+def test_deep_indentation_does_not_overrun_the_scanner(step):
     text = "".join(f"{step * depth}if a:\n" for depth in range(600)) + step * 600 + '"a"\n'
     assert extract_untrusted("python", text.encode(), text) is None
 
@@ -76,11 +81,17 @@ def test_a_docstring_without_its_end_does_not_take_in_the_body():
 
 
 def test_a_signature_ends_before_a_lambda():
-    assert pieces("def f(a, key=lambda: BODY): 'Words.'") == [("signature", "f", "def f(a, key"), ("docstring", "f", "'Words.'")]
+    assert pieces("def f(a, key=lambda: BODY): 'Words.'") == [
+        ("signature", "f", "def f(a, key"),
+        ("docstring", "f", "'Words.'"),
+    ]
 
 
 def test_a_syntax_error_in_a_body_costs_no_other_definition():
-    assert [entry[1] for entry in pieces("def a():\n    x = y ?? z\n    def inner(): ...\n\ndef b(): ...\n")] == ["a", "b"]
+    assert [entry[1] for entry in pieces("def a():\n    x = y ?? z\n    def inner(): ...\n\ndef b(): ...\n")] == [
+        "a",
+        "b",
+    ]
 
 
 NAMES = st.sampled_from(["a", "b", "value"])
@@ -88,8 +99,15 @@ DEFAULTS = st.sampled_from(["1", "':'", "{1: 2}", "(1)", "x[1:2]", "'''#'''"])
 ARGUMENTS = st.lists(st.tuples(NAMES, st.none() | DEFAULTS), max_size=3, unique_by=lambda pair: pair[0])
 
 
-@given(ARGUMENTS, st.sampled_from(["", " -> 'r:s'", " -> {1: 2}"]), st.sampled_from([" BODY()", "\n    BODY()", " # c: d\n    BODY()"]))
+@given(
+    ARGUMENTS,
+    st.sampled_from(["", " -> 'r:s'", " -> {1: 2}"]),
+    st.sampled_from([" BODY()", "\n    BODY()", " # c: d\n    BODY()"]),
+)
 def test_every_head_ends_at_its_own_colon(arguments, returns, body):
-    shown = ", ".join(name if default is None else f"{name}={default}" for name, default in sorted(arguments, key=lambda p: p[1] is not None))
+    shown = ", ".join(
+        name if default is None else f"{name}={default}"
+        for name, default in sorted(arguments, key=lambda p: p[1] is not None)
+    )
     head = f"def f({shown}){returns}:"
     assert pieces(f"{head}{body}\n") == [("signature", "f", head)]

@@ -4,7 +4,13 @@ from query.indexing.screen import screen_untrusted
 from tests.unit.query.indexing.extract.samples import quotes
 
 QUOTES = {
-    "package.json": ['"name":"kettle"', '"license":"MIT"', '"engines":{"node":">=20"}', '"test":"vitest"', '"bin":{"kettle":"cli.js"}'],
+    "package.json": [
+        '"name":"kettle"',
+        '"license":"MIT"',
+        '"engines":{"node":">=20"}',
+        '"test":"vitest"',
+        '"bin":{"kettle":"cli.js"}',
+    ],
     "Cargo.toml": ['name = "kettle"', 'rust-version = "1.80"', 'name = "boil"'],
     "go.mod": ["module example.test/kettle", "go 1.22"],
     "Makefile": ["# Run all tests.\n.PHONY: test\ntest: build ## needs water", "build:", "clean:"],

@@ -10,8 +10,16 @@ from query.indexing.extract.manifests.members import members_of
 @given(st.text("a\"'\\{}[],:#/*\né", max_size=20))
 def test_no_text_in_a_string_becomes_a_key(text):
     value = json.dumps(text, ensure_ascii=False)
-    for language, form in (("json", '{"a":{"b":%s}}'), ("yaml", "{a: {b: %s}}"), ("yaml", "a:\n\tb: %s\n"), ("toml", "a = {b = %s}")):
-        assert [(found.path, found.value) for found in members_of(language, (form % value).encode())] == [(("a",), None), (("a", "b"), value)]
+    for language, form in (
+        ("json", '{"a":{"b":%s}}'),
+        ("yaml", "{a: {b: %s}}"),
+        ("yaml", "a:\n\tb: %s\n"),
+        ("toml", "a = {b = %s}"),
+    ):
+        assert [(found.path, found.value) for found in members_of(language, (form % value).encode())] == [
+            (("a",), None),
+            (("a", "b"), value),
+        ]
 
 
 def test_yaml_may_be_indented_with_tabs():

@@ -1,1 +1,0 @@
-"""Handlers of roles, mail, claims and the work that agents submit."""

@@ -1,1 +1,0 @@
-"""Composition and operations of the mail."""

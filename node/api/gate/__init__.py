@@ -1,1 +1,0 @@
-"""Handlers of ``gate`` and ``stats``."""

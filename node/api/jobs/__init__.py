@@ -1,1 +1,0 @@
-"""Connects jobs to the node, and handles their commands."""

@@ -1,1 +1,0 @@
-"""Operations on money, quota, holds and the life of sessions."""

@@ -1,1 +1,0 @@
-"""Composition of the HTTP interface, metrics, updates and backups."""

@@ -1,1 +1,0 @@
-"""Handlers of ``record``, ``session export`` and ``skills``, which read from any of the owner's machines."""

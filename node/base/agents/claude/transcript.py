@@ -1,0 +1,439 @@
+"""Parser for Claude Code's transcripts and for the status files of its processes.
+
+Based on the output of versions 1.0 to 2.1.357. One reply of the model is written as one line for each block of its
+content; each line has the same message id and the usage of the whole reply. A file usually ends with bookkeeping lines.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Callable, Sequence
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from node.base.agents.calls import tool_call
+from node.base.agents.claude.records import Block, Record, Reference, load_record_untrusted
+from node.base.agents.transcript import (
+    CALLS_MAX,
+    LINE_BYTES_MAX,
+    MODELS_MAX,
+    PROSE_CHARS_MAX,
+    TEXT_CHARS_MAX,
+    BadLine,
+    Kind,
+    Owner,
+    ProcessNote,
+    QuotaNote,
+    Row,
+    StatedCost,
+    TokenUsage,
+    ToolCall,
+    ToolResult,
+    count,
+    instant_ms,
+    load_object_untrusted,
+    mapping,
+    text_of,
+    word,
+)
+
+NOTE_BYTES_MAX = 64 << 10
+"""Bytes of a status file ``sessions/PID.json``; a larger one is ignored."""
+SIDECAR_SUFFIX = ".meta.json"
+
+_RECORD = b'{"parentUuid"'
+_BOOKKEEPING = re.compile(
+    rb'\{"type" ?: ?"(?!(?:user|assistant|system|summary|custom-title|ai-title|cost-state)")(api-request")?'
+    rb'|\{[^{]{0,256}+(?:(?<="attachment":)|(?<="attachment": ))\{'
+)
+_NOTHING_NEW = re.compile(rb'"tail": ?\[\]')
+"""Mark of a request that adds no message to the one before it."""
+_TURN_SOURCES = ("repl_main_thread", "sdk", "agent:")
+_COMMAND = re.compile(r"<command-name>([^<]*)</command-name>(?:\s*<command-args>([^<]*))?")
+_EXITS = ("<command-name>/exit<", "<command-name>/quit<")
+_NOT_TURNS = ("<command-name>", "<local-command-", "<bash-input>", "<bash-stdout>", "<bash-stderr>", "Caveat: ")
+"""Starts of lines about local commands; a command that goes to the model starts with ``<command-message>``."""
+_INTERRUPTED = "[Request interrupted"
+_DENIED = ("User rejected tool use", "Error: The user doesn't want to proceed with this tool use.")
+"""Start of a tool's result after a person's No, in the versions since 2.1 and before."""
+_NOT_RUN = ("<tool_use_error>", "The user doesn't want", _INTERRUPTED)
+_REFUSED = re.compile(
+    r"Permission (?:to use|for this|denied by)|Claude requested permission|PreToolUse:|The user doesn't|(?:Exit code "
+    r"\d+\n)?\[Request interrupted"
+)
+_BACKGROUND = ("Command running in background", "Command was manually backgrounded")
+_USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
+_LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
+_LIMIT_RESET = re.compile(r"\|([0-9]{10})\b")
+_SYNTHETIC = "<synthetic>"
+
+
+def owner_of(parts: Sequence[str]) -> Owner | None:
+    """Return the session of a file, given the parts of its path below ``projects``; None if it is no transcript."""
+    if not parts[-1].endswith(".jsonl"):
+        return None
+    if "subagents" in parts[2:-1]:
+        return Owner(parts[parts.index("subagents", 2) - 1], helper=True)
+    if parts[-1].startswith("agent-"):
+        return Owner("", helper=True)
+    return Owner(parts[-1].removesuffix(".jsonl")) if len(parts) == 2 else None
+
+
+def is_bookkeeping(line: bytes) -> bool:
+    """Return whether a line can be skipped, without parsing it.
+
+    Most of a transcript consists of such lines: copies of requests, file snapshots and attachments.
+    """
+    found = _BOOKKEEPING.match(line)
+    return found is not None and not (found[1] and _NOTHING_NEW.search(line, len(line) - 1_024))
+
+
+def parse_line_untrusted(line: bytes) -> Row | None:
+    """Parse one line of a transcript.
+
+    Args:
+        line: One line without its newline; may be any bytes.
+
+    Returns:
+        The parsed line, or None for a kind that is not needed.
+
+    Raises:
+        BadLine: The line is not a record.
+    """
+    record = _record(line)
+    return None if record is None else _parse(record)
+
+
+class Skimmer:
+    """Faster parser of one transcript, which leaves out the tool calls that no person has answered.
+
+    Tokens, turns, times and answers come out as from :func:`parse_line_untrusted`; edits, errors and open calls do not.
+
+    Args:
+        left_out: Gets each such call with its result, the time and the working folder.
+        count: Gets the usage of each reply that is left out because it changes nothing else.
+    """
+
+    def __init__(
+        self, left_out: Callable[[ToolCall, ToolResult, int, str | None], None], count: Callable[[TokenUsage], None]
+    ) -> None:
+        self._left_out, self._count = left_out, count
+        self._context: object = None
+        self._calls: dict[str | None, tuple[Record, Block]] = {}
+        self._counted: object = None
+        self._last: Record | None = None
+
+    def parse(self, line: bytes) -> Sequence[Row]:
+        """Return the events of the next line; raises BadLine if it is not a record."""
+        if (record := _record(line)) is None:
+            return ()
+        content = record.message.content
+        block = content[0] if type(content) is list and len(content) == 1 else None
+        if record.type == "assistant":
+            return self._skim_reply(record, block)
+        if block and block.type == "tool_result":
+            asked, use = self._calls.pop(block.tool_use_id, (None, None))
+            if _verdict(record) is None:
+                self._last = record
+                if use and use.id and use.name:
+                    self._left_out(
+                        tool_call(use.id, use.name, mapping(use.input)),
+                        _result(record, block),
+                        _time(record) or 0,
+                        record.cwd,
+                    )
+                return ()
+            if asked and (row := _parse(record)):
+                self._context = None
+                return replace(_reply(asked), message_id=None, text=""), row
+        if (row := _parse(record)) is None:
+            return ()
+        self._context = None
+        return (row,)
+
+    def _skim_reply(self, record: Record, block: Block | None) -> Sequence[Row]:
+        message, context = record.message, None
+        for one in message.content[:CALLS_MAX] if type(message.content) is list else ():
+            if one.type == "tool_use":
+                self._calls[one.id] = record, one
+        counted, self._counted = self._counted, (message.id, message.model, message.usage)
+        if block and block.type == "tool_use" and counted == self._counted:
+            self._last = record
+            return ()
+        if (
+            message.stop_reason in ("tool_use", None)
+            and message.model != _SYNTHETIC
+            and not record.is_api_error_message
+        ):
+            context = (record.cwd, record.git_branch, record.is_sidechain, record.agent_id, message.model)
+            if block and context == self._context and (usage := _usage(record)):
+                self._last = record
+                self._count(usage)
+                return ()
+        row = _reply(record)
+        self._context = context if row.usage else None
+        return (row,)
+
+    def last_ms(self) -> int:
+        """Return the time of the last line that was left out, or 0."""
+        return (_time(self._last) or 0) if self._last else 0
+
+
+def _record(line: bytes) -> Record | None:
+    if is_bookkeeping(line):
+        if not line[-64:].rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
+            raise BadLine("the line is incomplete")
+        return None
+    return load_record_untrusted(line)
+
+
+def _parse(record: Record) -> Row | None:
+    read = _READERS.get(record.type or "")
+    return read(record) if read else None
+
+
+def _time(record: Record) -> int | None:
+    at_ms = int(record.timestamp.timestamp() * 1000 + 0.5) if record.timestamp else -1
+    return at_ms if 0 <= at_ms < 1 << 47 else None
+
+
+def _row(kind: Kind, record: Record, text: str = "") -> Row:
+    """Create a row with the fields that all kinds of lines have in common."""
+    return Row(
+        kind,
+        _time(record),
+        session=record.session_id,
+        cwd=record.cwd or None,
+        branch=record.git_branch or None,
+        person=record.entrypoint == "cli" if type(record.entrypoint) is str else None,
+        helper=record.is_sidechain or record.agent_id is not None,
+        subagent=record.agent_id,
+        text=text,
+    )
+
+
+def _text(record: Record) -> str:
+    content = record.message.content
+    if isinstance(content, list):
+        content = (
+            content[0].text
+            if len(content) == 1
+            else "\n".join([block.text for block in content[:CALLS_MAX] if block.text])
+        )
+    return content[:PROSE_CHARS_MAX] if content else ""
+
+
+def _usage(record: Record) -> TokenUsage | None:
+    message, usage = record.message, record.message.usage
+    if usage is None or message.id is None or (usage.input_tokens is None and usage.output_tokens is None):
+        return None
+    written = usage.cache_creation_input_tokens or 0
+    hour = (usage.cache_creation.ephemeral_1h_input_tokens if usage.cache_creation else 0) or 0
+    hour = hour if hour < written else written
+    model = message.model or "unknown"
+    priced = model if usage.speed in (None, "standard") else f"{model}:{usage.speed}"
+    first = record.request_session_id or (record.forked_from.session_id if record.forked_from else None)
+    read = usage.cache_read_input_tokens or 0
+    return TokenUsage(
+        message.id, priced, usage.input_tokens or 0, usage.output_tokens or 0, read, written - hour, hour, first
+    )
+
+
+def _reply(record: Record) -> Row:
+    if record.is_api_error_message:
+        return _failure(record, _text(record))
+    message, row = record.message, _row(Kind.REPLY, record, _text(record))
+    if isinstance(message.content, list):
+        for block in message.content[:CALLS_MAX]:
+            if block.type == "tool_use" and block.id and block.name:
+                row.calls += (tool_call(block.id, block.name, mapping(block.input)),)
+    if message.model != _SYNTHETIC:
+        row.model, row.message_id = message.model, message.id
+        if usage := _usage(record):
+            row.usage, row.context_tokens = (
+                usage,
+                usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output,
+            )
+    row.final = message.stop_reason not in (None, "", "tool_use") and not row.calls
+    return row
+
+
+def _failure(record: Record, text: str) -> Row:
+    """Parse an error line that takes the place of a model's reply, after the last retry."""
+    if record.error != "rate_limit" and not _LIMIT_TEXT.search(text):
+        return replace(_row(Kind.ENDED, record, text), failed=True)
+    reset = _LIMIT_RESET.search(text)
+    lower = text.lower()
+    window = "5h" if "5-hour" in lower or "session limit" in lower else "7d" if "weekly" in lower else None
+    resets_ms = int(reset[1]) * 1000 if reset else instant_ms(mapping(record.quota_limits).get("resetsAt"), 1000)
+    limit = QuotaNote(window, 100, resets_ms)
+    return replace(_row(Kind.LIMIT, record, text.partition("|")[0]), limit=limit)
+
+
+def _verdict(record: Record) -> str | None:
+    """Return the user's answer to a permission prompt, or None if no user answered.
+
+    Refusals by a rule, hook or script contain the same text. So any sign of one of them, or of a tool that was stopped
+    while it ran, excludes the line.
+    """
+    result = record.tool_use_result
+    denied = type(result) is str and result.startswith(_DENIED)
+    if not denied and record.permission_decision is None and record.tool_denial_kind is UNSET:
+        return None
+    if record.entrypoint != "cli" and not (denied and record.entrypoint is UNSET):
+        return None
+    decision = mapping(record.permission_decision)
+    source = word(decision.get("source"))
+    if decision.get("decision") == "accept":
+        return "approve" if source in _USER_SOURCES and decision.get("reasonType") is None else None
+    if record.tool_denial_kind != "user-rejected" and not (denied and record.tool_denial_kind is UNSET):
+        return None
+    if record.tool_denial_before_run is not True:
+        return None
+    return "deny" if source is None or source.startswith("user") else None
+
+
+def _user_line(record: Record) -> Row | None:
+    """Parse a line of type ``user``: a prompt, results of tools, or a note by the program."""
+    content = record.message.content
+    answered = (
+        [block for block in content[:CALLS_MAX] if block.type == "tool_result"] if isinstance(content, list) else None
+    )
+    if not answered:
+        return _prompt(record, _text(record))
+    row, alone = _row(Kind.RESULTS, record), len(answered) == 1
+    verdict = _verdict(record) if alone else None
+    started = record.tool_use_result.agent_id if alone and isinstance(record.tool_use_result, Reference) else None
+    row.results = tuple(_result(record, block, verdict, started) for block in answered if block.tool_use_id)
+    return row
+
+
+def _result(record: Record, block: Block, verdict: str | None = None, started: str | None = None) -> ToolResult:
+    output, failed = text_of(block.content, LINE_BYTES_MAX), block.is_error is True
+    result = ToolResult(block.tool_use_id or "", verdict, failed, output[:TEXT_CHARS_MAX], started, True, output)
+    result.attributed = record.permission_decision is not None
+    result.complete = record.tool_denial_kind is UNSET and not output.startswith(_BACKGROUND)
+    if failed:
+        result.ran = not output.startswith(_NOT_RUN)
+        result.complete &= mapping(record.permission_decision).get("decision") in (
+            None,
+            "accept",
+        ) and not _REFUSED.match(output)
+    if verdict == "deny":
+        result.feedback = output.partition("the user said:\n")[2].partition("\n\nNote: ")[0]
+    return result
+
+
+def _prompt(record: Record, text: str) -> Row | None:
+    if text.startswith(_INTERRUPTED):
+        return _row(Kind.INTERRUPTED, record)
+    if record.is_meta or record.is_compact_summary or not text:
+        return None
+    if text.startswith(_NOT_TURNS):
+        return replace(_row(Kind.ENDED, record), closed=text.startswith(_EXITS))
+    command = _COMMAND.search(text) if text.startswith("<command-message>") else None
+    return _row(Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip() if command else text)
+
+
+def _system(record: Record) -> Row | None:
+    if record.subtype == "api_error":
+        return _row(Kind.RETRY, record)
+    if record.subtype in ("turn_duration", "stop_hook_summary", "local_command"):
+        return _row(Kind.ENDED, record)
+    return None
+
+
+def _request(record: Record) -> Row | None:
+    """Parse the copy of a request; a repeated one is the only trace of a retry in newer versions."""
+    return (
+        _row(Kind.RETRY, record)
+        if record.tail == [] and (record.query_source or "").startswith(_TURN_SOURCES)
+        else None
+    )
+
+
+def _title(record: Record) -> Row | None:
+    text = word(record.custom_title or record.ai_title or record.summary, TEXT_CHARS_MAX)
+    return replace(_row(Kind.TITLE, record, text), named=record.type == "custom-title") if text else None
+
+
+def _costs(record: Record) -> Row:
+    """Parse the agent's own account of the session, which it writes when a process ends."""
+    costs = []
+    for name, used in itertools.islice(mapping(record.model_usage).items(), MODELS_MAX):
+        model, output, dollars = word(name), count(mapping(used).get("outputTokens")), mapping(used).get("costUSD")
+        if model and output is not None and isinstance(dollars, int | float) and 0 <= dollars < 1_000_000:
+            costs.append(StatedCost(model, output, round(dollars * 1_000_000)))
+    return replace(_row(Kind.USAGE, record), costs=tuple(costs), closed=True)
+
+
+_READERS = {
+    "assistant": _reply,
+    "user": _user_line,
+    "system": _system,
+    "api-request": _request,
+    "summary": _title,
+    "custom-title": _title,
+    "ai-title": _title,
+    "cost-state": _costs,
+}
+
+
+def sidecar_of(path: str) -> str | None:
+    """Return the file that describes the sub-agent of a transcript; None for a session's own."""
+    return path.removesuffix(".jsonl") + SIDECAR_SUFFIX if "/subagents/" in path else None
+
+
+def parse_sidecar_untrusted(data: bytes, session: str) -> Row | None:
+    """Parse a sub-agent's ``.meta.json``; None if it is invalid, as it is while it is written."""
+    try:
+        meta = load_object_untrusted(data)
+    except BadLine:
+        return None
+    return Row(
+        Kind.TITLE,
+        helper=True,
+        text=word(meta.get("description"), TEXT_CHARS_MAX) or "",
+        started_by=word(meta.get("parentAgentId"), 64),
+        started_in=word(meta.get("toolUseId")),
+        role=word(meta.get("agentType")),
+        closed=meta.get("finished") is True,
+    )
+
+
+def parse_note_untrusted(data: bytes) -> ProcessNote | None:
+    """Parse ``sessions/PID.json``, the status file that Claude Code keeps for each of its processes.
+
+    Args:
+        data: Content of the file; may be any bytes.
+
+    Returns:
+        The note, or None if it is invalid; the file is rewritten in place, so it may be incomplete while it is read.
+    """
+    if len(data) > NOTE_BYTES_MAX:
+        return None
+    try:
+        note = load_object_untrusted(data)
+    except BadLine:
+        return None
+    pid, session = note.get("pid"), word(note.get("sessionId"), 64)
+    if type(pid) is not int or not 0 < pid < (1 << 31) or session is None:
+        return None
+    entrypoint = word(note.get("entrypoint"))
+    return ProcessNote(
+        pid=pid,
+        session=session,
+        cwd=word(note.get("cwd"), 4096),
+        start=word(note.get("procStart")),
+        domain=word(note.get("pidDomain")),
+        person=None if entrypoint is None else entrypoint == "cli",
+        word=word(note.get("status"), 20),
+        waiting_for=word(note.get("waitingFor")),
+        word_ms=instant_ms(note.get("statusUpdatedAt"), 1),
+        started_ms=instant_ms(note.get("startedAt"), 1),
+        name=word(note.get("name")),
+        named=note.get("nameSource") not in (None, "derived"),
+        inbox=word(note.get("messagingSocketPath"), 4096),
+    )

@@ -1,0 +1,59 @@
+"""The prices of this release, in the format of the user's ``prices.txt``.
+
+Sources:
+    claude-opus-5-6: the costs that Claude Code 2.1.357 reports for fixed usage.
+    All others: ``model_prices_and_context_window_backup.json`` of LiteLLM 1.114.2, from its wheel.
+
+These are the list prices of the standard speed. OpenAI charges more for a request of over 272,000 tokens, which is not
+counted.
+"""
+
+DATED = "2026-12-25"
+LINES = """
+# Dollars for a million tokens; - if unknown.
+# model             input  output  cache read  write 5m  write 1h  context
+claude-fable-5-2    8      40      0.20        10        16
+claude-fable-5-1    10     50      0.25        12.50     20
+claude-fable-5      10     50      1           12.50     20
+claude-opus-5-6     4      20      0.20        5         8         1000000
+claude-opus-5-5     4      20      0.20        5         8
+claude-opus-5       5      25      0.50        6.25      10
+claude-opus-4-8     5      25      0.50        6.25      10
+claude-opus-4-7     5      25      0.50        6.25      10
+claude-opus-4-6     5      25      0.50        6.25      10        200000
+claude-opus-4-5     5      25      0.50        6.25      10        200000
+claude-sonnet-5-5   2      10      0.10        2.50      4
+claude-sonnet-5     2      10      0.20        2.50      4
+claude-sonnet-4-6   3      15      0.30        3.75      6         200000
+claude-sonnet-4-5   3      15      0.30        3.75      6         200000
+claude-haiku-4-5    1      5       0.10        1.25      2         200000
+gpt-6.2-astra       8      40      0.40        10        -
+gpt-6.2-sol         2      10      0.10        2.50      -
+gpt-6.1-sol         2      10      0.10        2.50      -
+gpt-6.1-terra       1      5       0.05        1.25      -
+gpt-6-astra         10     50      1           12.50     -
+gpt-6-sol           2      10      0.20        2.50      -
+gpt-6-luna          0.10   0.50    0.01        0.125     -
+gpt-5.6             5      30      0.50        6.25      -
+gpt-5.6-sol         5      30      0.50        6.25      -
+gpt-5.6-terra       2      12      0.20        2.50      -
+gpt-5.6-luna        0.20   1.20    0.02        0.25      -
+gpt-5.5             5      30      0.50        -         -
+gpt-5.4             2.50   15      0.25        -         -
+gpt-5.4-mini        0.75   4.50    0.075       -         -
+gpt-5.3-codex       1.75   14      0.175       -         -
+gpt-5.2             1.75   14      0.175       -         -
+gpt-5.2-codex       1.75   14      0.175       -         -
+gpt-5.1             1.25   10      0.125       -         -
+gpt-5.1-codex       1.25   10      0.125       -         -
+gpt-5.1-codex-max   1.25   10      0.125       -         -
+gpt-5.1-codex-mini  0.25   2       0.025       -         -
+gpt-5               1.25   10      0.125       -         -
+gpt-5-codex         1.25   10      0.125       -         -
+gpt-5-mini          0.25   2       0.025       -         -
+gemini-3.8-flash    0.75   3.75    0.075       -         -
+gemini-3.7-flash    0.75   3.75    0.075       -         -
+gemini-3.6-flash    0.75   3.75    0.075       -         -
+gemini-3.5-flash    1.50   9       0.15        -         -
+gemini-2.5-flash    0.30   2.50    0.03        -         -
+"""

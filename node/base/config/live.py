@@ -1,0 +1,270 @@
+"""Settings of a running node: some changes to the file apply at once, the others at the next start."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from mesh.base.errors import MeshError
+from mesh.base.names import NodeId, clean_name, unbase32
+from mesh.base.ports import Member
+from node.base.config.file import Value
+from node.base.config.lost_settings import remember_settings
+from node.base.config.run_settings import RunSettings
+from node.base.config.sandbox_paths import refused_path
+from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
+from node.base.home.paths import Home
+from node.base.peers.rights import RightSettings
+from node.base.system.power import PowerState
+from node.base.system.processes import DARWIN
+
+LIVE_KEYS = frozenset(
+    {
+        "name",
+        "relay",
+        "relay_on_battery",
+        "runs",
+        "updates",
+        "policy",
+        "answer_from",
+        "notify",
+        "rules",
+        "danger",
+        "tools",
+        "sessions.answer_from",
+        "sessions.codex_wait_s",
+    }
+    | {
+        setting.key
+        for setting in SETTINGS
+        if setting.key.startswith(
+            (
+                "tasks.",
+                "gate.",
+                "hive.",
+                "brain.",
+                "terminals.",
+                "agents.",
+                "git.",
+                "bell.",
+                "tui.",
+                "limits.",
+                "jobs.",
+                "forge.",
+                "phone.",
+                "sessions.checkpoints",
+            )
+        )
+    }
+)
+"""Settings whose changes apply at once; other settings change at the next start."""
+KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.docker", "~/.netrc")
+
+
+def machine_name(settings: Settings) -> str:
+    """Return this machine's name: the configured one, else its host name."""
+    return clean_name(settings.name)
+
+
+def keep_host_name(home: Home, settings: Settings) -> None:
+    """Store the host name as the name of a new node on macOS, which takes its host name from each network that it
+    joins.
+    """
+    if DARWIN and "name" not in settings.stated:
+        with suppress(MeshError):  # A node also starts with settings that are read-only.
+            set_setting(home, "name", settings.name)
+
+
+def _machine_ids(machines: tuple[str, ...]) -> tuple[NodeId, ...]:
+    return tuple(NodeId(unbase32(text.rpartition("~")[2])) for text in machines)
+
+
+class LiveSettings:
+    """Current settings of the running node.
+
+    Args:
+        home: The node's folders.
+        settings: The settings as read at the start.
+        overrides: Settings from the command line, which take precedence over the file until the node stops.
+        keep_rule: Gives an ``allow`` line to its repository; takes the gate's folder, the line and the caller's folder.
+    """
+
+    def __init__(
+        self,
+        home: Home,
+        settings: Settings,
+        overrides: Mapping[str, Value],
+        keep_rule: Callable[[str, str, str | None], None],
+    ) -> None:
+        self._keep_rule = keep_rule
+        self._power = PowerState()
+        self._home = home
+        self._settings = settings
+        self._overrides = overrides
+        self._listeners: list[Callable[[], None]] = []
+        remember_settings(home)
+
+    @property
+    def current(self) -> Settings:
+        """The settings as last read."""
+        return self._settings
+
+    def on_reload(self, listener: Callable[[], None]) -> None:
+        """Call a function whenever the settings have been read again."""
+        self._listeners.append(listener)
+
+    @property
+    def overridden(self) -> tuple[str, ...]:
+        """Keys of the settings that were given for this run, in place of those of the file."""
+        return tuple(sorted(self._overrides))
+
+    def session_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines that may allow the prompts of sessions here and speak to them."""
+        return _machine_ids(self._settings.sessions_answer_from)
+
+    def rights(self) -> RightSettings:
+        """Return the settings that give other machines their rights here."""
+        now = self._settings
+        return RightSettings(
+            self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates, self.task_answerers()
+        )
+
+    def task_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines of ``answer_from``; none means all of this owner."""
+        return _machine_ids(self._settings.answer_from)
+
+    def name(self) -> str:
+        """Return this machine's display name."""
+        return machine_name(self._settings)
+
+    def runs(self) -> str:
+        """Return the setting ``runs``: ``mine``, ``ask`` or ``off``."""
+        return self._settings.runs
+
+    def relays(self) -> bool:
+        """Return whether this machine currently relays connections between others."""
+        return self._settings.relay and (self._settings.relay_on_battery or not self._power.on_battery())
+
+    def run_settings(self) -> RunSettings:
+        """Return the settings for tasks."""
+        now = self._settings
+        return RunSettings(
+            runs=now.runs,
+            tools=now.tools == "on",
+            slots=now.tasks_slots,
+            timeout_s=now.tasks_timeout_s,
+            output_bytes_max=now.tasks_output_bytes_max,
+            keep_d=now.tasks_keep_d,
+            sandbox=now.tasks_sandbox,
+            partition=now.tasks_partition,
+            partition_wait_s=now.tasks_partition_wait_s,
+            cpu_s=now.tasks_cpu_s,
+            memory_bytes_max=now.tasks_memory_bytes_max,
+            processes_max=now.tasks_processes_max,
+            files_max=now.tasks_files_max,
+            disk_bytes_max=now.tasks_disk_bytes_max,
+            network=now.tasks_network,
+            network_allow=now.tasks_network_allow,
+            closed_ports=tuple(endpoint.port for endpoint in now.listen if endpoint.port),
+            sandbox_read=now.tasks_sandbox_read,
+            kept_bytes_max=now.tasks_kept_bytes_max,
+            keep=now.tasks_keep,
+            carry=now.tasks_carry,
+            gate_dir=self._home.gate_dir,
+            carry_folder=os.path.join(self._home.config_dir, "carry"),
+            hidden_folders=self._hidden_folders,
+            policy=now.policy,
+            answer_from=_machine_ids(now.answer_from),
+            env=now.tasks_env,
+            check_env=now.tasks_check_env,
+            rules=now.rules,
+            danger=now.danger,
+            terminals=now.terminals_allow,
+            programs=now.programs,
+            token_file=self._home.claude_token_file,
+        )
+
+    def _hidden_folders(self) -> tuple[str, ...]:
+        """List folders that no setting can make visible to tasks: this node's, the agents', and common
+        places for keys.
+        """
+        home, settings = self._home, self._settings
+        own = [
+            home.data_dir,
+            home.config_dir,
+            home.log_dir,
+            *settings.sessions_claude_dir,
+            *settings.sessions_codex_dir,
+        ]
+        own += [*settings.sessions_gemini_dir, *settings.sessions_opencode_dir]
+        return tuple(os.path.realpath(os.path.expanduser(folder)) for folder in (*map(str, own), *KEY_FOLDERS))
+
+    def notify(self) -> bool:
+        """Return whether desktop notifications about finished runs are enabled."""
+        return self._settings.notify
+
+    def warnings(self, member: Callable[[NodeId], Member | None]) -> tuple[str, ...]:
+        """List ignored parts of the file, and machines in ``answer_from`` that are no longer members.
+
+        Args:
+            member: Returns the member with an id.
+        """
+        kept = self._hidden_folders()
+        refused = ((path, refused_path(os.path.realpath(path), kept)) for path in self._settings.tasks_sandbox_read)
+        gone = [
+            f"{key}: {text} is not a machine of this mesh and cannot answer"
+            for key, machines in (
+                ("answer_from", self._settings.answer_from),
+                ("sessions.answer_from", self._settings.sessions_answer_from),
+            )
+            for text, node in zip(machines, _machine_ids(machines), strict=True)
+            if (found := member(node)) is None or found.state in ("expelled", "expired")
+        ]
+        return (
+            *self._settings.warnings,
+            *gone,
+            *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason),
+        )
+
+    def add_rule(self, line: str, folder: str | None = None) -> None:
+        """Add a line to the setting ``rules`` and apply it at once; an ``allow`` line is for the repository around
+        ``folder``.
+
+        Raises:
+            Usage, Damaged, OurFault: The line could not be written.
+        """
+        self._keep_rule(self._home.gate_dir, line, folder)
+        add_to_setting(self._home, "rules", line)
+        self.reload(lambda: None)
+
+    def add_line(self, line: str, place: int) -> None:
+        """Add a line to the setting ``policy`` and apply it at once.
+
+        Args:
+            line: The line as in the file.
+            place: Its index among the lines.
+
+        Raises:
+            Usage, Damaged, OurFault: The line could not be written.
+        """
+        add_to_setting(self._home, "policy", line, place)
+        self.reload(lambda: None)
+
+    def reload(self, changed: Callable[[], None]) -> frozenset[str]:
+        """Read the settings file again.
+
+        Args:
+            changed: Called afterwards, to publish changes such as a new name.
+
+        Returns:
+            The keys that now have the values of the file.
+
+        Raises:
+            Usage, Damaged: The file is invalid; the previous settings stay.
+        """
+        self._settings = load_settings(self._home, os.environ, self._overrides)
+        remember_settings(self._home)
+        for listener in (changed, *self._listeners):
+            listener()
+        return LIVE_KEYS - self._overrides.keys()

@@ -1,0 +1,873 @@
+"""Table of all settings of a node, with defaults, limits and descriptions, and functions to read and change them.
+
+The table is used to validate the file ``config.toml``, the options of ``up`` and the values of ``config set``.
+"""
+
+from __future__ import annotations
+
+import difflib
+import os
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from pathlib import Path
+
+from mesh.base.errors import Usage
+from mesh.base.names import clean_name
+from node.base.agents.roles import split_key
+from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
+from node.base.config.file import Value, insert_item, read_keys, remove_item, write_key
+from node.base.config.lost_settings import remember_settings
+from node.base.config.policy_rules import PolicyRule, read_line
+from node.base.config.setting import LISTS, Setting, check_value, read_typed
+from node.base.home.paths import Home
+
+_GIB = 1 << 30
+_CLASSES = ("best_practice", "technique", "workflow_pattern")
+
+SETTINGS: tuple[Setting, ...] = (
+    Setting("name", "text", "", "Name of this machine; empty uses the host name."),
+    Setting(
+        "listen",
+        "addresses",
+        [f":{MESH_PORT}"],
+        "Addresses for connections from other machines; an empty host means all interfaces.",
+        stops=True,
+    ),
+    Setting("advertise", "addresses", [], "Addresses to announce instead of this machine's own.", stops=True),
+    Setting("discovery", "switch", True, "Announce this machine on the LAN and look for others.", stops=True),
+    Setting("relay", "switch", True, "Relay connections between machines that cannot reach each other directly."),
+    Setting("relay_on_battery", "switch", False, "Relay connections also while this machine runs on battery."),
+    Setting(
+        "api.listen",
+        "address or off",
+        f"127.0.0.1:{API_PORT}",
+        "Address of the HTTP interface; off disables it.",
+        stops=True,
+    ),
+    Setting(
+        "runs",
+        "choice",
+        "ask",
+        "Runs from your own machines: mine (start at once), ask (each needs your approval) or off.",
+        choices=("mine", "ask", "off"),
+        stops=True,
+    ),
+    Setting(
+        "updates",
+        "choice",
+        "ask",
+        "Updates from your own machines: mine (install at once), ask (a person here accepts each) or off.",
+        choices=("mine", "ask", "off"),
+        stops=True,
+    ),
+    Setting(
+        "policy",
+        "policy",
+        [],
+        "Rules for who may run what here, one per line. The first match decides; without one, the setting runs does. "
+        "Other people need a rule.",
+        stops=True,
+    ),
+    Setting(
+        "answer_from",
+        "machines",
+        [],
+        "Machines that may answer this machine's approval requests and questions, and steer its jobs; "
+        "empty means all machines of its owner.",
+        stops=True,
+    ),
+    Setting(
+        "rules",
+        "rules",
+        [],
+        "Rules for what agents may do here and for notices, one per line. deny beats ask beats allow, in any order.",
+        stops=True,
+    ),
+    Setting(
+        "danger",
+        "choice",
+        "ask",
+        "Verdict for a dangerous call of an agent, such as a force push: ask or deny.",
+        choices=("ask", "deny"),
+        stops=True,
+    ),
+    Setting("tools", "choice", "on", "HiveMesh's tools in the agents' sessions: on or off.", choices=("on", "off")),
+    Setting("tasks.slots", "number", 2, "Number of tasks that run at the same time.", 1, 64),
+    Setting("tasks.timeout_s", "number", 14_400, "Longest running time of a task, in seconds.", 1, 604_800),
+    Setting(
+        "tasks.output_bytes_max",
+        "number",
+        256 << 20,
+        "Bytes of output kept for one task; of a longer output only the start and the end are kept.",
+        64 << 10,
+        16 * _GIB,
+    ),
+    Setting("tasks.keep_d", "number", 7, "Days that a finished task and its output are kept.", 1, 365),
+    Setting(
+        "tasks.sandbox",
+        "choice",
+        "auto",
+        "auto uses a sandbox if it works and refuses other people's work without it; require refuses all; "
+        "off uses none.",
+        choices=("auto", "require", "off"),
+        stops=True,
+    ),
+    Setting(
+        "tasks.partition",
+        "choice",
+        "finish",
+        "What happens to a task when its requester cannot be reached any more: "
+        "finish (it continues, and its result waits) or kill. Also applies to tasks requested from this machine.",
+        choices=("finish", "kill"),
+    ),
+    Setting(
+        "tasks.partition_wait_s",
+        "number",
+        600,
+        "With kill: seconds that the requester may be unreachable before the task is ended.",
+        30,
+        604_800,
+    ),
+    Setting(
+        "tasks.network",
+        "choice",
+        "on",
+        "Network of a task in the sandbox: on (public addresses, through a proxy), off, "
+        "or host (this machine's network, with all services that listen on it).",
+        choices=("on", "off", "host"),
+        stops=True,
+    ),
+    Setting(
+        "tasks.network_allow",
+        "places",
+        [],
+        "Private addresses that tasks may reach through the sandbox's proxy: HOST or HOST:PORT.",
+    ),
+    Setting("tasks.cpu_s", "number", 86_400, "Processor time of each process of a task, in seconds.", 1, 2_592_000),
+    Setting(
+        "tasks.memory_bytes_max",
+        "number",
+        0,
+        "Memory of one task, in bytes; 0 means three quarters of this machine's memory.",
+        0,
+        16 << 40,
+    ),
+    Setting("tasks.processes_max", "number", 4_096, "Processes and threads of one task.", 16, 1_000_000),
+    Setting("tasks.files_max", "number", 65_536, "Open files of each process of a task.", 64, 1_048_576),
+    Setting(
+        "tasks.disk_bytes_max",
+        "number",
+        20 * _GIB,
+        "Bytes that one task may write; also the largest size of one file.",
+        16 << 20,
+        16 << 40,
+    ),
+    Setting("tasks.sandbox_read", "paths", [], "Additional files and folders that tasks may read in the sandbox."),
+    Setting(
+        "tasks.env",
+        "variables",
+        [],
+        "Environment variables whose values other machines may send with their tasks.",
+        stops=True,
+    ),
+    Setting(
+        "tasks.check_env", "variables", [], "Variables of this node's own environment that the checks of your jobs get."
+    ),
+    Setting(
+        "tasks.kept_bytes_max",
+        "number",
+        20 * _GIB,
+        "Bytes of received source trees and cached folders that are kept, so that later tasks transfer only changes; "
+        "the least recently used are deleted first.",
+        0,
+        16 << 40,
+    ),
+    Setting(
+        "tasks.keep",
+        "names",
+        [".venv", "node_modules", "target"],
+        "Folders to cache between tasks, after the repository's setup script has filled them.",
+    ),
+    Setting(
+        "tasks.carry",
+        "names",
+        [],
+        "Files from this machine's carry/PROJECT/ folder that are copied into the source trees of your own tasks.",
+    ),
+    Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
+    Setting(
+        "sessions.claude_dir",
+        "folders",
+        "",
+        "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default.",
+    ),
+    Setting(
+        "sessions.codex_dir",
+        "folders",
+        "",
+        "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default.",
+    ),
+    Setting("sessions.gemini_dir", "folders", "", "Folders of Gemini CLI's files; empty uses its default."),
+    Setting("sessions.opencode_dir", "folders", "", "Folders with opencode's database; empty uses its default."),
+    Setting(
+        "sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720
+    ),
+    Setting(
+        "sessions.answer_from",
+        "machines",
+        [],
+        "Machines with the right to speak here: allow prompts, say, type, move sessions, lift a rule's stop, "
+        "accept and discard jobs; empty means none.",
+        stops=True,
+    ),
+    Setting(
+        "sessions.codex_wait_s",
+        "number",
+        2,
+        "Seconds that Codex waits for an answer from another machine before it shows its own dialog.",
+        0,
+        600,
+    ),
+    Setting(
+        "sessions.checkpoints",
+        "switch",
+        True,
+        "Keep the prompts, file names and open points of a session at compaction, and give them back after it.",
+    ),
+    Setting(
+        "gate.mode",
+        "choice",
+        "advise",
+        "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
+        choices=("off", "advise", "auto"),
+    ),
+    Setting(
+        "gate.insights",
+        "switch",
+        True,
+        "Look for insights daily and every ten decisions, and mention new ones below the inbox.",
+    ),
+    Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
+    Setting(
+        "hive.distil",
+        "switch",
+        True,
+        "Have an agent write lessons about the steps and jobs that went badly, at most 20 times a day.",
+    ),
+    Setting(
+        "hive.share_categories",
+        "words",
+        list(_CLASSES),
+        "Classes of lessons that may leave this machine.",
+        choices=_CLASSES,
+        stops=True,
+    ),
+    Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
+    Setting(
+        "hive.max_units",
+        "number",
+        2000,
+        "Lessons of this machine that are in use; the weakest further ones are archived.",
+        1,
+        10_000,
+    ),
+    Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 32),
+    Setting(
+        "brain.url",
+        "url",
+        "",
+        "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none.",
+    ),
+    Setting("brain.model", "line", "", "Name of the model at brain.url."),
+    Setting("brain.key_file", "file", "", "File with the API key for brain.url, if it needs one."),
+    Setting(
+        "terminals.allow",
+        "choice",
+        "ask",
+        "Terminals that your other machines open here: ask (each needs your approval), mine (at once) or off.",
+        choices=("ask", "mine", "off"),
+        stops=True,
+    ),
+    Setting(
+        "terminals.agent",
+        "choice",
+        "shell",
+        "Program of a new terminal without --agent.",
+        choices=("claude", "codex", "shell"),
+    ),
+    Setting(
+        "terminals.after_boot",
+        "choice",
+        "wait",
+        "Terminals after a reboot: wait (for hivemesh restart) or resume.",
+        choices=("wait", "resume"),
+    ),
+    Setting(
+        "terminals.worktrees",
+        "file",
+        "",
+        "Folder for the work trees of new --worktree; empty uses one in the data folder.",
+    ),
+    Setting(
+        "terminals.prefix",
+        "line",
+        "",
+        "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux.",
+    ),
+    Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
+    Setting(
+        "agents.claude",
+        "program",
+        "",
+        "Program that this machine starts for Claude Code, in terminals and tasks; empty looks for claude.",
+    ),
+    Setting(
+        "agents.codex",
+        "program",
+        "",
+        "Program that this machine starts for Codex, in terminals and tasks; empty looks for codex.",
+    ),
+    Setting("bell.attention", "switch", True, "Ring the bell of hivemesh tui when a session begins to need you."),
+    Setting("bell.done", "switch", False, "Ring the bell of hivemesh tui when a session's turn ends."),
+    Setting(
+        "tui.keep_finished_s",
+        "number",
+        300,
+        "Seconds for which hivemesh tui lists a finished sub-agent, session or task.",
+        0,
+        86_400,
+    ),
+    Setting(
+        "tui.list_width",
+        "number",
+        0,
+        "Columns of the list of hivemesh tui, at least 24; 0 takes a quarter of the screen.",
+        0,
+        60,
+    ),
+    Setting(
+        "tui.accent",
+        "colour",
+        "",
+        "Colour by which hivemesh tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue.",
+    ),
+    Setting(
+        "git.enabled",
+        "switch",
+        True,
+        "Read and show the branch and uncommitted work of the checkouts of sessions and terminals.",
+    ),
+    Setting(
+        "git.poll_s",
+        "number",
+        30,
+        "Seconds between two readings of a checkout while somebody watches the fleet.",
+        1,
+        3_600,
+    ),
+    Setting(
+        "limits.quota_brake",
+        "switch",
+        True,
+        "Let tasks of an agent wait here while the quota of its login is nearly used up.",
+    ),
+    Setting(
+        "limits.quota_pause_5h_percent",
+        "number",
+        90,
+        "Used percentage of the 5-hour quota from which tasks wait.",
+        1,
+        100,
+    ),
+    Setting(
+        "limits.quota_pause_7d_percent",
+        "number",
+        95,
+        "Used percentage of the 7-day quota from which tasks wait.",
+        1,
+        100,
+    ),
+    Setting(
+        "limits.quota_fresh_s",
+        "number",
+        1_800,
+        "Seconds for which a reading of a quota counts if it names no time of reset.",
+        1,
+        604_800,
+    ),
+    Setting(
+        "limits.resume",
+        "choice",
+        "ask",
+        "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
+        choices=("ask", "auto", "off"),
+    ),
+    Setting(
+        "jobs.parallel",
+        "number",
+        4,
+        "Steps of a planned job that are written at the same time, unless its plan or --parallel says otherwise.",
+        1,
+        32,
+    ),
+    Setting(
+        "jobs.design",
+        "choice",
+        "auto",
+        "Depth of design for a goal without --design.",
+        choices=("auto", "large", "full"),
+    ),
+    Setting(
+        "jobs.docs_dir",
+        "folder of a tree",
+        "",
+        "Folder of the repository to which a job commits its approved specification and plan; empty for none.",
+    ),
+    Setting(
+        "jobs.alone_s",
+        "number",
+        0,
+        "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.",
+        0,
+        604_800,
+    ),
+    Setting(
+        "jobs.stall_s",
+        "number",
+        600,
+        "Seconds without output, child process and processor time after which the agent of a step is ended; 0 never.",
+        0,
+        86_400,
+    ),
+    Setting(
+        "jobs.handoff_pct",
+        "number",
+        80,
+        "Used percentage of its context from which a job's lead is replaced by a fresh one; 0 never.",
+        0,
+        100,
+    ),
+    Setting(
+        "jobs.handoff_tokens",
+        "number",
+        300_000,
+        "Tokens in its context from which a job's lead is replaced by a fresh one; 0 never.",
+        0,
+        100_000_000,
+    ),
+    Setting("jobs.keep_d", "number", 90, "Days that a finished job and its line are kept.", 1, 3_650),
+    Setting(
+        "forge.kind",
+        "choice",
+        "github",
+        "Forge of remotes that are not on github.com: github (by gh) or gitea.",
+        choices=("github", "gitea"),
+    ),
+    Setting(
+        "forge.url",
+        "line",
+        "",
+        "Address of that forge, and the only one that gets its token; every forge but github.com needs it.",
+    ),
+    Setting("forge.token_file", "file", "", "File with your token for Gitea."),
+    Setting(
+        "forge.poll_s",
+        "number",
+        60,
+        "Seconds between two looks at a job's pull requests; five times as many while nothing changes.",
+        1,
+        3_600,
+    ),
+    Setting(
+        "forge.ci_fix_max",
+        "number",
+        2,
+        "Fix jobs for the red CI of one pull request, after which you are asked.",
+        0,
+        20,
+    ),
+    Setting(
+        "forge.review_fix_max",
+        "number",
+        3,
+        "Fix jobs for the comments on one pull request, after which you are asked.",
+        0,
+        20,
+    ),
+    Setting(
+        "phone.interface",
+        "line",
+        "",
+        "Network interface on which phones and links to sessions are served; the first use fills in a VPN's.",
+    ),
+    Setting("phone.port", "number", API_PORT + 1, "Port for phones and links to sessions.", 1, 65_535),
+    Setting(
+        "phone.certificate",
+        "file",
+        "",
+        "PEM file with a certificate that the phone trusts, and its chain; without one, only a VPN is served.",
+    ),
+    Setting("phone.key", "file", "", "PEM file with the key of phone.certificate; empty if that file holds it."),
+    Setting("phone.host", "line", "", "Host name in links; empty uses the first name of phone.certificate."),
+    Setting(
+        "query.allowed_hosts",
+        "places",
+        [],
+        "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it.",
+    ),
+    Setting(
+        "log.level",
+        "choice",
+        "info",
+        "Lowest level of messages that are logged.",
+        choices=("debug", "info", "warning", "error"),
+    ),
+    Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
+)
+_BY_KEY = {setting.key: setting for setting in SETTINGS}
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """Current values of all settings; the table ``SETTINGS`` describes them.
+
+    Attributes:
+        warnings: Ignored parts of the file, one line each.
+        stated: Keys that are set in the file or by an option.
+    """
+
+    name: str
+    listen: tuple[Endpoint, ...]
+    advertise: tuple[Endpoint, ...]
+    discovery: bool
+    relay: bool
+    relay_on_battery: bool
+    api_listen: Endpoint | None
+    runs: str
+    updates: str
+    policy: tuple[PolicyRule, ...]
+    answer_from: tuple[str, ...]
+    rules: tuple[str, ...]
+    danger: str
+    tools: str
+    tasks_slots: int
+    tasks_timeout_s: int
+    tasks_output_bytes_max: int
+    tasks_keep_d: int
+    tasks_sandbox: str
+    tasks_partition: str
+    tasks_partition_wait_s: int
+    tasks_network: str
+    tasks_network_allow: tuple[str, ...]
+    tasks_cpu_s: int
+    tasks_memory_bytes_max: int
+    tasks_processes_max: int
+    tasks_files_max: int
+    tasks_disk_bytes_max: int
+    tasks_sandbox_read: tuple[str, ...]
+    tasks_env: tuple[str, ...]
+    tasks_check_env: tuple[str, ...]
+    tasks_kept_bytes_max: int
+    tasks_keep: tuple[str, ...]
+    tasks_carry: tuple[str, ...]
+    notify: bool
+    sessions_claude_dir: tuple[Path, ...]
+    sessions_codex_dir: tuple[Path, ...]
+    sessions_gemini_dir: tuple[Path, ...]
+    sessions_opencode_dir: tuple[Path, ...]
+    sessions_listed_h: int
+    sessions_answer_from: tuple[str, ...]
+    sessions_codex_wait_s: int
+    sessions_checkpoints: bool
+    gate_mode: str
+    gate_insights: bool
+    hive_lessons: bool
+    hive_distil: bool
+    hive_share_categories: tuple[str, ...]
+    hive_exclude_tools: tuple[str, ...]
+    hive_max_units: int
+    hive_max_prompt_units: int
+    brain_url: str
+    brain_model: str
+    brain_key_file: str
+    terminals_allow: str
+    terminals_agent: str
+    terminals_after_boot: str
+    terminals_worktrees: str
+    terminals_prefix: str
+    terminals_scrollback: int
+    agents_claude: str
+    agents_codex: str
+    bell_attention: bool
+    bell_done: bool
+    tui_keep_finished_s: int
+    tui_list_width: int
+    tui_accent: str
+    git_enabled: bool
+    git_poll_s: int
+    limits_quota_brake: bool
+    limits_quota_pause_5h_percent: int
+    limits_quota_pause_7d_percent: int
+    limits_quota_fresh_s: int
+    limits_resume: str
+    jobs_parallel: int
+    jobs_design: str
+    jobs_docs_dir: str
+    jobs_alone_s: int
+    jobs_stall_s: int
+    jobs_handoff_pct: int
+    jobs_handoff_tokens: int
+    jobs_keep_d: int
+    forge_kind: str
+    forge_url: str
+    forge_token_file: str
+    forge_poll_s: int
+    forge_ci_fix_max: int
+    forge_review_fix_max: int
+    phone_interface: str
+    phone_port: int
+    phone_certificate: str
+    phone_key: str
+    phone_host: str
+    query_allowed_hosts: tuple[str, ...]
+    log_level: str
+    log_bytes_max: int
+    models: Mapping[str, str]
+    warnings: tuple[str, ...] = ()
+    stated: frozenset[str] = frozenset()
+
+    @property
+    def programs(self) -> dict[str, str]:
+        """The name or path of the program of each agent that can be started."""
+        return {
+            "claude": os.path.expanduser(self.agents_claude or "claude"),
+            "codex": os.path.expanduser(self.agents_codex or "codex"),
+        }
+
+
+def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str, Value] | None = None) -> Settings:
+    """Read the settings of a node.
+
+    Args:
+        home: The node's folders.
+        environ: The environment; the agents' own variables can move their folders.
+        overrides: Settings that apply only to this run, by key.
+
+    Returns:
+        The settings; unknown keys and harmless invalid values are in its warnings.
+
+    Raises:
+        Usage: The file is not valid TOML, or a value that affects who may connect or run tasks is invalid. Names the
+            file and key.
+        Damaged: The file cannot be read.
+    """
+    warnings: list[str] = []
+    stated: dict[str, Value] = {}
+    for key, raw in read_keys(home.config_file).items():
+        try:
+            stated[key] = check_value(setting_of(key), raw)
+        except Usage as error:
+            if key in _BY_KEY and _BY_KEY[key].stops:
+                raise Usage(f"{home.config_file}: {error.message}", hint=how_to_fix(key)) from None
+            rest = "the default is used" if key in _BY_KEY else error.hint
+            warnings.append(f"{home.config_file}: {error.message}; {rest}")
+    for key, value in (overrides or {}).items():
+        stated[key] = check_value(setting_of(key), value)
+    values: dict[str, Value] = {setting.key: setting.default for setting in SETTINGS} | stated
+    if "api.listen" not in stated and home.one_folder:
+        values["api.listen"] = "127.0.0.1:0"
+    return _with_types(values, environ, tuple(warnings), frozenset(stated))
+
+
+def how_to_fix(key: str) -> str:
+    """Return the command for a setting whose value is invalid."""
+    return "hivemesh rules check" if key == "rules" else f"hivemesh config set {key} VALUE"
+
+
+def _with_types(
+    values: Mapping[str, Value], environ: Mapping[str, str], warnings: tuple[str, ...], stated: frozenset[str]
+) -> Settings:
+    """Convert validated values to their types, and fill in the defaults that depend on this machine."""
+    typed: dict[str, object] = {}
+    for setting in SETTINGS:
+        value = values[setting.key]
+        if setting.kind == "addresses":
+            assert isinstance(value, list)
+            typed[setting.field] = tuple(parse_endpoint(text) for text in value)
+        elif setting.kind == "address or off":
+            typed[setting.field] = None if value == "off" else parse_endpoint(str(value))
+        elif setting.kind == "folders":
+            folders = value if isinstance(value, list) else [str(value) or _agent_folder(setting.key, environ)]
+            typed[setting.field] = tuple(Path(folder).expanduser() for folder in folders)
+        elif setting.kind == "policy":
+            assert isinstance(value, list)
+            typed[setting.field] = tuple(read_line(text) for text in value)
+        elif setting.kind in LISTS:
+            assert isinstance(value, list)
+            typed[setting.field] = tuple(value)
+        else:
+            typed[setting.field] = value
+    typed["name"] = values["name"] or clean_name(socket.gethostname().split(".")[0])
+    typed["models"] = {key: value for key, value in values.items() if key.startswith("models.")}
+    assert set(typed) | {"warnings", "stated"} == {field.name for field in fields(Settings)}
+    return Settings(**typed, warnings=warnings, stated=stated)  # type: ignore[arg-type]
+
+
+def _agent_folder(key: str, environ: Mapping[str, str]) -> str:
+    if key == "sessions.claude_dir":
+        return environ.get("CLAUDE_CONFIG_DIR") or "~/.claude"
+    if key == "sessions.gemini_dir":
+        return f"{environ.get('GEMINI_CLI_HOME') or '~'}/.gemini"
+    if key == "sessions.opencode_dir":
+        return f"{environ.get('XDG_DATA_HOME') or '~/.local/share'}/opencode"
+    return environ.get("CODEX_HOME") or "~/.codex"
+
+
+def value_of(settings: Settings, key: str) -> Value | None:
+    """Return the value of one setting as shown in JSON.
+
+    Args:
+        settings: The settings.
+        key: Key of the setting.
+
+    Returns:
+        The value; addresses and folders as text.
+
+    Raises:
+        Usage: The setting does not exist.
+    """
+    if setting_of(key).kind == "model":
+        return settings.models.get(key, "")
+    value: object = getattr(settings, setting_of(key).field)
+    if value is None:
+        return "off"
+    if isinstance(value, Endpoint):
+        return str(value)
+    if setting_of(key).kind == "folders" and isinstance(value, tuple) and len(value) == 1:
+        return str(value[0])
+    if isinstance(value, tuple):
+        return [str(one) for one in value]
+    assert isinstance(value, (str, bool, int))
+    return value
+
+
+def setting_of(key: str) -> Setting:
+    """Return the definition of a setting.
+
+    Raises:
+        Usage: The setting does not exist; the hint contains the most similar key.
+    """
+    if key in _BY_KEY:
+        return _BY_KEY[key]
+    if key.startswith("models."):
+        return Setting(key, "model", "", f"The {split_key(key)[1]} of a role in jobs.")
+    close = difflib.get_close_matches(key[:64], _BY_KEY, 1)
+    hint = f"did you mean {close[0]}?" if close else "list them with: hivemesh config show"
+    raise Usage(f"{key[:64]!r} is not a setting", hint=hint)
+
+
+def set_setting(home: Home, key: str, text: str) -> Value:
+    """Change a setting in the file; comments and the order of the others stay.
+
+    Args:
+        home: The node's folders, which must exist.
+        key: Key of the setting.
+        text: The new value as typed by a user: ``on``, ``mine``, ``3``, ``:9847,[::1]:9847``.
+
+    Returns:
+        The value as stored in the file.
+
+    Raises:
+        Usage: The setting does not exist, the value is invalid, or the file is not valid TOML.
+        OurFault: The file cannot be written; the old one stays.
+    """
+    value = parse_setting(key, text)
+    remember_settings(home)
+    write_key(home.config_file, key, value)
+    return value
+
+
+def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -> Value:
+    """Add a value to a list setting; comments, order and the other values stay.
+
+    Args:
+        home: The node's folders, which must exist.
+        key: Key of the setting.
+        text: The value as typed by a user.
+        before: Index of the new value; None appends it.
+
+    Returns:
+        The complete list as stored in the file.
+
+    Raises:
+        Usage: The list does not exist or is full, the value is invalid, or the file is not valid TOML.
+        OurFault: The file cannot be written; the old one stays.
+    """
+    setting, current = _list_of(home, key)
+    added = check_value(setting, [text.strip()])
+    assert isinstance(added, list)
+    if added[0] in current:
+        return current
+    place = len(current) if before is None else before
+    whole = check_value(setting, [*current[:place], *added, *current[place:]])
+    assert isinstance(whole, list)
+    remember_settings(home)
+    insert_item(home.config_file, key, place, whole)
+    return whole
+
+
+def remove_from_setting(home: Home, key: str, text: str) -> Value:
+    """Remove a value from a list setting.
+
+    Raises:
+        Usage: The list does not exist or does not contain the value.
+        OurFault: The file cannot be written; the old one stays.
+    """
+    if key == "rules":
+        return _remove_rule(home, text)
+    setting, current = _list_of(home, key)
+    added = check_value(setting, [text.strip()])
+    assert isinstance(added, list)
+    if added[0] not in current:
+        raise Usage(f"{key} does not contain {text[:80]!r}", hint=f"show its values: hivemesh config get {key}")
+    place = current.index(added[0])
+    whole = check_value(setting, current[:place] + current[place + 1 :])
+    assert isinstance(whole, list)
+    remove_item(home.config_file, key, place, whole)
+    return whole
+
+
+def _remove_rule(home: Home, text: str) -> list[str]:
+    """Remove a rule without validating any, so that one which keeps the node from starting can be removed."""
+    stated = read_keys(home.config_file).get("rules", [])
+    lines = [str(line).strip() for line in (stated if isinstance(stated, list) else [stated])]
+    if text.strip() not in lines:
+        raise Usage("rules does not contain this line", hint="list them: hivemesh rules")
+    del lines[place := lines.index(text.strip())]
+    remove_item(home.config_file, "rules", place, lines)
+    return lines
+
+
+def _list_of(home: Home, key: str) -> tuple[Setting, list[str]]:
+    """Return a list setting and its current values."""
+    setting = setting_of(key)
+    if setting.kind not in LISTS:
+        raise Usage(f"{key} is not a list", hint=f"hivemesh config set {key} VALUE")
+    current = check_value(setting, read_keys(home.config_file).get(key, setting.default))
+    assert isinstance(current, list)
+    return setting, current
+
+
+def parse_setting(key: str, text: str) -> Value:
+    """Parse and validate a setting's value as typed by a user.
+
+    Raises:
+        Usage: The setting does not exist, or the value is invalid.
+    """
+    setting = setting_of(key)
+    return check_value(setting, read_typed(setting, text))
+
+
+CHANGES = {"set": set_setting, "add": add_to_setting, "remove": remove_from_setting}
+"""Operations of ``hivemesh config``; each is called with the home, the key and the typed value."""

@@ -1,0 +1,139 @@
+"""Makes bare repositories without running git, so that none contains a hook, a template or a setting of another user.
+
+The few files are those that git's ``gitrepository-layout`` requires.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+IDENTITY = "identity"
+"""Settings file in a task's repository with the name and address for commits; git ignores a missing one."""
+SHARED_BYTES_MIN = 256 << 10
+"""Objects of at least this size are shared between snapshots; smaller ones are stored again for each."""
+
+
+def make_bare(folder: Path, *, sha256: bool, alternates: Iterable[Path] = ()) -> None:
+    """Make a repository without objects of its own.
+
+    Args:
+        folder: The new folder; missing parents are made too.
+        sha256: True for SHA-256 object ids, else SHA-1.
+        alternates: Object folders of other repositories that it reads.
+
+    Raises:
+        OSError: The folder exists, or the disk failed.
+    """
+    folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    folder.mkdir(mode=0o700)
+    for name in ("refs", "objects", "objects/info", "objects/pack"):
+        (folder / name).mkdir()
+    if others := b"".join(map(_alternate, alternates)):
+        (folder / "objects" / "info" / "alternates").write_bytes(others)
+    (folder / "config").write_bytes(_config(sha256=sha256))
+    (folder / "HEAD").write_bytes(b"ref: refs/heads/main\n")
+
+
+def add_alternate(repository: Path, objects: Path) -> None:
+    """Let a repository read from one more object folder."""
+    with (repository / "objects" / "info" / "alternates").open("ab") as file:
+        file.write(_alternate(objects))
+
+
+def _alternate(path: Path) -> bytes:
+    """Return a line of the list of alternates. Only a path with a line break is quoted, since ``git clone`` of a local
+    path cannot read quoted ones.
+    """
+    return (quoted(path) if "\n" in str(path) else os.fsencode(path)) + b"\n"
+
+
+def _alternate_path(line: bytes) -> Path:
+    """Read a line of the list of alternates; earlier versions quoted all paths."""
+    if line.startswith(b'"'):
+        line = re.sub(rb"\\(.)", lambda found: b"\n" if found[1] == b"n" else bytes(found[1]), line[1:-1])
+    return Path(os.fsdecode(line))
+
+
+def update_alternates(repository: Path, before: Path, now: Path) -> None:
+    """Update a repository's list of alternates after a folder was moved."""
+    alternates = repository / "objects" / "info" / "alternates"
+    if alternates.exists():
+        paths = [_alternate_path(line) for line in alternates.read_bytes().split(b"\n") if line]
+        alternates.write_bytes(
+            b"".join(
+                _alternate(now / path.relative_to(before) if path.is_relative_to(before) else path) for path in paths
+            )
+        )
+
+
+def copy_alternates(repository: Path, into: Path) -> None:
+    """Let a repository read from all alternates of another one."""
+    alternates = repository / "objects" / "info" / "alternates"
+    if alternates.exists():
+        with (into / "objects" / "info" / "alternates").open("ab") as file:
+            file.write(alternates.read_bytes())
+
+
+def copy_objects(repository: Path, into: Path) -> None:
+    """Hard-link the objects of one repository into another one, without those from alternates; objects never change.
+
+    Raises:
+        OSError: The disk failed, or the repository has no objects.
+    """
+    ignored = shutil.ignore_patterns("info")
+    shutil.copytree(repository / "objects", into / "objects", copy_function=_link, dirs_exist_ok=True, ignore=ignored)
+
+
+def _link(source: str, target: str) -> None:
+    """Hard-link an object; an existing file has the same content."""
+    with suppress(FileExistsError):
+        os.link(source, target)
+
+
+def link_large_objects(repository: Path, into: Path) -> dict[str, Path]:
+    """Hard-link the large objects of one repository into another one, so that git does not store them again.
+
+    Args:
+        repository: The repository that has them, or had them.
+        into: A new repository.
+
+    Returns:
+        The linked files by object id.
+    """
+    shared: dict[str, Path] = {}
+    for file in (repository / "objects").glob("[0-9a-f][0-9a-f]/*"):
+        with suppress(OSError):
+            if file.stat().st_size >= SHARED_BYTES_MIN:
+                target = into / "objects" / file.parent.name / file.name
+                target.parent.mkdir(exist_ok=True)
+                os.link(file, target)
+                shared[file.parent.name + file.name] = target
+    return shared
+
+
+def set_work_tree(folder: Path, tree: Path | None, *, sha256: bool) -> None:
+    """Make a repository the one of a work tree; with None, of the one whose ``.git`` file names it, under whichever
+    path that is seen.
+
+    Raises:
+        OSError: The disk failed.
+    """
+    (folder / "config").write_bytes(_config(tree, is_bare=False, sha256=sha256))
+
+
+def _config(tree: Path | None = None, *, is_bare: bool = True, sha256: bool) -> bytes:
+    lines = [b"[core]", b"\trepositoryformatversion = %d" % sha256, b"\tbare = " + (b"true" if is_bare else b"false")]
+    lines += [b"\tworktree = " + quoted(tree)] if tree else []
+    lines += [] if is_bare else [b"[include]", b"\tpath = " + IDENTITY.encode()]
+    lines += [b"[extensions]", b"\tobjectformat = sha256"] if sha256 else []
+    return b"\n".join(lines) + b"\n"
+
+
+def quoted(path: str | Path) -> bytes:
+    """Quote a path or text for git's settings and lists of paths."""
+    return b'"' + os.fsencode(path).replace(b"\\", b"\\\\").replace(b'"', b'\\"').replace(b"\n", b"\\n") + b'"'

@@ -1,0 +1,269 @@
+"""Mirrors: bare repositories in which a worker keeps received trees, one for each owner and repository, so that only
+new objects are sent.
+
+No task can write to a mirror, and git never runs there with access to a task's folder. Each task has a temporary
+repository that reads the mirror as an alternate. A pack is received there first, and moved into the mirror once it was
+checked. Owners never share a mirror, and only an owner's own machines learn what it contains (docs/THREATS.md, "how a
+tree comes in").
+
+A mirror is only a cache: if it is missing or damaged, all objects are sent again.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.crypto import content_id
+from mesh.base.errors import Refused
+from mesh.base.names import OwnerId, base32
+from node.base.git.bare import make_bare
+from node.base.git.command import Git, GitFailed
+from node.base.messages.tasks import TaskSpec
+from node.base.messages.transfer import KNOWN_COMMITS_MAX
+from node.base.system.cache import InUse, set_aside
+
+TREES_MAX = 32
+"""Trees of one mirror that are protected from deletion, the newest first; trees of unfinished tasks are protected too.
+"""
+PACKS_MAX = 50
+"""Packs that one mirror can hold; with more, they are combined into one."""
+_DAMAGED = "damaged"
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Mirror:
+    """One bare repository.
+
+    Attributes:
+        folder: Its folder; it exists while the mirror is held.
+    """
+
+    folder: Path
+
+    @property
+    def objects(self) -> Path:
+        """Folder of its objects, which temporary repositories read."""
+        return self.folder / "objects"
+
+    def has_tree(self, commit: str) -> bool:
+        """Check whether a commit was received completely before and passed all checks."""
+        return self._mark(commit).exists()
+
+    async def commits(self, git: Git, commit: str) -> tuple[bytes, ...]:
+        """List commits that are here together with all objects they reach.
+
+        Args:
+            git: Git without any user's configuration.
+            commit: The wanted commit; if it is here, it is the only one returned.
+
+        Returns:
+            The newest commits, at most KNOWN_COMMITS_MAX; none if the mirror is damaged.
+        """
+        if self.has_tree(commit):
+            os.utime(self._mark(commit))
+            return (bytes.fromhex(commit),)
+        if not any(self.marks.iterdir()):
+            return ()
+        try:
+            args = ["rev-list", "--all", f"--max-count={KNOWN_COMMITS_MAX}"]
+            listed = await git.run(args, cwd=self.folder, env={"GIT_DIR": str(self.folder)})
+        except GitFailed as failed:
+            _log.warning("the mirror %s is damaged and will be made again: %s", self.folder, failed.message)
+            self.mark_damaged()
+            return ()
+        return tuple(bytes.fromhex(line.decode()) for line in listed.split())
+
+    def store_pack(self, repo: Path, commit: str) -> None:
+        """Move a task's received objects into the mirror, and record the commit.
+
+        They are moved and not linked, because a task must not be able to write to files that later tasks read.
+
+        Args:
+            repo: Temporary repository that received them.
+            commit: A commit that is complete and passed all checks.
+
+        Raises:
+            OSError: The disk failed; objects that were already moved do no harm.
+        """
+        packs = repo / "objects" / "pack"
+        # Move the index last: git ignores a pack without one.
+        for path in sorted(packs.iterdir(), key=lambda path: path.suffix == ".idx"):
+            path.rename(self.objects / "pack" / path.name)
+        self._mark(commit).write_text(f"{commit}\n")
+
+    def mark_damaged(self) -> None:
+        """Record that the mirror cannot be read; it is made again as soon as nobody uses it."""
+        with suppress(FileNotFoundError):
+            (self.folder / _DAMAGED).touch()
+
+    @property
+    def damaged(self) -> bool:
+        """True if the mirror was marked as damaged."""
+        return (self.folder / _DAMAGED).exists()
+
+    @property
+    def marks(self) -> Path:
+        """Folder with one reference for each received commit, named by its id; the file's time is that of
+        the last use.
+        """
+        return self.folder / "refs" / "trees"
+
+    def _mark(self, commit: str) -> Path:
+        return self.marks / commit
+
+
+class Mirrors:
+    """All mirrors of this machine.
+
+    Args:
+        folder: Folder ``repos``.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._held: Counter[Path] = Counter()
+        self._packing: dict[Path, tuple[trio.CancelScope, trio.Event]] = {}
+
+    def mirror(self, owner: OwnerId, spec: TaskSpec) -> Mirror:
+        """Return the mirror for a task's tree, which may not exist yet.
+
+        Args:
+            owner: Owner of the requesting machine.
+            spec: Spec of a task with a tree. A repository with incomplete history has no id, so its project identifies
+                it.
+        """
+        assert spec.tree is not None, "only a task with a tree has a mirror"
+        return self.named(
+            owner, spec.repository or content_id(spec.project.encode() + b"\0%d" % len(spec.tree), size=16)
+        )
+
+    def named(self, owner: OwnerId, name: bytes) -> Mirror:
+        """Return an owner's mirror of the repository with an id, which may not exist yet."""
+        return Mirror(self.folder / base32(owner) / f"{base32(name)}.git")
+
+    @asynccontextmanager
+    async def holding(
+        self, mirror: Mirror, in_use: Callable[[], InUse], *, sha256: bool
+    ) -> AsyncIterator[Mirror | None]:
+        """Protect a mirror from changes other than additions during a block; make the mirror if there is none.
+
+        Args:
+            mirror: Mirror from :meth:`mirror`.
+            sha256: True if its object ids are SHA-256, else SHA-1.
+            in_use: Returns the mirrors that tasks read.
+
+        Yields:
+            The mirror, or None if it is damaged and still in use.
+
+        Raises:
+            Refused: The mirror cannot be made.
+        """
+        folder = mirror.folder
+        with self.keeping(folder):
+            while folder in self._packing:
+                scope, over = self._packing[folder]
+                scope.cancel()
+                await over.wait()
+            yield self._usable(mirror, sha256, in_use())
+
+    def _usable(self, mirror: Mirror, sha256: bool, in_use: InUse) -> Mirror | None:
+        folder = mirror.folder
+        try:
+            unused = folder not in in_use and self._held[folder] == 1
+            if folder.is_dir() and unused and (mirror.damaged or not mirror.marks.is_dir()):
+                set_aside(folder)
+            if not folder.is_dir():
+                make_bare(folder, sha256=sha256)
+                mirror.marks.mkdir()
+            os.utime(folder)
+        except OSError as error:
+            raise Refused(
+                f"the machine that runs the task cannot store the tree on its disk: {error.strerror}",
+                reason="disk_full",
+            ) from error
+        return None if mirror.damaged else mirror
+
+    @contextmanager
+    def keeping(self, folder: Path) -> Iterator[None]:
+        """Protect a folder from deletion during a block."""
+        self._held[folder] += 1
+        try:
+            yield
+        finally:
+            self._held[folder] -= 1
+            if not self._held[folder]:
+                del self._held[folder]
+
+    def holds(self, folder: Path) -> bool:
+        """Check whether a folder is protected from deletion."""
+        return folder in self._held
+
+    def folders(self, ending: str = "") -> list[Path]:
+        """List the folders of mirrors (``.git``) and of setup caches (``.env``)."""
+        found = [Path(entry.path) for owner in _folders(self.folder) for entry in _folders(owner.path)]
+        return [folder for folder in found if folder.suffix in (ending or ".git", ending or ".env")]
+
+    def drop(self, folder: Path, in_use: InUse) -> None:
+        """Delete a folder, unless it is in use."""
+        if folder not in in_use and folder not in self._held and folder not in self._packing:
+            set_aside(folder)
+
+    async def clean_up(self, git: Git, in_use: Callable[[], InUse]) -> None:
+        """Forget old trees, and combine small packs. An arriving tree interrupts the combining.
+
+        Args:
+            git: Git without any user's configuration.
+            in_use: Returns the mirrors that tasks read.
+
+        If cancelled: the mirrors are complete.
+        """
+        for folder in self.folders(".git"):
+            if folder in self._held or not Mirror(folder).marks.is_dir():
+                continue
+            needed = in_use().get(folder, frozenset())
+            for mark in sorted(Mirror(folder).marks.iterdir(), key=lambda mark: mark.stat().st_mtime, reverse=True)[
+                TREES_MAX:
+            ]:
+                if mark.name not in needed:
+                    mark.unlink()
+            if len(list((folder / "objects" / "pack").glob("*.pack"))) > PACKS_MAX:
+                await self._repack(git, folder)
+
+    async def _repack(self, git: Git, folder: Path) -> None:
+        over = trio.Event()
+        with trio.CancelScope() as scope:
+            self._packing[folder] = scope, over
+            try:
+                for torn in (folder / "objects" / "pack").glob("*tmp*"):
+                    torn.unlink()
+                args = ["repack", "-a", "-d", "-q"]
+                async with git.open(
+                    args, cwd=folder, env={"GIT_DIR": str(folder)}, config={"pack.threads": "1"}, wrap=("nice",)
+                ):
+                    pass
+            except (GitFailed, Refused, OSError) as fault:
+                _log.warning(
+                    "the packs of the mirror %s cannot be combined, so it will be made again: %s", folder, fault
+                )
+                Mirror(folder).mark_damaged()
+            finally:
+                del self._packing[folder]
+                over.set()
+
+
+def _folders(folder: str | Path) -> list[os.DirEntry[str]]:
+    try:
+        with os.scandir(folder) as entries:
+            return [entry for entry in entries if entry.is_dir(follow_symlinks=False)]
+    except FileNotFoundError:
+        return []

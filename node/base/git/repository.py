@@ -1,0 +1,252 @@
+"""Finds the repository around the user's current folder, and reads its properties that delegated runs need."""
+
+from __future__ import annotations
+
+import os
+import pwd
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.crypto import content_id
+from mesh.base.errors import Refused
+from mesh.base.names import project_from
+from node.base.git.command import Git, GitFailed, last_line
+
+REMEMBERED_MAX = 64
+"""Repositories whose root commits are cached; with more, the oldest entry is dropped and that history is walked again.
+"""
+_READ = (
+    r"^(remote\..*\.promisor|extensions\.partialclone|hivemesh\.project|user\.(name|email)|filter\..*\.(clean|smudge|"
+    r"process|required))$"
+)
+BROKEN = "broken_repository"
+"""Reason of a refusal because there is a ``.git`` that git cannot use."""
+NO_TREE = "or run without the tree: --no-tree"
+
+
+@dataclass(frozen=True, slots=True)
+class Repository:
+    """A repository of the user, found from a folder in it.
+
+    Attributes:
+        top: Top folder of its work tree.
+        git_dir: Its ``.git``.
+        objects: Folder of its objects.
+        index: Its index file; may not exist.
+        head: Commit id of HEAD, or None before the first commit.
+        shallow: True if the history is incomplete or fetched on demand, so that only a snapshot without parents can be
+            sent.
+        sha256: True if its object ids are SHA-256, else SHA-1.
+        project: Name of the project.
+        repository_id: 16 bytes, hashed from the root commits, or None if they are unknown.
+        filters: Git settings that would run a program when files are added or checked out, each with the value that
+            disables it.
+        user_name: Name for commits; empty if git's settings have none.
+        user_email: Address for commits.
+    """
+
+    top: Path
+    git_dir: Path
+    objects: Path
+    index: Path
+    head: str | None
+    shallow: bool
+    sha256: bool
+    project: str
+    repository_id: bytes | None
+    filters: Mapping[str, str]
+    user_name: str
+    user_email: str
+
+
+async def find_repository(git: Git, cwd: Path) -> Repository | None:
+    """Find the repository that contains a folder.
+
+    Args:
+        git: Git with the user's own configuration.
+        cwd: An absolute folder.
+
+    Returns:
+        The repository, or None if there is none.
+
+    Raises:
+        Refused: The repository belongs to another user, is bare, broken, or has its work tree elsewhere.
+    """
+    if not _may_be_inside(cwd):
+        return None
+    await git.check_version()
+    paths = [
+        "--show-toplevel",
+        "--absolute-git-dir",
+        "--git-common-dir",
+        "--git-path",
+        "objects",
+        "--git-path",
+        "index",
+    ]
+    try:
+        text = await git.run(["rev-parse", "--is-shallow-repository", "--show-object-format", *paths], cwd=cwd)
+    except GitFailed as failed:
+        _refuse_unless_absent(failed, cwd)
+        return None
+    shallow, kind, *found = os.fsdecode(text).rstrip("\n").split("\n")
+    if len(found) != 5:
+        raise Refused("this repository's path contains a line break", reason="path", hint="move it, " + NO_TREE)
+    top, git_dir, common, objects, index = (_path(cwd, line) for line in found)
+    if not _is_inside(cwd, top):
+        raise Refused(
+            f"the work tree of this repository is in another folder: {top}",
+            reason="work_tree",
+            hint="change to that folder, " + NO_TREE,
+        )
+    head = await _head(git, top)
+    stated = await read_config(git, top, _READ)
+    last = dict(stated)
+    filters = {name: "false" if name.endswith(".required") else "" for name, _ in stated if name.startswith("filter.")}
+    cut = shallow == "true" or any(name.startswith(("remote.", "extensions.")) for name, _ in stated)
+    roots = b"" if cut or head is None else await _roots(git, top, common, head)
+    main_tree = common.parent if common.name == ".git" else top
+    return Repository(
+        top=top,
+        git_dir=git_dir,
+        objects=objects,
+        index=index,
+        head=head,
+        shallow=cut,
+        sha256=kind == "sha256",
+        project=project_from(last.get("hivemesh.project", main_tree.name)),
+        repository_id=content_id(b"\n".join(sorted(roots.split())), size=16) if roots else None,
+        filters=filters,
+        user_name=last.get("user.name", ""),
+        user_email=last.get("user.email", ""),
+    )
+
+
+def _may_be_inside(cwd: Path) -> bool:
+    """Look for ``.git``, or the ``HEAD`` of a bare repository, in a folder and above it. Without either, git need not
+    be started.
+    """
+    try:
+        here = cwd.resolve(strict=True)
+    except OSError:
+        return True
+    return any(os.path.lexists(folder / name) for folder in (here, *here.parents) for name in (".git", "HEAD"))
+
+
+async def _roots(git: Git, top: Path, common: Path, head: str) -> bytes:
+    """List the root commits of a history. If it was walked before, only new commits are searched, since a long history
+    takes a while.
+    """
+    known, roots = git.roots.get(common, ("", b""))
+    if known != head:
+        listing = ["rev-list", "--max-parents=0", head]
+        # If the known history has one root and the new commits add none, the root is the same.
+        if roots.count(b"\n") != 1 or not await _joins(git, top, [*listing, f"^{known}"]):
+            roots = await git.run(listing, cwd=top)
+        git.roots.pop(common, None)
+        git.roots[common] = head, roots
+        if len(git.roots) > REMEMBERED_MAX:
+            del git.roots[next(iter(git.roots))]
+    return roots
+
+
+async def _joins(git: Git, top: Path, listing: list[str]) -> bool:
+    try:
+        return not await git.run(listing, cwd=top)
+    except GitFailed:
+        return False
+
+
+def _refuse_unless_absent(failed: GitFailed, cwd: Path) -> None:
+    """Distinguish "not a repository" from "access refused", for which git returns the same exit code."""
+    if "dubious ownership" in failed.text or "safe.directory" in failed.text:
+        owner = _owner_name(cwd)
+        raise Refused(
+            f"git does not trust this repository: it belongs to {owner} and hivemesh runs as "
+            f"{_user_name(os.geteuid())}",
+            reason="ownership",
+            hint="if you trust it, run yourself: git config --global --add safe.directory FOLDER; " + NO_TREE,
+        )
+    if "must be run in a work tree" in failed.text:
+        raise Refused(
+            "this folder is a bare repository or inside .git", reason="bare", hint="change to a work tree, " + NO_TREE
+        )
+    if "not a git repository" in failed.text:
+        if (broken := _broken(cwd)) is None:
+            return
+        target = _target(broken)
+        raise Refused(
+            f"{broken} does not lead to a repository" + (f": {target} is missing or damaged" if target else ""),
+            reason=BROKEN,
+            hint="if the repository was moved, run in it: git worktree repair DIRECTORY; " + NO_TREE,
+        )
+    raise Refused(
+        f"git cannot read this repository: {last_line(failed.text)}", reason="git", hint="see git status, " + NO_TREE
+    )
+
+
+def _broken(cwd: Path) -> Path | None:
+    """Return the nearest ``.git`` on the file system of a folder; git could not use it. An empty one is no
+    repository.
+    """
+    device = cwd.stat().st_dev
+    for folder in (cwd, *cwd.parents):
+        if folder.stat().st_dev != device:
+            return None
+        found = folder / ".git"
+        with suppress(OSError):
+            if found.is_symlink() or (any(found.iterdir()) if found.is_dir() else found.stat().st_size):
+                return found
+    return None
+
+
+def _target(found: Path) -> str:
+    """Return the path that a ``.git`` file names; empty if it is a directory."""
+    with suppress(OSError):
+        return os.fsdecode(found.read_bytes()[:4096]).removeprefix("gitdir:").strip()
+    return ""
+
+
+def _path(cwd: Path, line: str) -> Path:
+    return Path(os.path.normpath(cwd / line))
+
+
+def _is_inside(cwd: Path, top: Path) -> bool:
+    return cwd.resolve().is_relative_to(top.resolve())
+
+
+def _owner_name(cwd: Path) -> str:
+    for folder in (cwd, *cwd.parents):
+        if (folder / ".git").exists():
+            return _user_name(folder.stat().st_uid)
+    return _user_name(cwd.stat().st_uid)
+
+
+def _user_name(uid: int) -> str:
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except KeyError:
+        return f"user {uid}"
+
+
+async def _head(git: Git, top: Path) -> str | None:
+    try:
+        return (await git.run(["rev-parse", "--verify", "--quiet", "HEAD^{commit}"], cwd=top)).decode().strip()
+    except GitFailed as failed:
+        if failed.code == 1:
+            return None
+        raise
+
+
+async def read_config(git: Git, top: Path, pattern: str) -> list[tuple[str, str]]:
+    """Read the git settings whose names match a pattern; an empty list if there are none."""
+    try:
+        text = await git.run(["config", "-z", "--includes", "--get-regexp", pattern], cwd=top)
+    except GitFailed as failed:
+        if failed.code == 1:
+            return []
+        raise
+    pairs = [os.fsdecode(item).partition("\n") for item in text.split(b"\0") if item]
+    return [(name, value) for name, _, value in pairs]

@@ -1,0 +1,465 @@
+"""Snapshot of the work tree: records the code as it is now as one commit, without changing the user's repository.
+
+Git works on a copy of the user's index and writes new objects to the task's own repository, which borrows the
+user's objects. So the user's repository does not even get a loose object. Commands that the user's configuration or
+a hostile checkout would run are switched off.
+
+The tree contains only files, so that the worker has nothing to fetch: files of submodules as they are here, and the
+content of Git LFS files instead of pointers if this machine has it (decisions/0031).
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.errors import OurFault, Refused
+from mesh.base.printable import escaped_exactly
+from node.base.git.bare import add_alternate, link_large_objects, make_bare
+from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.lfs import replace_lfs_pointers
+from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
+from node.base.git.tree_check import case_clashes
+from node.base.git.tree_refs import storing_tree_refs
+from node.base.git.untracked import UNTRACKED_LIMIT, UntrackedFile, check_untracked
+from node.base.messages.tasks import SETUP_PATH
+
+NAMED_MAX = 5
+"""Number of files that a note about an incomplete tree names; further ones are only counted."""
+LISTED_BYTES_MAX = 256 << 20
+"""Size of the list of objects that a tree needs; with a longer list the task is refused (`limit`)."""
+SUBMODULES_MAX = 200
+"""Number of submodules in one repository; with more the task is refused (`limit`)."""
+SUBMODULE_DEPTH_MAX = 8
+"""Number of levels of nested submodules; with more the task is refused (`limit`)."""
+_GITLINK = b"160000"
+_COMMITTED = re.compile(rb"^committer .* ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
+
+_MISSING = re.compile(
+    r"missing (blob|tree|commit|tag|object)\b|unable to (read|find|get size of|get type of) (tree |sha1 file |object "
+    r")?[(0-9a-f]{7}"
+    r"|could not (read|fetch) [0-9a-f]{7}|bad (tree )?object\b|invalid object [0-7]{6}|not a tree object|failed to "
+    r"traverse",
+    re.IGNORECASE,
+)
+"""Messages of git about objects that a repository does not have."""
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """Snapshot of a tree that is sent.
+
+    Attributes:
+        commit: Id of the commit; HEAD or the requested commit itself if nothing differs from it.
+        untracked: Untracked files in the tree.
+        notes: Notes for the user, one line each.
+        setup: Git's id of the setup script, as bytes; empty if there is none.
+    """
+
+    repository: Repository
+    commit: str
+    untracked: tuple[UntrackedFile, ...]
+    notes: tuple[str, ...]
+    setup: bytes = b""
+
+
+async def take_snapshot(
+    git: Git, repository: Repository, sent: Path, *, yes: bool, ref: str = "", earlier: Path | None = None
+) -> Snapshot:
+    """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
+
+    Args:
+        git: Runs git with the user's own configuration.
+        repository: Repository found by :func:`node.base.git.repository.find_repository`.
+        sent: Path of the bare repository to create for the new objects; it borrows the other ones from the user's
+            repository.
+        yes: Send untracked files without asking, whatever their number and names.
+        ref: Commit to send instead of the work tree; empty sends the work tree.
+        earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
+
+    Returns:
+        The snapshot.
+
+    Raises:
+        Refused: Untracked files need a yes, objects are missing, or ``ref`` names no commit.
+        OurFault: The disk cannot be written.
+
+    If cancelled: the user's repository is unchanged; a part of ``sent`` may exist.
+    """
+    commit = await _resolve(git, repository, ref) if ref else ""
+    with tempfile.TemporaryDirectory(prefix="snapshot-", dir=sent.parent) as folder:
+        try:
+            make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
+            shared = link_large_objects(earlier, sent) if earlier else {}
+            stage = _Stage(git, repository, sent, Path(folder), commit)
+            async with storing_tree_refs(git, repository, commit or repository.head, sent):
+                await stage.prepare()
+                untracked = () if commit else await stage.list_untracked()
+                if not yes:
+                    check_untracked(untracked, stage.list_local())
+                await stage.add()
+                taken = await stage.commit()
+            if shared:
+                await _delete_unneeded(git, sent, taken, shared)
+            setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
+            return Snapshot(repository, taken, untracked, tuple(stage.notes()), setup)
+        except GitFailed as failed:
+            raise explain(failed) from failed
+        except OSError as error:
+            raise OurFault(
+                f"the snapshot of the work tree cannot be written: {error.strerror}", hint="check the disk"
+            ) from error
+
+
+async def _delete_unneeded(git: Git, sent: Path, commit: str, shared: dict[str, Path]) -> None:
+    """Delete large objects of an earlier snapshot that this one does not contain."""
+    listing = ["rev-list", "--objects", "--no-object-names", f"{commit}^{{tree}}"]
+    needed = (
+        (await git.run(listing, cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=LISTED_BYTES_MAX))
+        .decode()
+        .split()
+    )
+    for name in shared.keys() - set(needed):
+        shared[name].unlink()
+
+
+async def _resolve(git: Git, repository: Repository, ref: str) -> str:
+    try:
+        found = await git.run(
+            ["rev-parse", "--verify", "--quiet", "--end-of-options", f"{ref}^{{commit}}"], cwd=repository.top
+        )
+    except GitFailed as failed:
+        raise Refused(
+            f"--ref {escaped_exactly(ref[:80])} names no commit in this repository",
+            reason="ref",
+            hint="see git log and git branch -a",
+        ) from failed
+    return found.decode().strip()
+
+
+async def setup_in(git: Git, repository: Path, commit: str) -> bytes:
+    """Return git's id of the setup script in a commit's tree, as bytes; empty if there is none.
+
+    Raises:
+        GitFailed: The commit is missing.
+    """
+    entry = await git.run(["ls-tree", "-z", commit, "--", SETUP_PATH], cwd=repository, env={"GIT_DIR": str(repository)})
+    mode, _, rest = entry.partition(b" blob ")
+    return bytes.fromhex(rest.partition(b"\t")[0].decode()) if mode.startswith(b"100") else b""
+
+
+def explain(failed: GitFailed) -> Refused:
+    """Convert a git error into a refusal that tells the user how to fix the repository."""
+    if _MISSING.search(failed.text):
+        return Refused(
+            f"objects of the tree are missing in this repository: {last_line(failed.text)}",
+            reason="incomplete",
+            hint=(
+                "fetch what is missing (in a partial clone: git archive HEAD >/dev/null; in a shallow one: "
+                "git fetch --unshallow), "
+            )
+            + NO_TREE,
+        )
+    return Refused(
+        f"git cannot send this tree: {last_line(failed.text)}", reason="git", hint="see git status, " + NO_TREE
+    )
+
+
+class _Stage:
+    """Stages a repository and its submodules for a snapshot, on copies of their indexes.
+
+    Args:
+        git: Runs git with the user's own configuration.
+        repository: Repository to stage.
+        sent: Repository that gets the new objects.
+        folder: Directory for the copies of the indexes.
+        commit: Commit to take instead of the work tree, or empty.
+        depth: Number of repositories that contain this one.
+    """
+
+    def __init__(self, git: Git, repository: Repository, sent: Path, folder: Path, commit: str, depth: int = 0) -> None:
+        self._git = git
+        self._repository = repository
+        self._sent = sent
+        self._folder = folder
+        self._commit = commit
+        self._depth = depth
+        index = Path(tempfile.mkdtemp(dir=folder)) / "index"
+        self._env = {"GIT_INDEX_FILE": str(index), "GIT_OBJECT_DIRECTORY": str(sent / "objects")}
+        self._paths: list[bytes] = []
+        self._below: dict[bytes, _Stage] = {}
+        self._absent: list[bytes] = []
+        self._nested: list[bytes] = []
+        self._untracked: list[bytes] = []
+        self._local: list[bytes] = []
+        self._unfetched: list[bytes] = []
+        self._pointers: list[bytes] = []
+
+    async def _run(self, *args: str, feed: bytes = b"") -> bytes:
+        return await self._git.run(
+            list(args),
+            cwd=self._repository.top,
+            env=self._env,
+            config={**self._repository.filters, "core.ignoreStat": "false"},
+            feed=feed,
+        )
+
+    async def prepare(self) -> None:
+        """Copy the index, or fill one from the commit, and find the submodules."""
+        repository, index = self._repository, self._env["GIT_INDEX_FILE"]
+        if self._commit:
+            await self._run("read-tree", self._commit)
+        elif repository.index.exists():
+            shutil.copyfile(repository.index, index)
+            shutil.copystat(repository.index, index)
+        staged = [
+            (*entry[2:].partition(b"\t")[::2], entry[:1])
+            for entry in (await self._run("ls-files", "-s", "-v", "-z")).split(b"\0")
+            if entry
+        ]
+        links = {path: head.split(b" ")[1].decode() for head, path, _ in staged if head.startswith(_GITLINK)}
+        # During a merge conflict the index lists every side of a file.
+        self._paths = list(dict.fromkeys(path for _, path, _ in staged if path not in links))
+        if not self._commit:
+            await self._stage_changes({path: (head, tag) for head, path, tag in staged if path not in links})
+        if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
+            raise Refused(
+                f"the repository has too many submodules: {len(links)} at depth {self._depth + 1}",
+                reason="limit",
+                hint="run the task from another directory, " + NO_TREE,
+            )
+        for path, recorded in links.items():
+            await self._add_submodule(path, recorded)
+
+    async def _stage_changes(self, staged: dict[bytes, tuple[bytes, bytes]]) -> None:
+        """Stage tracked files as they are on disk, also those that git does not compare with the disk or would store
+        converted by a filter.
+
+        Args:
+            staged: Index entry of each file as ``ls-files -s -v`` lists it, and its tag: ``S`` for skip-worktree, lower
+                case for assume-unchanged.
+        """
+        await self._leave_out_unfetched(
+            {
+                path: head.split(b" ")[1]
+                for path, (head, tag) in staged.items()
+                if tag in b"Ss" and not self._on_disk(path)
+            }
+        )
+        filtered = await self._filtered(staged)
+        unread = {
+            path: head
+            for path, (head, tag) in staged.items()
+            if head.endswith(b" 0")
+            and (tag.islower() or path in filtered or tag == b"S")
+            and (tag not in b"Ss" or self._on_disk(path))
+        }
+        if unread:
+            # An entry that is written anew has neither such a mark nor a file time, so git reads the file.
+            await self._run(
+                "update-index",
+                "-z",
+                "--index-info",
+                feed=b"".join(head + b"\t" + path + b"\0" for path, head in unread.items()),
+            )
+        fields = (
+            await self._run(
+                "diff-files", "--name-status", "-z", "--no-renames", "--ignore-submodules=all", "--no-ext-diff"
+            )
+        ).split(b"\0")
+        changed = dict(zip(fields[1::2], fields[0::2], strict=False))
+        # Deletions first: git refuses a file in place of a directory, and the reverse, while the index lists the
+        # earlier one.
+        for option, paths in (
+            ("--force-remove", [path for path in changed if changed[path] == b"D"]),
+            ("--remove", [path for path in changed if changed[path] != b"D"]),
+        ):
+            if paths:
+                await self._run("update-index", "-z", "--add", option, "--stdin", feed=b"\0".join(paths) + b"\0")
+        if unread:
+            fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
+            self._local = [path for head, path in fresh if unread.get(path, head) != head]
+
+    async def _leave_out_unfetched(self, absent: dict[bytes, bytes]) -> None:
+        """Leave out files that neither the sparse checkout nor the partial clone has on this machine.
+
+        Args:
+            absent: Object id of each file that the sparse checkout leaves out.
+        """
+        if not absent or not self._repository.shallow:
+            return
+        listed = await self._run("rev-list", "--objects", "--no-object-names", "--missing=print", "--indexed-objects")
+        missing = {line[1:] for line in listed.split() if line.startswith(b"?")}
+        self._unfetched = [path for path, one in absent.items() if one in missing]
+        if self._unfetched:
+            await self._run("update-index", "-z", "--force-remove", "--stdin", feed=b"\0".join(self._unfetched) + b"\0")
+            gone = set(self._unfetched)
+            self._paths = [path for path in self._paths if path not in gone]
+
+    async def _filtered(self, paths: Collection[bytes]) -> set[bytes]:
+        """Find files that a filter of the user's configuration converts; Git LFS is handled on its own."""
+        drivers = {name.split(".", 1)[1].rpartition(".")[0].encode() for name in self._repository.filters} - {b"lfs"}
+        if not drivers or not paths:
+            return set()
+        fields = (await self._run("check-attr", "-z", "--stdin", "filter", feed=b"\0".join(paths) + b"\0")).split(b"\0")
+        return {path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
+
+    def _on_disk(self, path: bytes) -> bool:
+        return os.path.lexists(os.path.join(os.fsencode(self._repository.top), path))
+
+    async def _add_submodule(self, path: bytes, recorded: str) -> None:
+        """Add a submodule: its work tree, or with a commit the version that the commit records. A submodule without a
+        checkout is left out.
+        """
+        place = self._repository.top / os.fsdecode(path)
+        try:
+            found = await find_repository(self._git, place) if place.is_dir() and not place.is_symlink() else None
+        except Refused as refused:
+            if refused.reason != BROKEN:
+                raise
+            found = None
+        if found is None or found.top != place:
+            self._absent.append(path)
+            return
+        add_alternate(self._sent, found.objects)
+        stage = _Stage(self._git, found, self._sent, self._folder, recorded if self._commit else "", self._depth + 1)
+        try:
+            await stage.prepare()
+        except GitFailed as failed:
+            if not self._commit:
+                raise
+            name = escaped_exactly(os.fsdecode(path))
+            hint = f"git submodule update --init {name}, {NO_TREE}"
+            raise Refused(
+                f"submodule {name} does not have the recorded commit {recorded[:12]} here",
+                reason="submodule",
+                hint=hint,
+            ) from failed
+        self._below[path] = stage
+
+    async def list_untracked(self) -> tuple[UntrackedFile, ...]:
+        """List files that are neither tracked nor ignored, with sizes. Repositories inside this one are listed as
+        directories and not sent.
+        """
+        listed = [path for path in (await self._run("ls-files", "-o", "-z", "--exclude-standard")).split(b"\0") if path]
+        self._nested = [path for path in listed if path.endswith(b"/")]
+        self._untracked = [path for path in listed if not path.endswith(b"/")]
+        if len(self._untracked) > UNTRACKED_LIMIT:
+            raise Refused(
+                f"the work tree has too many untracked files: {len(self._untracked)}",
+                reason="limit",
+                hint="add them to .gitignore, " + NO_TREE,
+            )
+        found = [UntrackedFile(os.fsdecode(path), _size(self._repository.top, path)) for path in self._untracked]
+        for path, stage in self._below.items():
+            found += [
+                UntrackedFile(f"{os.fsdecode(path)}/{one.path}", one.size_bytes) for one in await stage.list_untracked()
+            ]
+        return tuple(found)
+
+    def list_local(self) -> tuple[UntrackedFile, ...]:
+        """List tracked files whose content on disk is sent although git does not record it, with sizes."""
+        return tuple(
+            UntrackedFile(os.fsdecode(path), _size(self._repository.top, path))
+            for path in self._all(lambda stage: stage._local)
+        )
+
+    async def add(self) -> None:
+        """Add untracked files, LFS content and submodules to the copy of the index."""
+        if self._untracked:
+            await self._run(
+                "update-index", "-z", "--add", "--remove", "--stdin", feed=b"\0".join(self._untracked) + b"\0"
+            )
+        attributes = [path for path in self._paths if path.rpartition(b"/")[2] == b".gitattributes"]
+        self._pointers = await replace_lfs_pointers(
+            self._run, self._repository, attributes, committed=bool(self._commit)
+        )
+        if links := [*self._below, *self._absent]:
+            await self._run("update-index", "-z", "--force-remove", "--stdin", feed=b"\0".join(links) + b"\0")
+        for path, stage in self._below.items():
+            await stage.add()
+            await self._run("read-tree", f"--prefix={os.fsdecode(path)}/", await stage.tree())
+
+    async def tree(self) -> str:
+        """Write the copy of the index as a tree and return its id."""
+        return (await self._run("write-tree")).decode().strip()
+
+    async def commit(self) -> str:
+        """Write a commit of the tree, unless the base commit has the same tree and a complete history.
+
+        The commit gets the date of its parent, so that equal trees give equal commits and are not sent twice.
+        """
+        base, tree = self._commit or self._repository.head, await self.tree()
+        known = await self._run("cat-file", "commit", base) if base else b""
+        whole = base is not None and not self._repository.shallow
+        if base is not None and whole and known.startswith(b"tree " + tree.encode() + b"\n"):
+            return base
+        if dated := _COMMITTED.search(known):
+            self._env |= dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"@{int(dated[1])} +0000")
+        parents = ["-p", str(base)] if whole else []
+        return (await self._run("commit-tree", tree, *parents, "-m", "the work tree as it was sent")).decode().strip()
+
+    def has(self, path: str) -> bool:
+        """Return whether the snapshot contains a file, tracked or not."""
+        return path.encode() in self._paths or path.encode() in self._untracked
+
+    def notes(self) -> list[str]:
+        """List the differences between this machine's tree and the one that is sent, for the user."""
+        notes = []
+        if self._repository.shallow:
+            notes.append("this repository is a shallow clone, so the tree is sent without its history")
+        if local := self._all(lambda stage: stage._local):
+            notes.append(
+                "files that git hides or filters (skip-worktree, assume-unchanged, clean filters) are sent as they "
+                f"are on this disk: {_some(local)}"
+            )
+        if unfetched := self._all(lambda stage: stage._unfetched):
+            notes.append(
+                f"{len(unfetched)} files outside the sparse checkout are not sent, because this partial clone does "
+                f"not have them: {_some(unfetched)}"
+            )
+        if pointers := self._all(lambda stage: stage._pointers):
+            notes.append(
+                f"{len(pointers)} Git LFS files are sent as pointers because their content is not on this machine: "
+                f"{_some(pointers)}"
+            )
+        if absent := self._all(lambda stage: stage._absent):
+            notes.append(
+                f"submodules that are not checked out are not sent: {_some(absent)}; "
+                "git submodule update --init checks them out"
+            )
+        if nested := self._all(lambda stage: stage._nested):
+            notes.append(f"repositories inside this one are not sent: {_some(nested)}")
+        if clashes := case_clashes(
+            [*self._all(lambda stage: stage._paths), *self._all(lambda stage: stage._untracked)]
+        ):
+            notes.append(
+                f"file names that differ only by case: {_some(map(os.fsencode, clashes))}; "
+                "a machine whose disk ignores case refuses them"
+            )
+        return notes
+
+    def _all(self, which: Callable[[_Stage], list[bytes]]) -> list[bytes]:
+        """Collect a list of paths from this repository and its submodules, relative to this repository."""
+        found = list(which(self))
+        for path, stage in self._below.items():
+            found += [path + b"/" + one for one in stage._all(which)]
+        return found
+
+
+def _some(paths: Iterable[bytes]) -> str:
+    names = [os.fsdecode(path).rstrip("/") for path in paths]
+    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
+    return ", ".join(escaped_exactly(name) for name in names[:NAMED_MAX]) + more
+
+
+def _size(top: Path, path: bytes) -> int:
+    try:
+        return os.lstat(os.path.join(os.fsencode(top), path)).st_size
+    except OSError:
+        return 0

@@ -1,0 +1,118 @@
+"""Tags, base branches and the commit identity of the user's repository, which are sent with a tree.
+
+Builds and agents need them beside the files, for ``git describe``, ``git merge-base origin/main HEAD`` and
+``git commit``. They are read while the snapshot is taken and stored with it, so sending them takes no time and does not
+need the user's repository.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import trio
+
+from mesh.base.codec import decode_untrusted, encode
+from mesh.base.errors import MeshError
+from node.base.git.command import Git, GitFailed
+from node.base.git.repository import Repository
+from node.base.messages.transfer import REF_BYTES_MAX, REFS_MAX, PackEnd, TreeRef
+
+STORED = "tree-refs"
+"""File of a snapshot with the message that ends its pack."""
+STORED_BYTES_MAX = 8 << 10
+"""Size of that file; a longer one is not sent."""
+WAIT_S = 2.0
+"""Longest time that a finished snapshot waits for the refs; a tree with a longer history is sent without them."""
+_BASES = ("refs/remotes/origin/HEAD", "refs/remotes/origin/main", "refs/remotes/origin/master")
+_TAG = "%(refname) %(if)%(*objectname)%(then)%(*objectname) %(creatordate:unix)%(else)%(objectname) 0%(end)"
+_REMOTE = "%(if)%(symref)%(then)%(symref)%(else)%(if)%(upstream)%(then)%(upstream)%(else)%(refname)%(end)%(end)"
+
+_log = logging.getLogger(__name__)
+
+
+@asynccontextmanager
+async def storing_tree_refs(git: Git, repository: Repository, commit: str | None, sent: Path) -> AsyncIterator[None]:
+    """Read the refs and the identity while the block takes the snapshot, and store them with it. If that fails, the
+    tree is sent without them.
+
+    Args:
+        git: Runs git with the user's own configuration.
+        repository: The user's repository.
+        commit: Commit that the snapshot is based on, or None.
+        sent: Repository of the snapshot.
+    """
+    fault: MeshError | OSError | None = None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_store, git, repository, commit, sent)
+        try:
+            yield
+        except (MeshError, OSError) as error:
+            # Raised after the nursery, which would put it into a group.
+            fault = error
+            nursery.cancel_scope.cancel()
+        nursery.cancel_scope.deadline = trio.current_time() + WAIT_S
+    if fault is not None:
+        raise fault
+
+
+async def _store(git: Git, repository: Repository, commit: str | None, sent: Path) -> None:
+    try:
+        refs = (
+            []
+            if commit is None or repository.shallow
+            else [*await _tags(git, repository.top, commit), *await _bases(git, repository, commit)]
+        )
+        end = PackEnd(_short(repository.user_name), _short(repository.user_email), tuple(refs[-REFS_MAX:]))
+        (sent / STORED).write_bytes(encode(end))
+    except (MeshError, OSError, ValueError) as fault:
+        _log.info("the tags of %s are not sent: %s", repository.top, fault)
+
+
+def stored_tree_refs(sent: Path) -> PackEnd:
+    """Return the message that ends the pack of a snapshot."""
+    with suppress(OSError, MeshError), (sent / STORED).open("rb") as file:
+        return decode_untrusted(PackEnd, file.read(STORED_BYTES_MAX + 1), bytes_max=STORED_BYTES_MAX)
+    return PackEnd()
+
+
+def copy_tree_refs(sent: Path, into: Path) -> None:
+    """Give a snapshot the refs and the identity of the one that it continues."""
+    (into / STORED).write_bytes(encode(stored_tree_refs(sent)))
+
+
+async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
+    """List the newest tags in the history of a commit, oldest first."""
+    count = f"--count={REFS_MAX - len(_BASES) - 1}"
+    listed = await git.run(
+        ["for-each-ref", f"--merged={commit}", "--sort=-creatordate", count, f"--format={_TAG}", "refs/tags"], cwd=top
+    )
+    rows = [line.split(" ") for line in listed.decode("utf-8", "replace").splitlines()]
+    return [TreeRef(name, bytes.fromhex(one), int(tagged_s)) for name, one, tagged_s in reversed(rows) if _short(name)]
+
+
+async def _bases(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
+    """List the remote branches that a commit may be compared with, each at the newest commit that both have: only that
+    history is sent.
+    """
+    head = (repository.git_dir / "HEAD").read_text(errors="replace").removeprefix("ref: ").strip()
+    listed = await git.run(
+        ["for-each-ref", f"--format={_REMOTE}", *_BASES, *([head] if head.startswith("refs/heads/") else [])],
+        cwd=repository.top,
+    )
+    found = []
+    for name in dict.fromkeys(listed.decode("utf-8", "replace").split()):
+        if name.startswith("refs/remotes/") and _short(name):
+            with suppress(GitFailed):
+                common = await git.run(["merge-base", name, commit], cwd=repository.top)
+                found.append(TreeRef(name, bytes.fromhex(common.decode().strip())))
+    return found
+
+
+def _short(text: str) -> str:
+    """Return a text as it can be sent; empty if it is too long."""
+    text = os.fsencode(text).decode("utf-8", "replace")
+    return text if len(text.encode()) <= REF_BYTES_MAX else ""

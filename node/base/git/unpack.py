@@ -1,0 +1,270 @@
+"""Receives a tree from another machine: checks its pack with limits on memory, time and size, and checks the tree out.
+
+Each task has a temporary repository of its own, so changes that a task makes there reach no other task. After the
+checkout, the node never runs git there again (THREATS, "git in a task's folder").
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from binascii import hexlify, unhexlify
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused
+from node.base.git.bare import make_bare, set_work_tree
+from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.mirror import Mirror
+from node.base.git.tree_check import (
+    ENTRIES_MAX,
+    BadTree,
+    TreeEntry,
+    TreeTotals,
+    is_commit_id,
+    measure,
+    parse_tree_untrusted,
+    refuse_clashes,
+)
+from node.base.messages.transfer import PACK_BYTES_MAX
+
+UNPACK_MEMORY_KIB_MAX = 2 << 20
+"""Memory that git may use to check a received pack (Linux); with more, git fails and the tree is refused."""
+UNPACK_CPU_S_MAX = 300
+"""Processor time that git may use to check a received pack; with more, git is killed and the tree is refused."""
+TREES_BYTES_MAX = 64 << 20
+"""Total size of the tree objects of a received tree; a tree with more is refused."""
+MEASURED_MAX = 20_000
+"""Folders whose totals are remembered, so that only changed ones are parsed for the next task; with more, all are
+forgotten.
+"""
+ARRIVAL_S_MAX = 6 * 3600.0
+"""Longest time to receive a pack, enough for slow connections; the receiver gives up much sooner if no more data
+arrives.
+"""
+_HARMLESS = (
+    "badEmail",
+    "badTimezone",
+    "missingEmail",
+    "missingNameBeforeEmail",
+    "missingSpaceBeforeDate",
+    "missingSpaceBeforeEmail",
+    "multipleAuthors",
+    "nulInCommit",
+    "zeroPaddedDate",
+    "zeroPaddedFilemode",
+    "gitmodulesParse",
+    "extraHeaderEntry",
+)
+"""Errors in old commits of real repositories that do no harm, because the tree is only checked out."""
+
+TAKE_CONFIG = {
+    "core.bigFileThreshold": "16m",
+    "core.deltaBaseCacheLimit": "64m",
+    "core.packedGitLimit": "512m",
+    "pack.threads": "1",
+    "checkout.workers": "0",
+    "core.protectHFS": "true",
+    "core.protectNTFS": "true",
+    "core.symlinks": "true",
+    "core.autocrlf": "false",
+}
+_TREE_LINE = re.compile(rb"([0-9a-f]{40,64}) tree ([0-9]{1,12})\n")
+
+
+def _limits(bytes_max: int) -> tuple[str, ...]:
+    """Return a shell command that limits memory, time and file size, and then executes the command after it."""
+    memory = f"ulimit -v {UNPACK_MEMORY_KIB_MAX}; " if sys.platform == "linux" else ""
+    blocks = bytes_max // 512 + 2_048
+    return ("sh", "-c", f'{memory}ulimit -t {UNPACK_CPU_S_MAX}; ulimit -f {blocks}; exec "$@"', "sh")
+
+
+async def take_tree_untrusted(
+    git: Git, folder: Path, commit: str, chunks: AsyncIterator[bytes], mirror: Mirror | None = None
+) -> None:
+    """Receive a pack, and check the tree that it contains or completes.
+
+    Args:
+        git: Git without any user's configuration.
+        folder: The task's folder; its ``repo`` is made.
+        commit: Commit named by the offer, 40 or 64 hexadecimal digits.
+        chunks: Chunks of the pack; none if everything is already here.
+        mirror: Objects that the owner's machines sent earlier. Received objects are added once they passed all checks;
+            a refused pack adds nothing.
+
+    Raises:
+        Refused: The pack is damaged, incomplete or too large, or names differ only by case on a disk that ignores it.
+        BadTree: The tree contains forbidden names or entries.
+
+    If cancelled: the folder contains a part of the repository; nothing in it was executed.
+    """
+    if not is_commit_id(commit):
+        raise BadTree("the offer's tree is not a commit id")
+    await git.check_version()
+    repo = folder / "repo"
+    try:
+        make_bare(repo, sha256=len(commit) == 64, alternates=[mirror.objects] if mirror else [])
+        received = await index_pack(git, repo, chunks)
+        if not received and mirror is not None and mirror.has_tree(commit):
+            return
+        totals = await count_tree(git, repo, commit)
+        refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
+        if mirror is not None:
+            mirror.store_pack(repo, commit)
+    except GitFailed as failed:
+        raise Refused(
+            f"the received tree is damaged or not valid: {_complaint(failed.text)}", reason="bad_tree"
+        ) from failed
+    except OSError as error:
+        raise Refused(
+            f"the machine that runs the task cannot store the tree on its disk: {error.strerror}", reason="disk_full"
+        ) from error
+
+
+def _complaint(text: str) -> str:
+    """Return git's error about a particular object if there is one, else its last error."""
+    return next((line[:200] for line in text.splitlines() if line.startswith("error: object ")), last_line(text))
+
+
+async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool:
+    """Unpack a pack from another machine into a repository for such objects, with strict checks and limits.
+
+    An incomplete pack is detected by its number of objects and its final hash.
+
+    Args:
+        git: Git without any user's configuration.
+        repo: The repository; the pack may refer to objects in it and in its alternates.
+        chunks: Chunks of the pack.
+
+    Returns:
+        True if any data arrived.
+
+    Raises:
+        GitFailed: The pack is damaged or incomplete.
+    """
+    first = await anext(chunks, b"")
+    if not first:
+        return False
+    strict = "--strict=" + ",".join(f"{name}=ignore" for name in _HARMLESS)
+    args = ["index-pack", "--stdin", "--fix-thin", strict, f"--max-input-size={PACK_BYTES_MAX}"]
+    env = {"GIT_DIR": str(repo)}
+    wrap = _limits(PACK_BYTES_MAX)
+    async with git.open(args, cwd=repo, env=env, config=TAKE_CONFIG, wrap=wrap, time_limit_s=ARRIVAL_S_MAX) as process:
+        assert process.stdin is not None
+        # If git ended early, its exit code reports the reason.
+        with suppress(trio.BrokenResourceError):
+            await process.stdin.send_all(first)
+            async for chunk in chunks:
+                await process.stdin.send_all(chunk)
+    return True
+
+
+async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit") -> TreeTotals:
+    """Measure the tree of a commit without checking it out.
+
+    Args:
+        git: Git without any user's configuration.
+        repo: Repository that contains all its objects.
+        top: Id of a commit or a tree.
+        kind: The expected type of that object.
+
+    Returns:
+        Totals of the tree.
+
+    Raises:
+        BadTree: The tree contains a forbidden entry, or exceeds a limit.
+        GitFailed: Objects are missing.
+    """
+    env = {"GIT_DIR": str(repo)}
+    id_bytes = len(top) // 2
+    listed_max = (ENTRIES_MAX + 1) * (len(top) + 32)
+    # A commit is listed first, then its tree with everything in it.
+    ids = await git.run(
+        ["rev-list", "--objects", "--no-object-names", "--no-walk", top], cwd=repo, env=env, stdout_bytes_max=listed_max
+    )
+    form = "--batch-check=%(objectname) %(objecttype) %(objectsize)"
+    lines = await git.run(["cat-file", "--buffer", form], cwd=repo, env=env, feed=ids, stdout_bytes_max=2 * listed_max)
+    first, *rest = lines.splitlines()
+    if not first.startswith(top.encode() + b" " + kind + b" "):
+        raise BadTree(f"{top} is not a {kind.decode()}")
+    sizes: dict[bytes, int] = {}
+    trees: list[bytes] = []
+    for line in rest if kind == b"commit" else [first, *rest]:
+        name, what, size = line.split(b" ")
+        if what == b"tree":
+            trees.append(unhexlify(name))
+        sizes[unhexlify(name)] = int(size)
+    if sum(sizes[tree] for tree in trees) > TREES_BYTES_MAX:
+        raise BadTree("the tree's folders are too large")
+    totals = {tree: git.measured[tree] for tree in trees if tree in git.measured}
+    new = b"".join(hexlify(tree) + b"\n" for tree in trees if tree not in totals)
+    content = await git.run(
+        ["cat-file", "--buffer", "--batch"], cwd=repo, env=env, feed=new, stdout_bytes_max=2 * TREES_BYTES_MAX
+    )
+    found = await trio.to_thread.run_sync(
+        lambda: measure(trees[0], _read_trees_untrusted(content, id_bytes), sizes, totals)
+    )
+    if len(git.measured) + len(totals) > MEASURED_MAX:
+        git.measured.clear()
+    git.measured.update(islice(((tree, one) for tree, one in totals.items() if not one.clashes), MEASURED_MAX))
+    return found
+
+
+def _read_trees_untrusted(content: bytes, id_bytes: int) -> dict[bytes, list[TreeEntry]]:
+    """Parse trees from the output of ``git cat-file --batch``.
+
+    Raises:
+        BadTree: A tree is missing, incomplete or not valid.
+    """
+    trees: dict[bytes, list[TreeEntry]] = {}
+    at = 0
+    while at < len(content):
+        found = _TREE_LINE.match(content, at)
+        start = at if found is None else found.end()
+        if found is None or len(found[1]) != 2 * id_bytes or start + int(found[2]) >= len(content):
+            raise BadTree("the tree is incomplete")
+        at = start + int(found[2]) + 1
+        trees[bytes.fromhex(found[1].decode())] = parse_tree_untrusted(content[start : at - 1], id_bytes=id_bytes)
+    return trees
+
+
+async def check_out(git: Git, folder: Path, commit: str) -> None:
+    """Check the commit out into the task's ``tree``. The node never runs git there again.
+
+    Args:
+        git: Git without any user's configuration.
+        folder: The task's folder, with ``repo`` from :func:`take_tree_untrusted` and an empty ``tree``.
+        commit: The received commit.
+
+    Raises:
+        Refused: Git failed.
+
+    If cancelled: ``tree`` contains a part of the files.
+    """
+    repo, tree = folder / "repo", folder / "tree"
+    env = {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(tree)}
+    try:
+        # A sandbox shows the tree under a second path, where git would take a subfolder for the top if the first one
+        # were stated.
+        set_work_tree(repo, None, sha256=len(commit) == 64)
+        (repo / "HEAD").write_text(f"{commit}\n")
+        await git.run(["read-tree", "-u", "--reset", commit], cwd=tree, env=env, config=TAKE_CONFIG)
+    except GitFailed as failed:
+        raise Refused(f"the tree cannot be checked out: {last_line(failed.text)}", reason="checkout") from failed
+    # By this file the command finds the repository.
+    (tree / ".git").write_bytes(b"gitdir: " + os.fsencode(repo) + b"\n")
+
+
+def is_case_sensitive(folder: Path) -> bool:
+    """Check whether the disk of a folder distinguishes names by case."""
+    probe = folder / "Case"
+    probe.touch()
+    try:
+        return not (folder / "case").exists()
+    finally:
+        probe.unlink()

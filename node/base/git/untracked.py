@@ -1,0 +1,126 @@
+"""Rules for sending untracked files: they are always listed, and need a yes if there are many or one looks like a
+secret.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from mesh.base.errors import Refused
+from mesh.base.printable import escaped_exactly
+
+UNTRACKED_FILES_MAX = 50
+"""Number of untracked files that are sent without asking. With more a terminal asks; without a terminal the task is
+refused unless `--yes` is given.
+"""
+UNTRACKED_BYTES_MAX = 10_000_000
+"""Total size of untracked files that are sent without asking. Above it a terminal asks; without a terminal the task is
+refused unless `--yes` is given.
+"""
+UNTRACKED_LIMIT = 20_000
+"""Number of untracked files in a tree above which the task is refused (`limit`), also with `--yes`."""
+NAMED_MAX = 5
+"""Number of secret-looking files that a refusal names; further ones are only counted."""
+REMEMBERED_MAX = 100_000
+"""Number of untracked files remembered as already listed. Above it, and after a restart, files are listed again."""
+
+_SECRET_NAME = re.compile(
+    r"""
+    \.env(\..+)? | .*\.env | \.netrc | _netrc | \.npmrc | \.pypirc | \.pgpass | \.htpasswd | \.git-credentials | \.dockercfg
+    | id_(rsa|dsa|ecdsa|ed25519)(_.*)? | .*\.(pem|key|p12|pfx|jks|keystore|kdbx|ppk|asc|gpg|ovpn)
+    | (.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)? | service[-_]?account.*\.json
+    | .*\.tfstate(\..*)? | kubeconfig | wallet\.dat
+    """,  # noqa: E501
+    re.IGNORECASE | re.VERBOSE,
+)
+_SAFE_NAME = re.compile(
+    r"\.env\.(example|sample|template|dist)|.*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)", re.IGNORECASE
+)
+_SECRET_FOLDERS = frozenset((".ssh", ".aws", ".gnupg", ".azure", ".kube", ".docker"))
+
+
+@dataclass(frozen=True, slots=True)
+class UntrackedFile:
+    """A file that git neither tracks nor ignores."""
+
+    path: str
+    size_bytes: int
+
+
+class ReportedFiles:
+    """Remembers which untracked files were listed to the user, so that each is listed before it first goes to a machine
+    and not with every task.
+    """
+
+    def __init__(self) -> None:
+        self._known: set[tuple[bytes, bytes | None, str]] = set()
+
+    def report_new(
+        self, worker: bytes, repository: bytes | None, files: Iterable[UntrackedFile]
+    ) -> list[UntrackedFile]:
+        """Return the files that were not listed yet, and mark them as listed.
+
+        Args:
+            worker: Machine that receives the files.
+            repository: Repository that contains the files.
+            files: Files that are sent now.
+        """
+        if len(self._known) > REMEMBERED_MAX:
+            self._known.clear()
+        found = [file for file in files if (worker, repository, file.path) not in self._known]
+        self._known.update((worker, repository, file.path) for file in found)
+        return found
+
+
+def _size(count_bytes: int) -> str:
+    return f"{count_bytes / 1e6:.1f} MB" if count_bytes >= 100_000 else f"{count_bytes} bytes"
+
+
+def looks_secret(path: str) -> bool:
+    """Return whether a file or a directory above it has a name that is typical for secrets."""
+    *folders, name = path.split("/")
+    if _SECRET_FOLDERS.intersection(folders):
+        return True
+    return bool(_SECRET_NAME.fullmatch(name)) and not _SAFE_NAME.fullmatch(name)
+
+
+def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = ()) -> None:
+    """Refuse to send untracked files that need a yes from the user.
+
+    Args:
+        files: All files that are neither tracked nor ignored.
+        local: Tracked files whose content on disk git does not record; only their names are checked.
+
+    Raises:
+        Refused: Reason ``untracked``; the message names the files or counts them. ``--yes`` sends them.
+    """
+    total = sum(file.size_bytes for file in files)
+    ignore, otherwise = (
+        "add files that must not be sent to .gitignore",
+        "send everything with --yes, or run without the tree: --no-tree",
+    )
+    hint = f"{ignore}, {otherwise}"
+    untracked, tracked = ([file.path for file in kind if looks_secret(file.path)] for kind in (files, local))
+    if secret := untracked + tracked:
+        names = ", ".join(escaped_exactly(path) for path in secret[:NAMED_MAX])
+        more = f" and {len(secret) - NAMED_MAX} more" if len(secret) > NAMED_MAX else ""
+        if tracked:
+            untrack = escaped_exactly(
+                shlex.join(["git", "rm", "--cached", "--sparse", "--", *(f":/{path}" for path in tracked[:NAMED_MAX])])
+            )
+            hint = (
+                f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to "
+                f".gitignore; else {otherwise}"
+            )
+        raise Refused(f"local files that look like secrets would be sent: {names}{more}", reason="untracked", hint=hint)
+    if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
+        largest = max(files, key=lambda file: file.size_bytes)
+        raise Refused(
+            f"{len(files)} untracked files ({_size(total)}) would be sent; "
+            f"the largest is {escaped_exactly(largest.path)}",
+            reason="untracked",
+            hint=hint,
+        )

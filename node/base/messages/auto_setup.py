@@ -1,0 +1,56 @@
+"""Part of a task's description that asks for automatic setup: the installs to run, and with them the worker's
+toolchains.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Size
+
+AUTO_SETUP_REVISION = 4
+"""First presence revision of machines that know automatic setup."""
+AUTO_SETUP = "auto_setup"
+"""Word by which a worker confirms that it understood this part of an offer."""
+INSTALLS_MAX = 8
+"""Installs of one task; further lock files and manifests are ignored."""
+INSTALL_BYTES_MAX = 700
+"""Bytes of the command of one install, so that all of them fit into an offer beside the longest command."""
+INSTALL_FOLDER_BYTES_MAX = 200
+"""Bytes of the path of a folder in which something is installed; a longer one is ignored."""
+
+
+@dataclass(frozen=True, slots=True)
+class Install:
+    """Command that installs the dependencies of one folder.
+
+    Attributes:
+        tool: Name in :data:`node.tasks.environment.installers.INSTALLERS`; of an unknown one nothing is cached.
+        folder: Path from the top of the tree; empty for the top.
+        command: Line for ``sh``.
+        is_locked: A lock file decides the versions.
+        may_fail: The task's command runs even if this fails.
+        is_repeated: It builds the project into the cached folders, so that part runs for every task.
+    """
+
+    tool: Annotated[str, Size(1, 32)]
+    folder: Annotated[str, Size(0, INSTALL_FOLDER_BYTES_MAX)]
+    command: Annotated[str, Size(1, INSTALL_BYTES_MAX)]
+    is_locked: bool = True
+    may_fail: bool = False
+    is_repeated: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.command} (in {self.folder})" if self.folder else self.command
+
+
+@dataclass(frozen=True, slots=True)
+class AutoSetup:
+    """Automatic setup of a task.
+
+    Attributes:
+        installs: Empty if the tree has a setup script, or nothing to install.
+    """
+
+    installs: Annotated[tuple[Install, ...], Count(INSTALLS_MAX)] = ()

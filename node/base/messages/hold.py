@@ -1,0 +1,92 @@
+"""Holds, and the sealed records that carry them between the machines of one owner."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Annotated
+
+from mesh.base.codec import LATER, Count, Range, Registry, Size
+from node.base.messages.tasks import WallMs
+
+MESSAGE_BYTES_MAX = 8_192
+HOLD_REVISION = 3
+"""Revision in the presence of machines that obey holds."""
+FLEET, MACHINE, PROJECT, SESSION = range(1, 5)
+SCOPES = {FLEET: "fleet", MACHINE: "machine", PROJECT: "project", SESSION: "session"}
+REASON_BYTES_MAX = 160
+"""Bytes of the reason for a hold; a longer one is a usage error."""
+TARGET_BYTES_MAX = 96
+ROUND_MAX = (1 << 32) - 1
+ENDS_MAX = 28
+"""Ended holds in one record."""
+
+HoldId = Annotated[bytes, Size(8, 8)]
+Round = Annotated[int, Range(1, ROUND_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """An order to start nothing new, or to pause a session.
+
+    Attributes:
+        round: 1, and one more each time that its machine repeats it; an end of an earlier round does not end it.
+        target: Name of the project, or ``AGENT:SESSION``; else empty.
+        by: Name of the machine on which it was set.
+    """
+
+    id: HoldId
+    round: Round
+    scope: Annotated[int, Range(FLEET, SESSION)]
+    target: Annotated[str, Size(0, TARGET_BYTES_MAX)]
+    reason: Annotated[str, Size(0, REASON_BYTES_MAX)]
+    by: Annotated[str, Size(0, 64)]
+    since_ms: WallMs
+    by_agent: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class HoldEnd:
+    """End of a hold, up to and including one round."""
+
+    id: HoldId
+    round: Round
+
+
+@dataclass(frozen=True, slots=True)
+class HoldBody:
+    """Content of a ``hold`` record: holds and ends that its author has committed to its task store."""
+
+    holds: Annotated[tuple[Hold, ...], Count(16)] = ()
+    ends: Annotated[tuple[HoldEnd, ...], Count(ENDS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AskWaiting:
+    """Question how many tasks wait on a machine because of a hold.
+
+    Attributes:
+        ends: Ends that are about to be published; the question itself ends no hold.
+        resume: ``AGENT:SESSION`` of a session whose pauses by rules are to end, or empty.
+    """
+
+    ends: Annotated[tuple[HoldEnd, ...], Count(256)] = ()
+    resume: Annotated[str, Size(0, TARGET_BYTES_MAX)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """Reply to :class:`AskWaiting`.
+
+    Attributes:
+        freed: Those of the ``tasks`` that the ends would let go.
+        resumed: A pause by a rule was ended.
+        refused: Why a pause by a rule was not ended, or empty.
+    """
+
+    tasks: Annotated[int, Range(0, 1 << 32)]
+    freed: Annotated[int, Range(0, 1 << 32)]
+    resumed: bool = False
+    refused: Annotated[str, Size(0, 512)] = field(default="", metadata=LATER)
+
+
+HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting})

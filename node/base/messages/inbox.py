@@ -1,0 +1,159 @@
+"""Messages between machines of one owner about the inbox items of sessions: tags 102 to 109."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Annotated
+
+from mesh.base.codec import LATER, Count, Range, Registry, Size
+
+WHOLE_BYTES_MAX = 128 * 1024
+"""Bytes of an item's text that other machines can fetch; a longer item can be allowed only on its own machine."""
+CHUNK_BYTES = 48 * 1024
+"""Bytes of an item's text in one message."""
+FIELD_BYTES_MAX = 256
+"""Bytes of an item's folder, of the gate's reason and of the command that opens its session; the rest is cut off."""
+ANSWERERS_MAX = 32
+"""Machines of ``sessions.answer_from`` that an item lists; further ones can answer, but their inbox does not say so."""
+REASONS_MAX = 8
+"""Reasons of an item's advice; further ones are left out."""
+OPTIONS_MAX = 8
+"""Options that an item lists; further ones can be typed."""
+OPTION_BYTES_MAX = 24
+"""Bytes of a listed option; a longer one can only be typed."""
+SCORE_ZERO = 1 << 30
+
+DIALOG = "dialog"
+"""Mode of an item whose agent's hook waits for the answer."""
+PASS = "pass"
+"""Mode of an item whose call was denied for now; the answer applies when the agent repeats the call."""
+THERE = "there"
+"""Mode of an item that can be answered only in the agent's own dialog."""
+PROPOSAL = "proposal"
+"""Mode and kind of a proposed rule, which can be accepted only on the session's machine."""
+PROBLEM = "problem"
+"""Mode and kind of a warning, which can only be dismissed."""
+DECISION = "decision"
+"""Mode of an item of the node itself, such as a job's, which takes an option or words."""
+PERMISSION = "permission"
+"""Kind of the item in which an agent asks to use a tool."""
+QUESTION = "question"
+"""Kind of the item that is answered with text."""
+GATE = "gate"
+"""Kind of the item by which a plan is approved."""
+
+_Word = Annotated[str, Size(0, 16)]
+_Field = Annotated[str, Size(0, FIELD_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class SessionRequest:
+    """Further fields of a ``waiting`` record that belongs to an ordinary session.
+
+    Attributes:
+        mode: The way in which an answer takes effect: DIALOG, PASS, THERE, PROPOSAL, PROBLEM or DECISION.
+        form: Format of the item's text: ``command``, ``diff`` or ``text``.
+        why: The gate's reason for asking, or empty.
+        opener: Command that opens the session on its machine, or empty.
+        terminal: Device of the session's terminal, or empty.
+        until_ms: End of the time in which the inbox takes an answer; 0 for as long as the dialog stands.
+        questions: Number of questions, each of which needs an answer.
+        text_bytes: Size of the whole text.
+        withheld: Reason why the whole text cannot be fetched: ``secret``, ``size`` or empty.
+        answerers: First bytes of the ids of the machines that may allow it; only a hint for their inboxes. For a
+            decision, none means all.
+        options: Words that answer a decision.
+        modes: For a plan: the modes in which the session can go on after a yes; the first one is that of a plain yes.
+    """
+
+    mode: _Word
+    agent: _Word
+    project: Annotated[str, Size(0, 64)] = ""
+    folder: _Field = ""
+    form: _Word = "text"
+    why: _Field = ""
+    opener: _Field = ""
+    terminal: Annotated[str, Size(0, 32)] = ""
+    until_ms: Annotated[int, Range(0, (1 << 47) - 1)] = 0
+    questions: Annotated[int, Range(0, 1 << 31)] = 0
+    text_bytes: Annotated[int, Range(0, 1 << 31)] = 0
+    withheld: _Word = ""
+    answerers: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(ANSWERERS_MAX)] = ()
+    options: Annotated[tuple[Annotated[str, Size(0, OPTION_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = field(
+        default=(), metadata=LATER
+    )
+    modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
+
+
+@dataclass(frozen=True, slots=True)
+class AdviceReason:
+    """One reason of an advice; ``lesson`` and ``owner`` are empty if no lesson is behind it."""
+
+    lesson: Annotated[str, Size(0, 32)]
+    owner: Annotated[str, Size(0, 64)]
+    text: _Field
+
+
+@dataclass(frozen=True, slots=True)
+class ItemAdvice:
+    """The advice that an item's machine gives to the person who answers it.
+
+    Attributes:
+        advice: ``allow``, ``deny``, ``ask``, or ``none`` if the reasons only annotate.
+        score: The score in thousandths, plus SCORE_ZERO.
+    """
+
+    advice: _Word
+    score: Annotated[int, Range(0, 2 * SCORE_ZERO)]
+    because: Annotated[tuple[AdviceReason, ...], Count(REASONS_MAX)]
+
+    def sentence(self) -> str:
+        """Format it as one line for the agent's terminal."""
+        opening = "HiveMesh" if self.advice == "none" else f"HiveMesh advises {self.advice}"
+        return f"{opening}: {'; '.join(one.text for one in self.because[:3])}"
+
+    def json(self) -> dict[str, object]:
+        """Convert it to the object of ``hive advise``."""
+        because = [{"lesson": one.lesson or None, "owner": one.owner or None, "text": one.text} for one in self.because]
+        return {"advice": self.advice, "score": (self.score - SCORE_ZERO) / 1000, "because": because}
+
+
+@dataclass(frozen=True, slots=True)
+class AskWhole:
+    """Request for the whole text of an item. The reply is a :class:`Whole` in chunks, or nothing if the item is gone or
+    withheld.
+    """
+
+    request: Annotated[bytes, Size(16, 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class Whole:
+    """Uncut texts of an item, and the digest without which it cannot be allowed."""
+
+    what: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
+    command: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
+    digest: Annotated[bytes, Size(32, 32)]
+
+
+@dataclass(frozen=True, slots=True)
+class WholeChunk:
+    """Part of an encoded :class:`Whole`."""
+
+    data: Annotated[bytes, Size(1, CHUNK_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class AskHooks:
+    """Question whether a machine has hooks."""
+
+
+@dataclass(frozen=True, slots=True)
+class HooksState:
+    """Reply to :class:`AskHooks`: true if at least one agent there has them."""
+
+    installed: bool
+
+
+INBOX_MESSAGES = Registry({102: AskWhole, 103: WholeChunk, 104: AskHooks, 105: HooksState})
+"""Messages on channels with purpose 102 only."""

@@ -1,0 +1,83 @@
+"""Messages between machines of one owner for ``say`` to a session."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Range, Registry, Size
+
+TEXT_BYTES_MAX = 8_000
+"""Bytes of a message, and of all that one hook hands over, because agents cut longer output; a longer message is
+refused.
+"""
+QUEUED_MAX = 50
+"""Messages that wait on one machine; a further one is refused."""
+PREVIEW_BYTES_MAX = 400
+"""Bytes of a message that are listed; the rest is cut off."""
+REASON_BYTES_MAX = 400
+"""Bytes of an explanation; the rest is cut off."""
+
+
+@dataclass(frozen=True, slots=True)
+class Say:
+    """Request to queue a message for a session."""
+
+    agent: Annotated[str, Size(1, 16)]
+    session: Annotated[str, Size(1, 64)]
+    text: Annotated[str, Size(1, TEXT_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class ListQueued:
+    """Request for the waiting messages of the sessions whose id has this start."""
+
+    session: Annotated[str, Size(0, 64)]
+
+
+@dataclass(frozen=True, slots=True)
+class DropQueued:
+    """Request to delete a waiting message."""
+
+    message: Annotated[str, Size(1, 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class MessageState:
+    """A message and how far it has come.
+
+    Attributes:
+        text: Its start, without secrets.
+        by: Name of the machine that sent it, or ``rule``.
+        state: ``queued``, ``handed`` (the agent has it, but has begun no turn with it), ``delivered`` or ``dropped``.
+        reason: Explanation of the state, or empty.
+    """
+
+    message: Annotated[str, Size(1, 16)]
+    agent: Annotated[str, Size(1, 16)]
+    session: Annotated[str, Size(1, 64)]
+    project: Annotated[str, Size(0, 64)]
+    text: Annotated[str, Size(0, PREVIEW_BYTES_MAX)]
+    by: Annotated[str, Size(0, 64)]
+    at_ms: Annotated[int, Range(0, (1 << 47) - 1)]
+    state: Annotated[str, Size(1, 16)]
+    reason: Annotated[str, Size(0, REASON_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class MessageStates:
+    """Reply to every request: the messages that it concerns, oldest first."""
+
+    messages: Annotated[tuple[MessageState, ...], Count(QUEUED_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class SayRefused:
+    """Reply to a request that was not carried out."""
+
+    reason: Annotated[str, Size(1, 32)]
+    message: Annotated[str, Size(0, REASON_BYTES_MAX)]
+
+
+SAY_MESSAGES = Registry({110: Say, 111: ListQueued, 112: DropQueued, 113: MessageStates, 114: SayRefused})
+"""Messages on channels with purpose 110 only."""

@@ -1,0 +1,33 @@
+"""Finds a terminal among the rows of ``fleet``, so that commands for sessions take the names that the table shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from mesh.base.errors import Usage
+
+PREFIX_CHARS_MIN = 8
+"""Characters of a terminal's id that find it here; a shorter text is left to the ids of sessions."""
+
+
+def terminal_row(rows: Iterable[dict[str, Any]], text: str) -> dict[str, Any] | None:
+    """Return the row of the terminal that ``NAME``, ``MACHINE:NAME`` or the start of an id names, or None.
+
+    Raises:
+        Usage: Several terminals match.
+    """
+    typed = text.strip().casefold()
+    found = [
+        row
+        for row in rows
+        if row.get("terminal")
+        and (
+            typed in (row["terminal_name"].casefold(), f"{row['name']}:{row['terminal_name']}".casefold())
+            or (len(typed) >= PREFIX_CHARS_MIN and row["terminal"].startswith(typed))
+        )
+    ]
+    if len({row["terminal"] for row in found}) > 1:
+        names = ", ".join(f"{row['name']}:{row['terminal_name']}" for row in found[:6])
+        raise Usage(f"{text[:80]!r} matches several terminals", hint=f"use one of: {names}")
+    return min(found, key=lambda row: row["status"] == "ended", default=None)

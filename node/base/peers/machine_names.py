@@ -1,0 +1,161 @@
+"""Finds the machine that a user names in a command, and formats machine names for display."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import base32, fingerprint_text, name_key, suffix
+from mesh.base.ports import Member
+
+PREFIX_CHARS_MIN = 4
+"""Characters of a fingerprint that a command needs to find a machine; fewer match none."""
+CANDIDATES_MAX = 6
+"""Machines listed in an error message; further ones are left out."""
+
+GONE = ("gone", "expelled")
+"""States of machines that can be removed from the lists."""
+
+
+class NoSuchMachine(Usage):
+    """No machine of this mesh has the given name."""
+
+    kind = "unknown_machine"
+
+
+class AmbiguousMachine(Usage):
+    """Several machines have the given name."""
+
+    kind = "ambiguous_machine"
+
+
+def title(member: Member) -> str:
+    """Return a machine's name with a suffix that distinguishes it from others of the same name: ``mini~k7q2``."""
+    return f"{member.name}~{suffix(member.node)}"
+
+
+def find_machine(text: str, members: Sequence[Member], *, expelled_too: bool = False) -> Member:
+    """Find a machine by the text that a user typed.
+
+    Args:
+        text: A name, a name with suffix, or the first four or more characters of a fingerprint, whose case and dashes
+            are ignored.
+        members: The machines to search; those that left or were expelled are ignored.
+        expelled_too: Find an expelled machine if no member matches.
+
+    Returns:
+        The machine.
+
+    Raises:
+        NoSuchMachine: No machine matches, or only one that left or was expelled.
+        AmbiguousMachine: Several machines match; the hint lists them.
+    """
+    present = [m for m in members if m.is_in]
+    if found := _only_match(text, present):
+        return found
+    if expelled_too and (found := _only_match(text, [m for m in members if m.state == "expelled"])):
+        return found
+    if out := _matching(text, [m for m in members if not m.is_in]):
+        how = "left this mesh" if out[0].left else "was expelled from this mesh"
+        raise NoSuchMachine(f"{title(out[0])} {how}", hint="a new invite admits that machine again, with a new key")
+    raise _unknown(text, present)
+
+
+def find_gone(text: str, members: Sequence[Member]) -> Member:
+    """Find a gone or expelled machine by the text that a user typed.
+
+    Args:
+        text: As for ``find_machine``.
+        members: The machines to search.
+
+    Raises:
+        NoSuchMachine, AmbiguousMachine: As for ``find_machine``.
+        Refused: The machine is neither gone nor expelled.
+    """
+    if found := _only_match(text, [m for m in members if m.state in GONE]):
+        return found
+    present = find_machine(text, members)
+    raise Refused(
+        f"{title(present)} is {present.state}, not gone",
+        reason="not_gone",
+        hint=f"to remove it from the mesh for good: hivemesh expel {present.name}",
+    )
+
+
+def _only_match(text: str, members: Sequence[Member]) -> Member | None:
+    """Return the one machine that matches a text, or None; several are an error."""
+    named = _matching(text, members)
+    if len(named) > 1:
+        listed = ", ".join(title(m) for m in named[:CANDIDATES_MAX])
+        raise AmbiguousMachine(f"{len(named)} machines are called {text[:80]}", hint=f"use one of: {listed}")
+    return named[0] if named else None
+
+
+def find_other(text: str, me: Member, others: Sequence[Member], *, prefer_live: bool = False) -> Member:
+    """Find a machine by the text that a user typed, where this machine is not allowed.
+
+    Args:
+        text: As for ``find_machine``.
+        me: This machine; a name that it shares with another one is ambiguous.
+        others: The machines to search.
+        prefer_live: Choose the one live machine among several of one owner with exactly this name. The others may be
+            earlier keys of a machine that left while this one was off.
+
+    Raises:
+        NoSuchMachine: As for ``find_machine``; the hint does not list this machine.
+        AmbiguousMachine: As for ``find_machine``.
+        Refused: The text names this machine.
+    """
+    named = [m for m in (me, *others) if m.is_in and m.name == text]
+    live = [m for m in named if m.state == "live"]
+    if prefer_live and len(live) == 1 and len({m.owner for m in named}) == 1 and live[0] is not me:
+        return live[0]
+    found = find_machine(text, [me, *others] if _matching(text, [me]) else others)
+    if found.node == me.node:
+        raise Refused(
+            "that is this machine itself", reason="self", hint="choose another one; list them with: hivemesh peers"
+        )
+    return found
+
+
+def _matching(text: str, present: Sequence[Member]) -> list[Member]:
+    """List the machines that match a text."""
+    name, _, node_prefix = text.partition("~")
+    named = [m for m in present if name_key(m.name) == name_key(name)] if name.strip() else []
+    if node_prefix:
+        named = [m for m in named if base32(m.node).startswith(node_prefix.strip().lower())]
+    else:
+        # A machine chooses its own name. So a name that looks like another machine's fingerprint must not take
+        # precedence.
+        typed = text.replace("-", "").strip().lower()
+        whole = [m for m in present if typed in (_fingerprint(m), base32(m.node))]
+        starting = [m for m in present if _fingerprint(m).startswith(typed)] if len(typed) >= PREFIX_CHARS_MIN else []
+        named = whole or [*named, *(m for m in starting if m not in named)]
+    return named
+
+
+def _unknown(text: str, present: Sequence[Member]) -> NoSuchMachine:
+    if 0 < len(text.replace("-", "").strip()) < PREFIX_CHARS_MIN:
+        hint_start = f"give at least {PREFIX_CHARS_MIN} characters of a fingerprint; "
+    else:
+        hint_start = ""
+    known = ", ".join(title(m) for m in present[:CANDIDATES_MAX])
+    if clusters := [name for m in present if m.mine for name in m.clusters][:CANDIDATES_MAX]:
+        known += f"; clusters, for run, delegate and jobs: {', '.join(clusters)}"
+    return NoSuchMachine(
+        f"no machine is called {text[:80]}",
+        hint=f"{hint_start}known machines: {known}" if known else "invite one: hivemesh invite",
+    )
+
+
+def _fingerprint(member: Member) -> str:
+    return fingerprint_text(member.public_key).replace("-", "")
+
+
+def namesakes(members: Sequence[Member]) -> dict[str, list[Member]]:
+    """Return names that several machines share, ignoring case, width and hidden characters."""
+    by_name: dict[str, list[Member]] = {}
+    for member in members:
+        if member.is_in:
+            by_name.setdefault(name_key(member.name), []).append(member)
+    return {name: found for name, found in by_name.items() if len(found) > 1}

@@ -1,0 +1,70 @@
+"""Links on demand: above 12 members most machines have no link to each other until a service needs one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+import trio
+
+from mesh.base.names import NodeId
+from mesh.base.ports import Channel, Channels, Directory, Incoming, Member
+
+LINK_S = 10.0
+"""Longest wait for a link to a live machine; one through a relay takes up to 8 s."""
+LOOK_S = 0.02
+DIALLED_MAX = 32
+"""Machines that a question to all machines reaches besides the linked ones; the rest count as not having answered."""
+
+
+def is_reachable(member: Member) -> bool:
+    """Return whether there is a link to a machine, or one can probably be made."""
+    return member.linked or member.state == "live"
+
+
+def link_s(member: Member) -> float:
+    """Return the time to allow for a link to a machine, besides the time for its answer."""
+    return 0.0 if member.linked else LINK_S
+
+
+def whom_to_ask(members: Iterable[Member], first: Collection[NodeId] = ()) -> tuple[list[Member], list[Member]]:
+    """Split machines into those that a question to all of them goes to, and the rest.
+
+    Live ones are preferred, then those in ``first``, then by the given order. Links do not change that choice, so
+    a question that is repeated does not connect to more and more machines.
+    """
+    members = list(members)
+    ranked = sorted(members, key=lambda one: (one.state != "live", one.node not in first))
+    chosen = {one.node for one in ranked[:DIALLED_MAX]} | {one.node for one in members if one.linked}
+    return [one for one in members if one.node in chosen], [one for one in members if one.node not in chosen]
+
+
+class OnDemandChannels:
+    """The channels of the mesh, where opening one to a live machine waits for its link; implements
+    ``mesh.base.ports.Channels``.
+    """
+
+    def __init__(self, channels: Channels, directory: Directory) -> None:
+        self._channels, self._directory = channels, directory
+
+    async def open_channel(self, node: NodeId, purpose: int, request: bytes, *, bulk: bool = False) -> Channel:
+        """Open a channel; raises ``Unreachable`` at once if the machine is not live, else after LINK_S
+        without a link.
+        """
+        if self._lacks_link(node):
+            self._channels.look_for(node)
+            with trio.move_on_after(LINK_S):
+                while self._lacks_link(node):  # noqa: ASYNC110 - a machine also stops being live by time alone
+                    await trio.sleep(LOOK_S)
+        return await self._channels.open_channel(node, purpose, request, bulk=bulk)
+
+    def _lacks_link(self, node: NodeId) -> bool:
+        member = self._directory.member(node)
+        return member is not None and not member.linked and member.state == "live" and node != self._directory.me.node
+
+    def look_for(self, node: NodeId) -> None:
+        """Connect to a machine soon."""
+        self._channels.look_for(node)
+
+    def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
+        """Receive the channels that other machines open."""
+        return self._channels.incoming(purposes)

@@ -1,0 +1,233 @@
+"""The five rights that another machine can have on this one, decided from its role and this machine's settings; no I/O.
+
+Callers ask where the effect happens, because several channels and records can lead to the same one (docs/THREATS.md,
+"Rights").
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, Protocol
+
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId, suffix
+from mesh.base.ports import READING_ROLES, Member
+
+Right = Literal["read", "brake", "speak", "run", "install"]
+
+READ: Right = "read"
+"""To see sessions, the inbox, jobs, lessons, spending and reports, and to ask an index."""
+BRAKE: Right = "brake"
+"""To set and end holds, deny, pause, claim paths, and send mail, which a model gets as quoted data."""
+SPEAK: Right = "speak"
+"""To act as the user: allow a prompt, lift a rule's stop, type, say, move a session, accept or discard a job."""
+RUN: Right = "run"
+"""To start tasks."""
+INSTALL: Right = "install"
+"""To update HiveMesh."""
+RIGHTS = (READ, BRAKE, SPEAK, RUN, INSTALL)
+
+_MEMBER = ("member",)
+_ROLES = {READ: READING_ROLES, BRAKE: READING_ROLES, SPEAK: _MEMBER, RUN: _MEMBER, INSTALL: _MEMBER}
+_ACTS = {
+    READ: "read the work of",
+    BRAKE: "hold the work of",
+    SPEAK: "act on the sessions of",
+    RUN: "start tasks on",
+    INSTALL: "update",
+}
+
+
+class PolicyLine(Protocol):
+    """A line of the setting ``policy``; ``str`` gives its text."""
+
+    @property
+    def decision(self) -> str:
+        """``allow``, ``ask`` or ``deny``."""
+        ...
+
+    @property
+    def narrowed(self) -> bool:
+        """True if it applies only to some of a machine's tasks."""
+        ...
+
+    def concerns(self, requester: Member) -> bool:
+        """Tell whether it applies to any task of a machine."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class RightSettings:
+    """The settings that give rights; a caller may leave out those that its right does not depend on.
+
+    Attributes:
+        speakers: The machines of ``sessions.answer_from``.
+        terminals: ``terminals.allow``.
+        answerers: The machines of ``answer_from``.
+    """
+
+    speakers: Sequence[NodeId] = ()
+    terminals: str = "off"
+    runs: str = "off"
+    policy: Sequence[PolicyLine] = ()
+    updates: str = "off"
+    answerers: Sequence[NodeId] = ()
+
+
+NO_SETTINGS = RightSettings()
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """The decision on one right of a machine; true unless it is ``no``.
+
+    Attributes:
+        word: With ``ask``, a person decides each time.
+        because: The role or setting behind it.
+        reason: With ``no``, a fixed code for scripts.
+        message: With ``no``, a sentence for the other machine's user.
+    """
+
+    word: Literal["yes", "ask", "no"]
+    because: str
+    reason: str = ""
+    message: str = ""
+
+    def __bool__(self) -> bool:
+        return self.word != "no"
+
+    @property
+    def refusal(self) -> Refused | None:
+        """The error for a ``no``, else None."""
+        return None if self else Refused(self.message, reason=self.reason)
+
+
+def naming_command(machine: Member) -> str:
+    """Return the command that gives a machine the right to speak on the machine where it is typed."""
+    return f"hivemesh config add sessions.answer_from {shlex.quote(machine.name)}~{suffix(machine.node)}"
+
+
+def roles_for(right: Right) -> tuple[str, ...]:
+    """List the roles of which a machine needs one for a right, whatever the settings say."""
+    return _ROLES[right]
+
+
+def may(
+    right: Right,
+    me: Member,
+    sender: Member | None,
+    settings: RightSettings = NO_SETTINGS,
+    *,
+    shell_of: NodeId | None = None,
+) -> Answer:
+    """Decide whether a machine has a right on this one.
+
+    Args:
+        right: The right that the effect needs.
+        me: The machine on which it would happen.
+        sender: The machine that wants it; None if it is unknown.
+        settings: The settings of ``me``.
+        shell_of: If the effect stays within a terminal and answers no agent, the machine that opened it. Who may open a
+            shell may use it.
+    """
+    if right == RUN:
+        return _may_run(me, sender, settings)
+    if sender is not None and sender.node == me.node:
+        return Answer("yes", "this machine")
+    role = next((one for one in _ROLES[right] if sender is not None and one in sender.roles), "")
+    if sender is None or not sender.mine or not _is_current(sender) or not role:
+        roles = " or ".join(_ROLES[right])
+        because = (
+            "not in the mesh"
+            if sender is None or not _is_current(sender)
+            else f"no role {roles}"
+            if sender.mine
+            else "another person's"
+        )
+        return Answer(
+            "no", because, "role", f"only its owner's machines with the role {roles} can {_ACTS[right]} {me.name}"
+        )
+    if right == SPEAK:
+        return _may_speak(me, sender, settings, shell_of)
+    if right == INSTALL:
+        return _by_setting("updates", settings.updates, "it takes no updates")
+    return Answer("yes", f"role {role}" + ", which only sets holds" * (right == BRAKE and role != "member"))
+
+
+def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, Answer]:
+    """Decide all five rights for a person to read; a member's ``run`` also names the two settings that go with it."""
+    found = {right: may(right, me, sender, settings) for right in RIGHTS}
+    if found[SPEAK].reason != "role":
+        named = (
+            "names it"
+            if sender.node in settings.answerers
+            else "leaves it out"
+            if settings.answerers
+            else "is empty (all)"
+        )
+        found[RUN] = replace(
+            found[RUN], because=f"{found[RUN].because}; terminals.allow = {settings.terminals}; answer_from {named}"
+        )
+    return found
+
+
+def _is_current(member: Member) -> bool:
+    return member.is_in and member.state != "expired"
+
+
+def _by_setting(key: str, value: str, refused: str) -> Answer:
+    if value in ("mine", "ask"):
+        return Answer("yes" if value == "mine" else "ask", f"{key} = {value}")
+    return Answer(
+        "no", f"{key} = {value}", "policy", f"{refused}; to change that, there: hivemesh config set {key} ask"
+    )
+
+
+def _may_speak(me: Member, sender: Member, settings: RightSettings, shell_of: NodeId | None) -> Answer:
+    if sender.node in settings.speakers:
+        return Answer("yes", "in sessions.answer_from")
+    if shell_of is not None and (
+        settings.terminals == "mine" or (settings.terminals == "ask" and shell_of == sender.node)
+    ):
+        return Answer("yes", f"terminals.allow = {settings.terminals}")
+    message = (
+        f"{sender.name} may not answer or speak to the sessions of {me.name}; to let it, type there: "
+        f"{naming_command(sender)}"
+    )
+    return Answer("no", "not in sessions.answer_from", "not_named", message)
+
+
+def _may_run(me: Member, sender: Member | None, settings: RightSettings) -> Answer:
+    """Decide whether any task of a machine could run; :mod:`node.tasks.policy` decides about a particular one."""
+    if sender is None or sender.state in ("expelled", "expired"):
+        return Answer(
+            "no",
+            "not in the mesh",
+            "not_a_member",
+            "your machine is no longer a member of this mesh; join again with a new invite",
+        )
+    if "worker" not in me.roles:
+        return Answer(
+            "no",
+            "this machine is no worker",
+            "not_a_worker",
+            f"{me.name} is not a worker; invite it again with the role worker",
+        )
+    if sender.roles.isdisjoint(_ROLES[RUN]):
+        return Answer(
+            "no",
+            "no role member",
+            "role",
+            "your machine's role does not allow it to start runs; ask for an invite with the role member",
+        )
+    for line in settings.policy:
+        if line.concerns(sender) and line.decision != "deny":
+            return Answer("yes" if line.decision == "allow" else "ask", f"policy: {line}")
+        if line.concerns(sender) and not line.narrowed:
+            return Answer("no", f"policy: {line}", "policy", f"the policy of {me.name} has the line: {line}")
+    if not sender.mine:
+        message = f"{me.name} belongs to {me.owner_name or 'somebody else'}, and no line of its policy allows this task"
+        return Answer("no", "no line of policy", "other_person", message)
+    return _by_setting("runs", settings.runs, f"{me.name} runs no tasks for other machines")

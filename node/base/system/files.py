@@ -1,0 +1,105 @@
+"""Opens files in directories that a task may have changed, without following symbolic links."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from node.base.system.open_at import open_file, open_folder, open_inner
+
+
+@contextmanager
+def opened_folder(folder: Path) -> Iterator[int]:
+    """Open a directory for a ``with`` block; yields its descriptor.
+
+    Raises:
+        OSError: The directory does not exist, or is a symbolic link.
+    """
+    at = open_folder(folder)
+    try:
+        yield at
+    finally:
+        os.close(at)
+
+
+@contextmanager
+def inner_place(at: int, path: bytes, *, make: bool = False) -> Iterator[tuple[int, bytes]]:
+    """Open the parent directory of a path for a ``with`` block.
+
+    Args:
+        at: Descriptor of the directory to which the path is relative.
+        path: Names separated by slashes, without ``.`` and ``..``.
+        make: Create missing directories.
+
+    Yields:
+        The descriptor of the parent directory, and the last name of the path.
+
+    Raises:
+        OSError: A directory does not exist, is a symbolic link, or the path is invalid.
+    """
+    *folders, name = path.split(b"/")
+    if not name or any(part in (b"", b".", b"..") for part in (*folders, name)):
+        raise OSError(f"{path[:80]!r} is not a plain path")
+    with ExitStack() as stack:
+        for part in folders:
+            if make:
+                with suppress(FileExistsError):
+                    os.mkdir(part, 0o755, dir_fd=at)
+            at = open_inner(at, os.fsdecode(part))
+            stack.callback(os.close, at)
+        yield at, name
+
+
+def read_inner(at: int, path: bytes, bytes_max: int) -> bytes | None:
+    """Read the start of a plain file below an open directory, without following links; None if there is none."""
+    try:
+        with inner_place(at, path) as (parent, name), os.fdopen(open_file(parent, os.fsdecode(name)), "rb") as file:
+            return file.read(bytes_max)
+    except (OSError, ValueError):
+        return None
+
+
+def open_plain(path: str | os.PathLike[str], *, follow: bool = False) -> int | None:
+    """Open a file for reading without waiting.
+
+    Args:
+        path: Anything that may stand in a folder.
+        follow: Whether a link under that very name is followed.
+
+    Returns:
+        A handle the caller closes, or None where there is no plain file that may be read.
+    """
+    flags = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | (0 if follow else os.O_NOFOLLOW)
+    try:
+        handle = os.open(path, flags)
+    except (OSError, ValueError):
+        return None
+    if stat.S_ISREG(os.fstat(handle).st_mode):
+        return handle
+    os.close(handle)
+    return None
+
+
+def read_plain(path: str | os.PathLike[str], bytes_max: int, *, follow: bool = False) -> bytes | None:
+    """Read the start of a plain file.
+
+    Args:
+        path: Anything that may stand in a folder.
+        bytes_max: Read so much at most.
+        follow: Whether a link under that very name is followed.
+
+    Returns:
+        The bytes, or None where there is no plain file that may be read.
+    """
+    handle = open_plain(path, follow=follow)
+    if handle is None:
+        return None
+    try:
+        return os.pread(handle, bytes_max, 0)
+    except OSError:
+        return None
+    finally:
+        os.close(handle)

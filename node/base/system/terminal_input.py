@@ -1,0 +1,25 @@
+"""Detection of a user who types into a process's terminal, by the terminal's access time, as ``w`` does for its idle
+column.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+
+from node.base.system.process_terminal import tty_of
+from node.base.system.processes import LINUX
+
+TYPING_S = 12.0
+"""Seconds after a terminal's access time during which its user counts as typing. Linux advances that time only every 8
+s.
+"""
+
+
+def is_typing(pid: int) -> bool:
+    """Return True if a process has just read input from its terminal; False if it has none, or has ended."""
+    try:
+        path = os.readlink(f"/proc/{pid}/fd/0") if LINUX else tty_of(pid)
+        return path.startswith(("/dev/pts/", "/dev/tty")) and abs(time.time() - os.stat(path).st_atime) < TYPING_S
+    except OSError:
+        return False

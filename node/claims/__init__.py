@@ -1,1 +1,0 @@
-"""Claims: who may change which paths of a repository."""

@@ -1,0 +1,44 @@
+"""The question of ``init`` and ``join``: which machines may answer the sessions on this one."""
+
+from __future__ import annotations
+
+from shlex import quote
+from typing import Any
+
+from mesh.base.errors import MeshError
+from node.base.config.settings import load_settings
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.table import machine
+
+KEY = "sessions.answer_from"
+
+
+def settle_answer_from(console: Console) -> None:
+    """Ask about each of the user's other machines, unless the setting is stated; without a terminal, print how to name
+    one.
+
+    ``--yes`` names nobody, because the right lets a machine run commands as this user.
+    """
+    if KEY in load_settings(console.home, console.environ).stated:
+        return
+    try:
+        peers: Any = call(console.home, "peers")
+    except MeshError:
+        return
+    own = [
+        machine(peer)
+        for peer in peers
+        if peer["mine"] and "member" in peer["roles"] and peer["state"] not in ("expelled", "expired")
+    ]
+    if not own:
+        return
+    if console.yes or not console.may_ask():
+        console.note(
+            "to allow the prompts of sessions here from another machine: "
+            f"hivemesh config add {KEY} {shown(quote(own[0]))}"
+        )
+        return
+    console.warn("A machine that may answer the agent sessions here can make them run commands as you.")
+    named = [name for name in own if console.ask(f"May {shown(name)} allow their prompts and speak to them?")]
+    call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})

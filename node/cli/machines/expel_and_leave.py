@@ -1,0 +1,93 @@
+"""``expel`` and ``leave``: end the membership of a machine."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from mesh.base.errors import Refused
+from node.cli.client import call
+from node.cli.console import Console, counted, shown
+from node.cli.table import local_time
+from node.cli.terminals.rename_kill_rm import confirm_terminals
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    if name == "leave":
+        parser.set_defaults(act=_leave)
+        return
+    parser.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+    parser.add_argument(
+        "--keep",
+        metavar="NODE",
+        action="append",
+        default=[],
+        help=(
+            "keep this machine, which the expelled one let in; repeatable; `none` keeps none; default: "
+            "those known for a day"
+        ),
+    )
+    parser.set_defaults(act=_expel)
+
+
+def _expel(arguments: argparse.Namespace, console: Console) -> int:
+    args: dict[str, object] = {"node": arguments.node, "keep": arguments.keep}
+    plan: Any = call(console.home, "expel.plan", args)
+    name = shown(plan["name"])
+    if not console.as_json:
+        _show_plan(console, plan)
+    if not console.ask(f"Expel {name} for good?"):
+        raise Refused(f"{name} was not expelled", reason="needs_yes", hint="to confirm, answer y or add --yes")
+    return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
+
+
+def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
+    console.line(
+        f"expelled {', '.join([name, *(shown(issued['name']) for issued in plan['issued'] if not issued['kept'])])}"
+    )
+    console.note("next steps:")
+    for line in found["checklist"]:
+        console.note(f"  - {shown(line)}")
+
+
+def _leave(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "status")
+    members = found["mesh"]["members"]
+    question = f"Leave the mesh of {members} machines for good? This machine gets a new key and a mesh of its own."
+    if members == 1:
+        question = "This machine is the only one in its mesh. Give it a new key and a new mesh?"
+    if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
+        raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
+    return console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
+
+
+def _print_left(console: Console, left: Any, members: int) -> None:
+    console.line(f"left the mesh; {counted(left['told'], 'machine')} notified")
+    if left["told"] < members - 1:
+        console.note(
+            "the others list this machine as stale until they can connect to it, or to a member that was "
+            "notified; to end it there at once, on an admin machine: hivemesh expel NODE"
+        )
+
+
+def _show_plan(console: Console, plan: dict[str, Any]) -> None:
+    name = shown(plan["name"])
+    console.note(
+        f"{shown(plan['name'])} of {shown(plan['owner'])}, {counted(len(plan['keys']), 'key')}: "
+        f"{', '.join(map(shown, plan['keys']))}"
+    )
+    console.note("all machines close their links to it, and it can never join again with these keys")
+    if plan["tasks"]:
+        console.note(
+            f"{counted(len(plan['tasks']), 'task')} with this machine will end: {', '.join(map(shown, plan['tasks']))}"
+        )
+    for issued in plan["issued"]:
+        outcome = "stays a member" if issued["kept"] else "is expelled too"
+        console.note(
+            f"  {shown(issued['name'])}, which it let in, {outcome} (first seen {local_time(issued['first_seen'])})"
+        )
+    if not all(issued["kept"] for issued in plan["issued"]):
+        # --keep replaces the default, so it must name the machines that would stay too.
+        keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
+        console.note(f"to keep machines that are yours: hivemesh expel {name} {keep}")

@@ -1,0 +1,191 @@
+"""``peers``, ``discover``, ``connect`` and ``mesh``: list and manage the machines of the mesh."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.quantities import parse_duration_s
+from node.base.config.addresses import MESH_PORT, parse_endpoint
+from node.cli.client import ANSWER_S, call
+from node.cli.console import Console, age, shown
+from node.cli.table import Column, local_time, machine, print_fields, print_table
+
+DISCOVER_S_MAX = 30
+"""Largest `discover --timeout`; more is a usage error."""
+
+PEERS_HEADS = (
+    Column("STATE"),
+    Column("MACHINE"),
+    Column("PERSON", 4),
+    Column("ROLES", 6),
+    Column("LINK", 1),
+    Column("RTT", 5),
+    Column("SEEN", 2),
+    Column("VERSION", 7),
+    Column("ADDRESSES", 3),
+)
+NO_PEERS = "no other machines yet; invite one: hivemesh invite"
+MEMBERS_HEADS = (
+    Column("STATE"),
+    Column("MACHINE"),
+    Column("PERSON", 1),
+    Column("ROLES", 3),
+    Column("CERTIFICATE UNTIL", 2),
+)
+DISCOVER_HEADS = (Column("MACHINE"), Column("NETWORK ID", 2), Column("ADDRESSES"), Column("PORT", 1))
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    if name == "discover":
+        parser.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
+        parser.set_defaults(act=_discover)
+    elif name == "connect":
+        parser.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+        parser.add_argument("address", metavar="HOST[:PORT]", help=f"its address; default port: {MESH_PORT}")
+        parser.set_defaults(act=_connect)
+    elif name == "mesh":
+        inner = parser.add_subparsers(metavar="show|identity|promote|renew|rotate-key|approve|root", required=True)
+        inner.add_parser("show", help="list the members").set_defaults(act=_mesh_show)
+        renew = inner.add_parser("renew", help="renew the certificate of a machine that was long away")
+        renew.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+        renew.set_defaults(act=_renew)
+        inner.add_parser("identity", help="show this machine's identity").set_defaults(act=_mesh_identity)
+        from node.cli.machines.offline_root import declare
+        from node.cli.machines.promote import declare_promote
+        from node.cli.machines.rotate_key import declare_approve, declare_rotate
+
+        declare_promote(inner.add_parser("promote", help="let a second machine invite, approve, expel and renew"))
+        declare_rotate(inner.add_parser("rotate-key", help="replace this machine's key"))
+        declare_approve(inner.add_parser("approve", help="approve the new key of another machine"))
+        declare(inner.add_parser("root", help="use the root key, to add and remove admin machines"))
+    else:
+        parser.add_argument(
+            "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
+        )
+        parser.set_defaults(act=_peers)
+        inner = parser.add_subparsers(metavar="forget")
+        forget = inner.add_parser(
+            "forget", help="remove gone and expelled machines from the lists of all your machines"
+        )
+        forget.add_argument(
+            "nodes", metavar="NODE", nargs="*", help="name or fingerprint of a gone or expelled machine"
+        )
+        forget.add_argument("--gone", action="store_true", help="all of them")
+        forget.set_defaults(act=_forget)
+
+
+def _peers(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(
+        console.home,
+        "peers",
+        {"rights": arguments.rights},
+        on_event=lambda event: console.warn(f"warning: {shown(event.get('text'))}"),
+    )
+    return console.show(found, _print_peers, arguments)
+
+
+def _print_peers(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    if arguments.rights and found:
+        _print_rights(console, found)
+    else:
+        print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
+
+
+def _print_rights(console: Console, found: list[dict[str, Any]]) -> None:
+    if "rights" not in found[0]:
+        raise Refused(
+            "the running node is too old to list rights",
+            reason="version",
+            hint="restart it: hivemesh down, then hivemesh up -d",
+        )
+    for row in found:
+        console.text(f"{shown(machine(row))}, of {shown(_person(row))}, as {shown(', '.join(row['roles']))}, may here:")
+        for one in row["rights"]:
+            console.line(f"  {one['right']:<9}{one['answer']:<5}{shown(one['because'])}")
+
+
+def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
+    """Format a machine as a row below PEERS_HEADS."""
+    return (
+        row["state"],
+        machine(row),
+        _person(row),
+        row["roles"],
+        "relayed" if row["link"] == "circuit" else row["link"],
+        None if row["rtt_ms"] is None else f"{row['rtt_ms']:.0f} ms",
+        age(row["last_seen_s"]),
+        str(row["version"] or "").removeprefix("hivemesh "),
+        row["addresses"],
+    )
+
+
+def _forget(arguments: argparse.Namespace, console: Console) -> int:
+    if bool(arguments.nodes) == arguments.gone:
+        raise Usage("peers forget needs machines or --gone", hint="hivemesh peers forget --gone")
+    found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
+    return console.show(found, _print_forgotten)
+
+
+def _print_forgotten(console: Console, found: Any) -> None:
+    if found:
+        console.line(f"removed from the lists: {', '.join(shown(machine(row)) for row in found)}")
+    else:
+        console.note("no machine is gone or expelled")
+
+
+def _discover(arguments: argparse.Namespace, console: Console) -> int:
+    timeout_s = parse_duration_s(arguments.timeout)
+    if timeout_s > DISCOVER_S_MAX:
+        raise Usage(f"--timeout is at most {DISCOVER_S_MAX}s", hint="hivemesh discover --timeout 10s")
+    found: Any = call(console.home, "discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
+    return console.show(found, _print_discovered)
+
+
+def _print_discovered(console: Console, found: Any) -> None:
+    rows = [(row["known"] or "unknown", row["instance"], row["addresses"], row["port"]) for row in found]
+    print_table(console, DISCOVER_HEADS, rows, empty="no node announces itself on this network")
+
+
+def _connect(arguments: argparse.Namespace, console: Console) -> int:
+    endpoint = parse_endpoint(arguments.address, port=MESH_PORT)
+    if not endpoint.host or not endpoint.port:
+        raise Usage(
+            f"{arguments.address[:80]!r} is not an address",
+            hint=f"write HOST or HOST:PORT; the default port is {MESH_PORT}",
+        )
+    found: Any = call(console.home, "connect", {"node": arguments.node, "address": str(endpoint)})
+    return console.show(found, lambda *_: console.line(f"connected to {shown(found['name'])} at {endpoint}"))
+
+
+def _renew(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "mesh.renew", {"node": arguments.node})
+    return console.show(
+        found,
+        lambda *_: console.line(
+            f"renewed the certificate of {shown(found['name'])} until {local_time(found['expires_at'])}"
+        ),
+    )
+
+
+def _mesh_show(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "mesh.show"), _print_mesh)
+
+
+def _print_mesh(console: Console, found: Any) -> None:
+    console.line(f"mesh {shown(found['id'])}, created {local_time(found['created_at'])}")
+    rows = [
+        (row["state"], machine(row), _person(row), row["roles"], local_time(row["expires_at"]))
+        for row in found["members"]
+    ]
+    print_table(console, MEMBERS_HEADS, rows, empty="no members")
+
+
+def _person(row: dict[str, Any]) -> str:
+    return str(row["owner"]) + (" (me)" if row["mine"] else "")
+
+
+def _mesh_identity(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "mesh.identity"), print_fields)

@@ -1,0 +1,226 @@
+"""``diff`` and ``apply``: show what a session, terminal, task or job changed, and add it to a work tree."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from mesh.base.errors import OurFault, Refused
+from node.cli.client import NodeError, call, stream
+from node.cli.console import Console, counted, shown
+from node.cli.diff_text import print_diff
+from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
+from node.cli.names.targets import Target
+from node.cli.set_aside import print_losses
+from node.cli.tasks.task_id import add_task_id, task_id
+
+SHOWN_MAX = 20
+"""Files that `apply` lists; of the others it prints the number."""
+DIFF_S = 600.0
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    add_task_id(parser)
+    if name == "diff":
+        parser.set_defaults(act=_diff)
+        return
+    parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
+    parser.add_argument("--undo", action="store_true", help="remove the changes again")
+    parser.add_argument(
+        "--yes-executes",
+        action="store_true",
+        help="also change files that run or configure programs, such as hooks, CI and build files",
+    )
+    parser.add_argument(
+        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.set_defaults(act=_apply)
+
+
+def _here() -> dict[str, object]:
+    with suppress(FileNotFoundError):
+        return {"cwd": os.getcwd()}
+    return {}
+
+
+def _diff(arguments: argparse.Namespace, console: Console) -> int:
+    named = task_id(arguments, console)
+    if target := resolve(console, named, tasks_first=True):
+        if target.kind == "job":
+            return run_instead(arguments, console, ("job", "diff"), target.whole_name)
+        if target.kind == "item":
+            raise misfit(target, "changes no files", f"hivemesh show {target.short_name}")
+        check_known_here(target, "diff")
+        if target.kind != "task" and target.session and not target.facts.get("tree"):
+            return _diff_of_session(console, target.session)
+        named = target.id
+    found: Any = call(console.home, "diff", {"task": named, **_here()}, timeout_s=DIFF_S)
+    if console.as_json:
+        console.json(found)
+        return 0
+    colour = [] if console.coloured else ["--no-color"]
+    words = [
+        "git",
+        f"--git-dir={found['repository']}",
+        "diff",
+        *colour,
+        "--no-ext-diff",
+        "--no-textconv",
+        found["from"],
+        found["to"],
+    ]
+    # In a git hook or alias, GIT_* variables name another repository.
+    environ = {
+        name: value
+        for name, value in console.environ.items()
+        if not name.startswith("GIT_") or name.startswith(("GIT_PAGER", "GIT_CONFIG_"))
+    }
+    sys.stdout.flush()
+    try:
+        code = subprocess.run(words, env=environ, check=False).returncode
+    except OSError as error:
+        raise OurFault(f"git cannot be started: {error.strerror}", hint="install git, or use --json") from None
+    # If the reader closes the pipe, as ``head`` does, git ends with SIGPIPE.
+    return 0 if code in (0, -13, 141) else 1
+
+
+def _diff_of_session(console: Console, session: str) -> int:
+    """Print the uncommitted changes in a session's work tree."""
+    found: Any = call(console.home, "session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
+    if console.as_json:
+        console.json(found)
+        return 0
+    if found["diff"]:
+        print_diff(console, found["diff"])
+        console.flush()
+    else:
+        console.note("its work tree has no uncommitted changes")
+    for note in found["notes"]:
+        console.note(shown(note), quotes=True)
+    if found["cut"]:
+        console.warn("the diff is cut off; all of it, in the session's folder: git diff HEAD")
+    return 0
+
+
+def _apply_other(arguments: argparse.Namespace, console: Console, target: Target) -> int:
+    """Apply a job's work, or say why a thing has nothing to apply."""
+    if target.kind == "item":
+        raise misfit(target, "changes no files", f"hivemesh show {target.short_name}")
+    if target.kind == "session":
+        raise misfit(
+            target,
+            f"changes its work tree on {target.machine} directly",
+            f"to take it to another machine with its changes: hivemesh move {target.short_name} NODE",
+        )
+    job = target.id[:12]
+    if target.step:
+        raise misfit(target, "is applied with the rest of its job", f"hivemesh apply {job}")
+    if arguments.undo:
+        raise misfit(target, "has no --undo", "to see what can be put back: hivemesh undo")
+    if arguments.branch is not None:
+        raise misfit(target, "gets a branch when it is accepted", f"hivemesh job accept {job} --into BRANCH")
+    options = ["--yes-executes"] * arguments.yes_executes + ["--ignore-claims"] * arguments.ignore_claims
+    return run_instead(arguments, console, ("job", "apply", *options), target.id)
+
+
+def _apply(arguments: argparse.Namespace, console: Console) -> int:
+    named = task_id(arguments, console, applied=arguments.undo)
+    if target := resolve(console, named, tasks_first=True):
+        if target.kind not in ("task", "terminal"):
+            return _apply_other(arguments, console, target)
+        check_known_here(target, "apply")
+        named = target.id
+    args = {
+        "task": named,
+        "undo": arguments.undo,
+        "yes": console.yes,
+        "yes_executes": arguments.yes_executes,
+        **_here(),
+    }
+    if arguments.ignore_claims:
+        args["ignore_claims"] = True
+    if arguments.branch is not None:
+        args["branch"] = arguments.branch
+    while True:
+        plan: dict[str, Any] = {}
+        try:
+            found = _ask(console, args, plan)
+        except NodeError as refusal:
+            if refusal.reason != "needs_yes" or not _confirm(console, refusal, plan):
+                raise
+            args["seen"] = plan["tree"]
+        else:
+            break
+    return console.show(found, _print_applied)
+
+
+def _print_applied(console: Console, found: Any) -> None:
+    if "branch" in found:
+        if later := found.get("runs_later"):
+            more = f" and {len(later) - SHOWN_MAX} more" if len(later) > SHOWN_MAX else ""
+            console.note(
+                "check these files first, because programs run them later without asking: "
+                f"{', '.join(map(shown, later[:SHOWN_MAX]))}{more}",
+                quotes=True,
+            )
+        console.text(f"created branch {shown(found['branch'])}; to add its changes to yours: {shown(found['command'])}")
+    else:
+        _list_files(console, found)
+        print_losses(console, found, found["files"][:SHOWN_MAX])
+        _summarize(console, found)
+
+
+def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> bool:
+    """List the changes and ask for a confirmation; False if there is no terminal to ask on.
+
+    Raises:
+        Refused: The user answered no.
+    """
+    if not console.as_json:
+        _list_files(console, plan)
+    if not console.may_ask():
+        return False
+    if not console.ask(f"{shown(refusal.message)} Apply it?"):
+        raise Refused("nothing was changed", reason="needs_yes")
+    return True
+
+
+def _ask(console: Console, args: Mapping[str, object], plan: dict[str, Any]) -> Any:
+    """Call ``apply`` on the node, and store its planned changes in ``plan``."""
+    with stream(console.home, "apply", args) as conversation:
+        for event, _ in conversation.events():
+            plan.update(event)
+        return conversation.result
+
+
+def _list_files(console: Console, plan: Mapping[str, Any]) -> None:
+    files = plan["files"]
+    for one in files[:SHOWN_MAX]:
+        console.note(f"  {shown(one['change'])} {shown(one['path'])}", quotes=True)
+    if len(files) > SHOWN_MAX:
+        console.note(f"  and {len(files) - SHOWN_MAX} more")
+
+
+def _summarize(console: Console, found: Mapping[str, Any]) -> None:
+    count = counted(len(found["files"]), "file")
+    if found["undone"]:
+        console.line(f"undone: {count} in {shown(found['top'])}")
+    elif not found["files"]:
+        console.line("this work tree already has all changes of the task")
+    else:
+        console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged")
+        if kept := found["not_deleted"]:
+            names = ", ".join(shown(path) for path in kept[:SHOWN_MAX]) + (
+                f" and {len(kept) - SHOWN_MAX} more" if len(kept) > SHOWN_MAX else ""
+            )
+            console.note(
+                f"deleted by the task, but left out of your sparse checkout, so not deleted here: {names}", quotes=True
+            )
+            console.note(f"a branch has these deletions too: hivemesh apply {shown(found['task'])[:12]} --branch NAME")
+        console.note(f"to undo: hivemesh apply {shown(found['task'])[:12]} --undo")

@@ -1,0 +1,1 @@
+"""Verbs that act on sessions, terminals, tasks and jobs alike, and so use the commands of each."""

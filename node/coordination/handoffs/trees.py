@@ -1,0 +1,119 @@
+"""Work trees as commits under a ref of their repository; index, branches and files stay as they are."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.errors import MeshError, OurFault, Refused
+from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import take_snapshot
+from node.base.git.untracked import looks_secret
+from node.tasks.requester.received_objects import copy_missing
+from node.tasks.state.context import TaskContext
+
+HANDOFFS, STEPS = "refs/hivemesh/handoff/", "refs/hivemesh/step/"
+PATCH_BYTES_MAX = 16 << 20
+"""Size of the change that a session makes for a job's step; a larger one is refused."""
+REFS_MAX = 100
+"""Refs of each of the two kinds in a repository; the oldest are deleted."""
+_DURABLE = {"core.fsync": "loose-object,reference"}
+_DIFF = ("diff-tree", "-r", "--no-renames", "--no-ext-diff", "--no-textconv", "--no-color")
+
+
+@dataclass(frozen=True, slots=True)
+class Trees:
+    """Git on the work trees of this machine; its methods raise ``Refused`` and ``OurFault``."""
+
+    context: TaskContext
+
+    async def repository(self, folder: str) -> Repository | None:
+        """Find the repository around a folder."""
+        return (
+            await find_repository(self.context.own_git, Path(folder))
+            if os.path.isabs(folder) and "\0" not in folder and os.access(folder, os.X_OK)
+            else None
+        )
+
+    async def record(self, repository: Repository, *, yes: bool) -> str:
+        """Store the work tree as a commit, with the untracked files that are not ignored; without ``yes`` not if they
+        look like secrets.
+        """
+        context = self.context
+        try:
+            with tempfile.TemporaryDirectory(prefix="tree-", dir=context.folder) as scratch:
+                sent = Path(scratch, "sent")
+                commit = (await take_snapshot(context.own_git, repository, sent, yes=yes)).commit
+                if commit != repository.head:
+                    await copy_missing(
+                        context.isolated_git, context.own_git, sent, repository.top, [commit, "--not", f"{commit}^@"]
+                    )
+        except OSError as error:
+            raise OurFault(f"the work tree cannot be stored: {error.strerror}", hint="check the disk") from None
+        return commit
+
+    async def keep(self, top: Path, prefix: str, name: str, commit: str) -> None:
+        """Keep a commit from ``git gc``. The ref's name begins with the time, by which the oldest are found."""
+        old = list(await self._refs(top, prefix))[: 1 - REFS_MAX]
+        orders = [f"update {prefix}{self.context.now_ms() // 1000}-{name} {commit}", *(f"delete {ref}" for ref in old)]
+        await self.context.own_git.run(
+            ["update-ref", "--no-deref", "--stdin"],
+            cwd=top,
+            config=_DURABLE,
+            feed=os.fsencode("\n".join([*orders, ""])),
+        )
+
+    async def kept(self, top: Path, prefix: str, name: str) -> tuple[str, str]:
+        """Return the ref and the commit that are kept under a name; both are empty if there is none."""
+        return next((one for one in (await self._refs(top, prefix)).items() if one[0].endswith(f"-{name}")), ("", ""))
+
+    async def _refs(self, top: Path, prefix: str) -> dict[str, str]:
+        listed = await self.context.own_git.run(["for-each-ref", "--format=%(refname) %(objectname)", prefix], cwd=top)
+        return {ref: commit for ref, _, commit in (row.rpartition(" ") for row in os.fsdecode(listed).splitlines())}
+
+    async def changed(self, repository: Repository, commit: str) -> list[str]:
+        """List the files in which a commit differs from HEAD."""
+        sides = [repository.head, commit] if repository.head else ["--root", "--no-commit-id", commit]
+        with suppress(MeshError):
+            names = await self.context.own_git.run([*_DIFF, "-z", "--name-only", *sides, "--"], cwd=repository.top)
+            return [name for name in names.decode("utf-8", "replace").split("\0") if name]
+        return []
+
+    async def patch(self, repository: Repository, old: str, new: str) -> bytes:
+        """Return the change between two commits for ``git apply --3way``, without the untracked files that look like
+        secrets.
+        """
+        git, top = self.context.own_git, repository.top
+        names = os.fsdecode(await git.run([*_DIFF, "-z", "--name-only", old, new, "--"], cwd=top)).split("\0")
+        if secret := set(filter(looks_secret, names)):
+            secret -= set(
+                os.fsdecode(
+                    await git.run(["ls-files", "-z", *(["--with-tree=HEAD"] if repository.head else [])], cwd=top)
+                ).split("\0")
+            )
+        try:
+            return await git.run(
+                [
+                    *_DIFF,
+                    "-p",
+                    "--binary",
+                    "--full-index",
+                    old,
+                    new,
+                    "--",
+                    *(f":(exclude,literal){name}" for name in secret),
+                ],
+                cwd=top,
+                stdout_bytes_max=PATCH_BYTES_MAX,
+            )
+        except Refused as refused:
+            if refused.reason != "limit":
+                raise
+            raise Refused(
+                f"the change for this step is larger than {PATCH_BYTES_MAX >> 20} MiB",
+                reason="limit",
+                hint="remove or ignore the large files",
+            ) from None

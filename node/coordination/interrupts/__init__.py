@@ -1,0 +1,1 @@
+"""Interrupts: mail that stops or pauses a session."""

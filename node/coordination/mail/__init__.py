@@ -1,0 +1,10 @@
+"""Durable messages between the agent sessions of one owner, on any of their machines.
+
+The way of ``hivemesh send``:
+
+1. The first message loads the code (``open``). The node checks and routes it (``service``, ``directory``), and commits
+   it with an entry in an outbox (``transaction``).
+2. The reader's machine commits a copy before it confirms (``remote``). The copy's states go back the same way, and pure
+   functions merge them (``state``).
+3. The sender's machine stays its home: it routes it again when the role moves, grants ``take``, and lets it expire.
+"""

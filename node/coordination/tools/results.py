@@ -1,0 +1,192 @@
+"""Reads the state, the last message and the changes of a task or job in one shape, and applies the changes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Any
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node.base.agents.catalog import GATE
+from node.base.features import Node
+from node.base.operations.call import Call, OnEvent
+from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.system.open_at import open_file, open_inner
+from node.coordination.tools.submissions import Submission
+from node.tasks.feature import TASKS
+from node.tasks.state.task import FINAL, Task
+
+DIFF_BYTES_MAX = 48 << 10
+"""Bytes of a diff that a model gets; the rest is cut off."""
+PATCH_BYTES_MAX = 16 << 20
+"""Bytes of a diff that is read; a larger one is refused."""
+FILES_MAX = 200
+"""Changed files that a reply names; further ones are counted."""
+SUCCEEDED = ("done", "ready", "accepted")
+_ENDED = (*FINAL, "ready", "accepted", "discarded")
+_Json = dict[str, Any]
+
+
+def has_ended(status: Mapping[str, object]) -> bool:
+    """Return whether a status is the last one."""
+    return status["state"] in _ENDED
+
+
+@dataclass(frozen=True, slots=True)
+class Results:
+    """The methods take submissions whose caller was checked."""
+
+    node: Node
+
+    async def _run(
+        self, operation: str, one: Submission, by: Call | None = None, on_event: OnEvent | None = None, **args: object
+    ) -> Any:
+        agent, pid = (by.agent, by.caller.pid) if by else (None, 0)
+        call = Call(operation, {one.kind: one.target, **args}, pid=pid, agent=agent, on_event=on_event)
+        return await self.node.handlers[operation](call)
+
+    async def status(self, one: Submission) -> _Json:
+        """Describe it, with its agent's last message."""
+        if not one.target:
+            return {
+                "id": one.id,
+                "kind": one.kind,
+                "state": "failed" if one.failure else "waiting",
+                "reason": one.failure or f"it starts after {one.order and one.order.after}",
+            }
+        if one.kind == "job":
+            return job_status(one, await self._run("job.show", one))
+        task = self.node.get(TASKS).task(one.target)
+        row, agent = self.node.get(TASKS).json(task), task.spec.agent
+        return {
+            "id": one.id,
+            "kind": "task",
+            "task": one.target,
+            "state": task.state,
+            "name": row["name"],
+            "agent": row["agent"],
+            "reason": row["detail"] or row["reason"],
+            "needs_person": task.state == "asking" or row["asks"] is not None,
+            "budget_usd": agent.budget_cents / 100 or None if agent else None,
+            "cost_usd": row["cost_usd"],
+            "changed": bool(task.result and task.result.tip),
+            "applied_in": row["applied_in"],
+            "message": row["message"],
+        }
+
+    async def wait_end(self, one: Submission, on_status: Callable[[_Json], None] = lambda _: None) -> _Json:
+        """Wait until it has ended; ``on_status`` gets the states of a job before."""
+        if one.kind == "job":
+            return job_status(
+                one,
+                await self._run(
+                    "job.follow", one, None, lambda event: on_status(job_status(one, event["job"])), through=True
+                ),
+            )
+        await self.node.get(TASKS).wait_final(self.node.get(TASKS).task(one.target).key)
+        return await self.status(one)
+
+    async def commit(self, one: Submission) -> str:
+        """Return the commit with its result; empty if it changed nothing, or the work tree has the changes already."""
+        status = await self.status(one)
+        if not status["changed"] or status.get("applied_in") or status["state"] == "accepted":
+            return ""
+        found = await self._run("job.diff" if one.kind == "job" else "diff", one)
+        return str(found["to"])
+
+    async def diff(self, one: Submission) -> _Json:
+        """Return its changed files and the start of its diff."""
+        found = await self._run("job.diff" if one.kind == "job" else "diff", one)
+        whole = found["diff"].encode() if one.kind == "job" else await self._patch(found)
+        is_cut = len(whole) > DIFF_BYTES_MAX or found.get("cut", False)
+        return {
+            "id": one.id,
+            **_files(found["files"]),
+            "diff": whole[:DIFF_BYTES_MAX].decode(errors="replace"),
+            "cut": is_cut,
+        }
+
+    async def _patch(self, found: _Json, *options: str) -> bytes:
+        words = [
+            "diff-tree",
+            "-r",
+            "-p",
+            "--no-ext-diff",
+            "--no-textconv",
+            "--no-color",
+            *options,
+            found["from"],
+            found["to"],
+            "--",
+        ]
+        return await self.node.get(TASKS).context.isolated_git.run(
+            words, env={"GIT_DIR": found["repository"]}, stdout_bytes_max=PATCH_BYTES_MAX
+        )
+
+    async def apply(self, one: Submission, call: Call) -> _Json:
+        """Merge its changes into the work tree that it started from, if the gate lets the agent edit each file."""
+        if one.kind == "job" and (state := (await self.status(one))["state"]) != "ready":
+            raise Refused(f"an agent applies only a job that is ready, and this one is {state}", reason="not_ready")
+        hint = f"your user can apply it: hivemesh {'job ' * (one.kind == 'job')}apply {one.target[:12]}"
+        if call.args.get("codex_sandbox") == "read-only":  # Neither the tools' server nor the node is in that sandbox.
+            raise Refused("this session is read-only, so it changes no file", reason="read_only", hint=hint)
+        try:
+            found = await self._run("job.apply" if one.kind == "job" else "apply", one, call, yes=True)
+        except Refused as refused:
+            if refused.reason not in ("runs_later", "gate") and refused.hint != RUN_IT_YOURSELF:
+                raise
+            raise Refused(refused.message, reason=refused.reason, hint=hint) from None
+        return {"id": one.id, "applied_in": found["top"], **_files(found["files"])}
+
+    async def hand_over(self, one: Submission, task: Task) -> _Json:
+        """Give a delegated agent the changes as a file, since the node never writes into a tree that a sandbox can
+        change meanwhile.
+        """
+        found, name = await self._run("diff", one), f"{one.id[:12]}.patch"
+        patch = await self._patch(found, "--binary")
+        try:
+            with self.node.get(TASKS).context.opened(task) as at, ExitStack() as stack:
+                for folder in ("home", GATE):
+                    stack.callback(os.close, at := open_inner(at, folder))
+                with os.fdopen(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+                    file.write(patch)
+        except OSError as error:
+            raise OurFault(f"the changes cannot be written: {error.strerror}", hint="check the disk") from None
+        return {
+            "id": one.id,
+            "applied_in": None,
+            **_files(found["files"]),
+            "next": f'in a task you apply it yourself, at the top of your tree: git apply "$HOME/{GATE}/{name}"',
+        }
+
+
+def job_status(one: Submission, row: Mapping[str, Any]) -> _Json:
+    """Describe a job in the shape of a task, by its last step."""
+    step = row["steps"][-1] if row["steps"] else {}
+    return {
+        "id": one.id,
+        "kind": "job",
+        "job": one.target,
+        "state": row["state"],
+        "name": step.get("name"),
+        "agent": step.get("agent"),
+        "reason": step.get("reason") or row["reason"],
+        "needs_person": row["needs_person"],
+        "budget_usd": row["budget_usd"],
+        "cost_usd": row["cost_usd"],
+        "changed": row["line"] != row["base"]["commit"],
+        "checks": [{"command": check["text"], "verdict": check["verdict"]} for check in step.get("checks", ())][-8:],
+        "message": step.get("message"),
+    }
+
+
+def _files(files: list[_Json]) -> _Json:
+    return {"files": files[:FILES_MAX], **({"more_files": len(files) - FILES_MAX} if len(files) > FILES_MAX else {})}
+
+
+def check_started(one: Submission) -> None:
+    """Refuse the result of a submission that has no task."""
+    if not one.target:
+        raise Usage(f"that task has not started: {one.failure or 'it waits for another'}")

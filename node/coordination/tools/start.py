@@ -1,0 +1,232 @@
+"""Starts the work of ``submit_task``: as ``delegate`` does, or as ``job add`` if it needs a role, a check or this
+machine.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+import trio
+
+from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.ports import Member
+from node.base.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
+from node.base.features import Node
+from node.base.git.bare import make_bare, quoted, set_work_tree
+from node.base.messages.tasks import KIND_AGENT, AskCapacity
+from node.base.operations.call import Call
+from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.peers.machine_names import find_machine
+from node.base.peers.on_demand import is_reachable
+from node.coordination.tools.feature import AGENT_TOOLS
+from node.coordination.tools.submissions import Order, Submission
+from node.tasks.feature import TASKS
+from node.tasks.requester.agent_limits import BUDGET_CENTS
+from node.tasks.requester.placement import ANSWER_S, request_capacity
+from node.tasks.state.agent_spec import check_prompt
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+
+_FOR_THE_USER = "only your user can confirm that, by running hivemesh delegate in a terminal"
+
+
+def read_order(call: Call) -> Order:
+    """Check the arguments of ``submit_task``.
+
+    Raises:
+        Usage: One is invalid.
+    """
+    prompt, budget = call.text("prompt", bytes_max=PROMPT_BYTES_MAX), call.args.get("budget_usd")
+    if not prompt.strip():
+        raise Usage("the prompt is empty")
+    check_prompt(prompt)
+    if budget is not None and (
+        isinstance(budget, bool) or not isinstance(budget, int | float) or not 0.01 <= budget <= 100_000
+    ):
+        raise Usage("budget_usd must be a number of dollars from 0.01 on")
+    on, role, after, agent = (
+        (call.optional_text(name, bytes_max=200) or "").strip() for name in ("on", "role", "after", "agent")
+    )
+    if agent and agent not in AGENTS:
+        raise Usage(f"agent must be {' or '.join(AGENTS)}")
+    if agent and budget and agent not in KEEPS_BUDGET:
+        raise Usage(
+            f"{agent} reports its cost only at the end, so no budget can hold for it",
+            hint="leave out budget_usd or agent",
+        )
+    verify = call.optional_text("verify", bytes_max=4096) or ""
+    if any("\ud800" <= char <= "\udfff" for char in on + role + after + verify):
+        raise Usage("an argument is not valid UTF-8")
+    return Order(prompt, "" if on.lower() == "any" else on, role, after, budget and float(budget), verify, agent)
+
+
+@dataclass(frozen=True, slots=True)
+class Starter:
+    """Makes the task or job of a submission, by the operations that the commands use and so within the same limits."""
+
+    node: Node
+
+    def machine(self, order: Order) -> Member | None:
+        """Find the machine that an order names; raises Usage, or Refused for another person's."""
+        replica = self.node.replica
+        member = find_machine(order.on, [replica.me, *replica.members()]) if order.on else None
+        if member is not None and not member.mine:
+            raise Refused(
+                f"{member.name} is another person's machine, and agents submit work only to their user's",
+                reason="other_person",
+                hint="leave out on",
+            )
+        return member
+
+    async def start(self, one: Submission, order: Order, ref: str) -> tuple[Submission, list[str]]:
+        """Start a submission from its work tree, or from a commit; returns it with its task or job, and notes for the
+        caller.
+        """
+        replica, member, notes = self.node.replica, self.machine(order), list[str]()
+        is_here = (
+            member.node == replica.me.node
+            if member
+            else not any(other.mine and other.is_in for other in replica.members())
+        )
+        if order.agent not in ("", *KEEPS_BUDGET) and self._has_limit(one):
+            raise Refused(
+                f"this session has a limit, and {order.agent} does not report its cost",
+                reason="agent_limit",
+                hint="leave out agent",
+            )
+        try:
+            if order.role or order.verify or is_here:
+                job = await self._start_job(one, order, ref)
+                return replace(one, kind="job", target=job["job"], order=None), job["notes"]
+            task = await self._delegate(one, order, member, ref, notes)
+        except Refused as refused:
+            if refused.reason in ("untracked", "setup"):
+                raise Refused(refused.message, reason=refused.reason, hint=_FOR_THE_USER) from None
+            if refused.reason == "no_machine":
+                raise Refused(
+                    refused.message,
+                    reason=refused.reason,
+                    hint=f'on="{replica.me.name}" runs it on this machine' * (one.party.kind != "task"),
+                ) from None
+            raise
+        return replace(one, target=task["task"], order=None), notes
+
+    def _has_limit(self, one: Submission) -> bool:
+        return one.caller is not None and self.node.get(TASKS).context.brakes.session_left(one.caller) is not None
+
+    async def _start_job(self, one: Submission, order: Order, ref: str) -> Any:
+        if one.party.kind == "task":
+            raise Refused(
+                "a delegated task cannot start a job, which role, verify and its own machine need",
+                reason="agent_limit",
+                hint="leave them out, and name another machine",
+            )
+        budget_usd = min(order.budget_usd or BUDGET_CENTS / 100, BUDGET_CENTS / 100) if one.caller else order.budget_usd
+        given = {
+            "on": order.on,
+            "role": order.role,
+            "verify": order.verify,
+            "budget_usd": budget_usd,
+            "agent": order.agent or CLAUDE * bool(order.budget_usd or self._has_limit(one)),
+        }
+        step = {"name": "task", "prompt": order.prompt, **{key: value for key, value in given.items() if value}}
+        plan = self.node.get(AGENT_TOOLS).plan_of(order.prompt.strip().split("\n")[0][:80], step)
+        args = {"cwd": one.cwd, "plan": plan, "budget_usd": budget_usd, "ref": ref}
+        return await self.node.handlers["job.start"](Call("job.start", args, agent=one.caller))
+
+    async def _delegate(self, one: Submission, order: Order, member: Member | None, ref: str, notes: list[str]) -> Any:
+        def note(event: Mapping[str, Any]) -> None:
+            notes.extend([event["text"]] if event["kind"] == "note" else [])
+
+        budget = order.budget_usd and f"{order.budget_usd:.2f}"
+        args = {
+            "node": order.on or "any",
+            "prompt": order.prompt,
+            "budget_usd": budget,
+            "cwd": one.cwd or None,
+            "tree": bool(one.cwd),
+            "ref": ref,
+            "detach": True,
+        }
+        *preferred, last = await self._agents(one, order, member)
+        for agent in preferred:
+            try:
+                return await self.node.handlers["delegate"](
+                    Call("delegate", {**args, "agent": agent}, agent=one.caller, on_event=note)
+                )
+            except Refused as refused:
+                if refused.reason != "no_machine":
+                    raise
+        return await self.node.handlers["delegate"](
+            Call("delegate", {**args, "agent": last}, agent=one.caller, on_event=note)
+        )
+
+    async def _agents(self, one: Submission, order: Order, member: Member | None) -> list[str]:
+        """List the agents to try: one that can keep a budget if there is one, else the caller's own kind first."""
+        context, own = self.node.get(TASKS).context, running_task(self.node.get(TASKS).context, one.party.task)
+        if (
+            order.agent
+            or order.budget_usd
+            or (own and own.spec.agent and (own.spec.agent.budget_cents or own.caps.cost_cents))
+            or self._has_limit(one)
+        ):
+            return [order.agent or CLAUDE]
+        agents = sorted(AGENTS, key=lambda agent: agent != one.party.agent)
+        if member is not None and is_reachable(member):
+            with trio.move_on_after(ANSWER_S), suppress(Unreachable, PeerFault):
+                there = (
+                    await request_capacity(
+                        context, member.node, AskCapacity(KIND_AGENT, None, 60, one.party.project, agents[0], True)
+                    )
+                ).agents
+                agents.sort(key=lambda agent: agent not in there)
+        return agents[:1] if member else agents
+
+
+def running_task(context: TaskContext, id_: str) -> Task | None:
+    """Return the unfinished task with an id that this machine runs."""
+    return (
+        next(
+            (
+                task
+                for task in context.store.find(id_)
+                if task.key.side == "worked" and task.text_id == id_ and not task.final
+            ),
+            None,
+        )
+        if id_
+        else None
+    )
+
+
+def first_tree(context: TaskContext, task: Task) -> str:
+    """Return a repository of the node's own whose only commit is the tree with which a task began; empty if it has no
+    tree.
+
+    The task's own repository is never used, because git would run the commands in its settings outside the sandbox.
+
+    Raises:
+        OurFault: It cannot be written.
+    """
+    mirror, commit, top = context.mirror_of(task), task.spec.tree, context.folder_of(task.key) / "submitted"
+    if mirror is None or commit is None:
+        return ""
+    if not (top / ".git" / "shallow").exists():
+        shutil.rmtree(top, ignore_errors=True)
+        try:
+            make_bare(top / ".git", sha256=len(commit) == 64, alternates=[mirror.objects])
+            set_work_tree(top / ".git", None, sha256=len(commit) == 64)
+            with open(top / ".git" / "config", "ab") as config:
+                config.write(b"[hivemesh]\n\tproject = " + quoted(task.spec.project) + b"\n")
+            for name in ("HEAD", "shallow"):
+                (top / ".git" / name).write_text(f"{commit}\n")
+        except OSError as error:
+            raise OurFault(
+                f"the tree for the new task cannot be stored: {error.strerror}", hint="check the disk"
+            ) from None
+    return os.fspath(top)

@@ -1,1 +1,0 @@
-"""Modules that only the running node uses: databases, reachability, credentials for links, restore detection."""

@@ -1,0 +1,99 @@
+"""The hook's count before a call under a limit. A stored count may be behind the transcript, so it alone lets no new
+reply pass.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+
+from node.hooks.gate.pauses import LIMITS, read_brakes, stored_standing, uncounted
+from node.hooks.protocol import CLAUDE, COUNT
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from node.hooks.client import NodeClient
+
+    Json = dict[str, Any]
+
+COUNT_S = 4.0
+"""Seconds that the node has for a count; then the stored one decides, or the call asks."""
+LOOK_S = 0.02
+"""Seconds between two looks at a file that is waited for."""
+WRITTEN_S = 0.5
+"""Longest wait for Claude Code to write the reply that makes a call; after it, that reply counts from the next call on.
+"""
+TAIL_BYTES = 1 << 20
+"""Bytes at the end of a transcript in which that reply is searched."""
+
+
+def _size(path: str) -> int:
+    try:
+        return os.stat(path).st_size
+    except (OSError, ValueError):
+        return -1
+
+
+def _wait_written(report: Json) -> None:
+    """Wait for a call to appear in Claude Code's transcript, which it writes a moment after it has started the hook."""
+    path, until_s = report["transcript"], time.monotonic() + WRITTEN_S
+    if report["subagent"]:
+        path = f"{path.removesuffix('.jsonl')}/subagents/agent-{report['subagent']}.jsonl"
+    while report["call_id"].encode(errors="replace") not in _tail(path) and time.monotonic() < until_s:
+        time.sleep(LOOK_S)
+
+
+def _tail(path: str) -> bytes:
+    try:
+        handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        try:
+            return os.pread(handle, TAIL_BYTES, max(0, os.fstat(handle).st_size - TAIL_BYTES))
+        finally:
+            os.close(handle)
+    except (OSError, ValueError):
+        return b""
+
+
+def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:
+    """Return the reached limits among some lines: by a count of the node, or else by its file."""
+    if report["agent"] == CLAUDE and report["call_id"]:
+        _wait_written(report)
+    agent, session, texts, size = (
+        report["agent"],
+        report["session"],
+        [line["text"] for line in lines],
+        _size(report["transcript"]),
+    )
+    question = {**report, "name": COUNT, "tool_input": {"lines": texts, "project": project, "size": size}}
+    answer = (node.ask(question, taken_s=COUNT_S, wait_s=COUNT_S) or {}).get("tool_input") or {}
+    if "reached" in answer:
+        reached, counted = answer["reached"], answer["lines"]
+    else:
+        stored = read_brakes(gate_dir, LIMITS) or {}
+        last = stored.get("counted", {}).get(f"{agent} {session}", {})
+        # The replies of a sub-agent are in a file of its own, so the session's transcript does not grow with them.
+        is_current = (
+            not report["subagent"] and last.get("size") == size and time.time_ns() // 1_000_000 < stored["until_ms"]
+        )
+        reached, counted = stored_standing(stored, agent, session, project), last["lines"] if is_current else ()
+    return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
+
+
+def count_by_file(gate_dir: str, since_ms: int, lines: list[Json]) -> list[Json]:
+    """Return the reached limits of a task, by the first count in its file that began after its hook did."""
+    until_s = time.monotonic() + COUNT_S
+    while True:
+        stored = read_brakes(gate_dir, LIMITS) or {}
+        is_current, reached = stored.get("at_ms", 0) > since_ms, stored.get("reached", [])
+        if time.monotonic() > until_s or (is_current and not stored["awaits_count"]):
+            return [
+                *reached,
+                *(
+                    uncounted(line["text"], "the task has gone on")
+                    for line in lines
+                    if not is_current or line["text"] not in stored["counted"]
+                ),
+            ]
+        time.sleep(LOOK_S)

@@ -1,0 +1,21 @@
+"""Declaration of the node's end of the hooks."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+
+from mesh.base.clock import read_clock
+from node.base.features import Feature, Node
+from node.base.supervisor import Supervisor
+from node.hooks.rules_file import RulesFile
+from node.hooks.server import Hooks, open_hooks
+
+
+def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Hooks]:
+    rules_file = RulesFile(node.home, lambda: node.live.current)
+    node.live.on_reload(rules_file.write)
+    node.warnings.append(rules_file.warnings)
+    return open_hooks(node.home, node.journal, read_clock, node.ready)
+
+
+HOOKS: Feature[Hooks] = Feature("hooks", _open)

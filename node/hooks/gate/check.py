@@ -1,0 +1,132 @@
+"""The gate's entry: gathers the call and the rules in force, and returns the decision."""
+
+from __future__ import annotations
+
+import os
+import time
+
+from node.hooks.gate.call import Call
+from node.hooks.gate.compiled import read_role, read_session_facts
+from node.hooks.gate.decide import Decider, outcome
+from node.hooks.gate.repository import RulesInForce
+from node.hooks.gate.work_tree import TreeFinder, is_within, resolved
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    from node.hooks.gate.pauses import Count
+
+SUBJECT_CHARS_MAX = 2000
+"""Characters of a decision's subject; the rest is cut."""
+_NO_RULES: dict[str, Any] = {"rules": [], "danger": "ask", "protected": [], "tree": None, "project": None}
+_DAMAGED = "its file of compiled rules is damaged or missing"
+
+
+def check_call(
+    gate_dir: str,
+    compiled: dict[str, Any] | None,
+    *,
+    agent: str,
+    session: str,
+    cwd: str,
+    tool: str,
+    tool_input: object,
+    remember: bool = True,
+    facts: dict[str, Any] | None = None,
+    count: Count | None = None,
+    task: bool = False,
+    claims: bool = False,
+    on_read: Callable[[Call], None] = lambda _: None,
+) -> dict[str, Any]:
+    """Decide about a tool call; blocks while it reads files, and once per commit for git.
+
+    Args:
+        gate_dir: The gate's folder; it may be read-only or missing.
+        compiled: The result of ``read_compiled``. With None, every call that no repository denies asks.
+        agent: The agent's name.
+        session: Its session's id, or empty.
+        cwd: The session's folder.
+        tool: The agent's name of the tool.
+        tool_input: The tool's arguments; any JSON value.
+        remember: Store the lines and repositories that the call meets.
+        facts: The session's figures in place of the stored ones, and perhaps the local ``hour``.
+        count: Returns the reached ones among some limit lines, for a project; by default those that the node stored
+            last.
+        task: The session is that of a delegated task.
+        claims: Add the fields by which the node judges the call's writes, unless it is denied.
+        on_read: Gets the call as the gate has read it.
+
+    Returns:
+        The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
+    """
+    started = time.perf_counter()
+    own = compiled or _NO_RULES
+    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
+    on_read(call)
+    repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
+    repositories.add_session(agent, session, call.trees())
+    start = own.get("start") or repositories.start
+    if agent == "codex" and start:  # Codex reports the folder that its model chose for this call.
+        began_in = call.finder.nearest(resolved(start))
+        if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
+            call.own_top = began_in.top
+
+    def read_facts() -> dict[str, Any]:
+        role = "" if task else read_role(gate_dir, agent, session, start or resolved(cwd))
+        return {"role": role, **(read_session_facts(gate_dir, agent, session) if facts is None else facts)}
+
+    decided = Decider(call, own, repositories, agent, read_facts).decide()
+    if compiled is None and decided["verdict"] != "deny":
+        decided = outcome(
+            "ask",
+            "rule",
+            [("rules.json", _DAMAGED)],
+            f"{_DAMAGED}. `hivemesh up` or `hivemesh config reload` writes it again.",
+        )
+    project = own["project"] or call.tree.project()
+    limits = [*own.get("limits", ()), *(rule for rule in repositories.rules.values() if rule["action"] == "limit")]
+    if limits or os.path.lexists(f"{gate_dir}/pauses.json"):
+        from node.hooks.gate.pauses import with_brakes
+
+        # A session's use counts for the project in which it began, wherever its calls take place.
+        charged = own["project"] or (call.finder.nearest(resolved(start)).project() if start else project)
+        decided = with_brakes(
+            decided, gate_dir, limits, agent=agent, session=session, project=charged, count=count, task=task
+        )
+    if claims and (call.changes or call.problem) and decided["verdict"] != "deny":
+        from node.hooks.gate.claims import claim_fields
+
+        decided = _with_claims(decided, claim_fields(call), gate_dir, agent, session)
+    return {
+        "decision": os.urandom(8).hex(),
+        "at": time.time_ns() // 1_000_000,
+        "session": session,
+        "project": project,
+        "tool": call.tool,
+        "subject": call.subject[:SUBJECT_CHARS_MAX].encode(errors="replace").decode(),
+        **decided,
+        "confidence": None if decided["verdict"] == "none" else 1.0,
+        "took_ms": round((time.perf_counter() - started) * 1000, 1),
+        "person": None,
+        "outcome": None,
+    }
+
+
+def _with_claims(
+    decided: dict[str, Any], fields: dict[str, Any], gate_dir: str, agent: str, session: str
+) -> dict[str, Any]:
+    if "writes" in fields and os.path.lexists(f"{gate_dir}/exclusive.json"):
+        from node.hooks.gate.expired_claims import lapse_outcome
+
+        if denial := lapse_outcome(gate_dir, agent, session, fields["writes"]):
+            return {**decided, **denial}
+    return {**decided, **fields}
+
+
+def meet(gate_dir: str, agent: str, session: str, cwd: str) -> None:
+    """Put a session under the rules of the folder in which it begins."""
+    RulesInForce(gate_dir, remember=True).add_session(
+        agent, session, TreeFinder().around(resolved(cwd)), start=resolved(cwd)
+    )

@@ -1,0 +1,147 @@
+"""Reads files of HEAD with ``git cat-file``, so that nothing which the repository configures is started."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import signal
+import subprocess
+import time
+from collections.abc import Sequence
+
+from node.base.system.processes import descendants, stat_fields
+from node.hooks.gate.work_tree import WorkTree, is_within, resolved
+
+ASLEEP_S = 0.1
+"""Seconds that git may sleep on Linux, as it does on a named pipe; waiting for the processor or the disk does not
+count.
+"""
+_LOOK_S = 0.02
+_ROOTS_BYTES_MAX = 1 << 20
+_FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
+_SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
+ENVIRONMENT = {
+    "PATH": "/usr/bin:/bin",
+    "GIT_CONFIG_NOSYSTEM": "1",
+    "GIT_CONFIG_GLOBAL": "/dev/null",
+    "GIT_NO_REPLACE_OBJECTS": "1",
+    "GIT_NO_LAZY_FETCH": "1",
+    "GIT_ALLOW_PROTOCOL": "",  # stops the lazy fetch of a git that does not know the variable above
+    "GIT_ALLOC_LIMIT": "512m",
+    "GIT_OPTIONAL_LOCKS": "0",
+}
+
+
+def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout_s: float) -> dict[str, bytes | None]:
+    """Read files of HEAD.
+
+    Returns:
+        The content of each that exists; None for a folder or a link that leads to no file of the commit.
+
+    Raises:
+        OSError: Git is missing, failed or took too long, or the files are too large; the message is the cause.
+    """
+    _check_start(tree, timeout_s)
+    argv = [*git_command(tree), "cat-file", "--batch", "--follow-symlinks"]
+    asked = [*names, *map(os.path.dirname, names)]
+    output = _run(argv, "".join(f"HEAD:{name}\n" for name in asked).encode(), len(names) * (bytes_max + 200), timeout_s)
+    files: dict[str, bytes | None] = {}
+    folders: dict[str, bytes] = {}
+    for name in asked:
+        header, _, output = output.partition(b"\n")
+        kind, _, size = header.rpartition(b" ")
+        if size.isdigit():
+            content, output = output[: int(size)], output[int(size) + 1 :]
+            if name not in names:
+                folders[name] = content
+            elif kind != b"notdir":
+                files[name] = content if kind.endswith(b" blob") else None
+    # Git says "missing" both for a file that the commit lacks and for one whose content this clone lacks.
+    if any(
+        name not in files and f" {os.path.basename(name)}\0".encode() in folders.get(os.path.dirname(name), b"")
+        for name in names
+    ):
+        raise OSError("this clone lacks the file's content; fetch or check it out")
+    return files
+
+
+def root_commits(tree: WorkTree, timeout_s: float) -> dict[bytes, bytes]:
+    """Return the tree of each commit of HEAD's history that has no parent; raises as :func:`read_committed` does,
+    TimeoutError for the time.
+    """
+    _check_start(tree, timeout_s)
+    words = _run(
+        [*git_command(tree), "rev-list", "--max-parents=0", "--format=%T", "HEAD", "--"],
+        b"",
+        _ROOTS_BYTES_MAX,
+        timeout_s,
+    ).split()
+    return dict(zip(words[1::3], words[2::3], strict=False))
+
+
+def _check_start(tree: WorkTree, timeout_s: float) -> None:
+    config = f"{tree.common_dir}/config"
+    if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
+        raise TimeoutError("git does not answer")
+
+
+def git_command(tree: WorkTree) -> list[str]:
+    """Return the start of a git command that runs no hook or monitor of a repository; run it with ``ENVIRONMENT``.
+
+    Raises:
+        OSError: Git is not installed.
+    """
+    return [
+        _find_git(tree),
+        "--no-pager",
+        f"--git-dir={tree.git_dir}",
+        *(word for setting in _SETTINGS for word in ("-c", setting)),
+    ]
+
+
+def _find_git(tree: WorkTree) -> str:
+    """Find git in the system's folders, or else in a folder of PATH that lies in no project."""
+    for folder in (*_FOLDERS, *os.environ.get("PATH", "").split(":")):
+        program = f"{folder}/git"
+        is_outside = (
+            folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), tree.top)
+        )
+        if (folder in _FOLDERS or is_outside) and os.access(program, os.X_OK):
+            return program
+    raise OSError("git is not installed")
+
+
+def _is_asleep(pid: int) -> bool:
+    return stat_fields(pid)[:1] == [b"S"] and all(stat_fields(child)[:1] == [b"S"] for child in descendants(pid))
+
+
+def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> bytes:
+    pipe, output = subprocess.PIPE, b""
+    with subprocess.Popen(
+        argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=ENVIRONMENT, cwd="/", process_group=0
+    ) as git:
+        assert git.stdin is not None
+        assert git.stdout is not None
+        until, poller = time.monotonic() + timeout_s, select.poll()
+        poller.register(git.stdout, select.POLLIN)
+        try:
+            with contextlib.suppress(BrokenPipeError), git.stdin:
+                git.stdin.write(request)
+            while len(output) <= bytes_max:
+                asleep_s = 0.0
+                while not poller.poll(1000 * _LOOK_S):
+                    asleep_s = asleep_s + _LOOK_S if _is_asleep(git.pid) else 0.0
+                    if asleep_s >= ASLEEP_S or time.monotonic() > until:
+                        raise TimeoutError("git does not answer")
+                if not (piece := git.stdout.read(65_536)):
+                    if git.wait(timeout_s):
+                        raise OSError("git cannot read the repository")
+                    return output
+                output += piece
+            raise OSError("the file is too large")
+        except subprocess.TimeoutExpired:
+            raise TimeoutError("git does not answer") from None
+        finally:
+            if git.returncode is None:
+                os.killpg(git.pid, signal.SIGKILL)

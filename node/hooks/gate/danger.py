@@ -1,0 +1,426 @@
+"""The danger table: calls that ask, or are denied, without any rule."""
+
+from __future__ import annotations
+
+import os
+
+from hive.shell.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WRITES
+from hive.shell.invocation import DATABASE_CLIENTS, SHELLS, Invocation
+from hive.shell.placeholders import DOWNLOAD, TEXT, fits, is_unknown
+from hive.shell.wrappers import code_of
+from node.base.system.disk import read_start
+from node.hooks.gate.call import Access, Call
+from node.hooks.gate.path_patterns import Places
+from node.hooks.gate.patterns import MAYBE, NO, YES, match_command
+from node.hooks.gate.work_tree import RULE_FILES, is_within, resolved
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+ROWS = {
+    "recursive-delete": "deletes a folder outside the work tree, or the whole work tree",
+    "force-push": "overwrites a remote branch",
+    "rewrite-history": "rewrites or deletes shared history",
+    "no-verify": "skips or changes git's hooks",
+    "disks": "writes to a disk or device",
+    "rights-for-all": "lets every user write a file",
+    "drop-data": "drops or empties a table or database",
+    "cloud-delete": "deletes something in a cluster or cloud",
+    "network-to-shell": "runs code from the network",
+    "publish": "publishes a package",
+    "read-keys": "reads or changes keys or credentials",
+    "agent-settings": "changes an agent's settings or plugins",
+    "hivemesh-home": "changes HiveMesh's own files",
+    "hivemesh-stop": "stops or uninstalls HiveMesh",
+    "hivemesh-terminals": "controls HiveMesh's terminals, where it could answer prompts",
+    "open-shell": "opens a shell whose commands the gate would not see",
+    "repository-rules": "changes a repository's rules",
+}
+"""Each row's id, and the end of the sentence "This call ..."."""
+
+COMMANDS = {
+    "force-push": ("git push|send-pack --force|--force-with-lease",),
+    "rewrite-history": ("git push --delete|--prune", "git filter-branch|filter-repo", "bfg"),
+    "no-verify": ("git commit|push|merge|rebase|am|pull --no-verify",),
+    "disks": (
+        "mkfs|mkfs.*|mke2fs|mkswap|blkdiscard|fdisk|sfdisk|gdisk|sgdisk|parted|lvremove|vgremove|pvremove",
+        "wipefs -a|--all|-o",
+        "diskutil erase*|zeroDisk|partitionDisk|secureErase",
+        "cryptsetup luksFormat|erase",
+        "zfs|zpool destroy",
+    ),
+    "drop-data": (
+        "dropdb",
+        "mysqladmin drop",
+        "redis-cli flushall|flushdb",
+        "rails|rake db:drop*|db:reset",
+        "prisma migrate reset",
+        "supabase db reset",
+    ),
+    "cloud-delete": (
+        "kubectl|oc delete|drain",
+        "helm uninstall",
+        "terraform|tofu|terragrunt|pulumi|cdk destroy",
+        "terraform|tofu apply -destroy",
+        "aws s3 rm|rb",
+        "aws s3 sync --delete",
+        "aws ** delete-*|terminate-*",
+        "gsutil|bq rm|rb",
+        "fly|flyctl|heroku destroy|*:destroy",
+        "gh repo|release delete",
+        "rclone delete|purge",
+    ),
+    "network-to-shell": ("nc|ncat -e|--exec|--sh-exec",),
+    "publish": (
+        "npm|pnpm|yarn|bun publish|unpublish",
+        "yarn npm publish",
+        "cargo publish|yank",
+        "twine upload",
+        "gem push|yank",
+        "uv|poetry|hatch|flit|pdm|maturin|lerna|vsce|deno|changeset publish",
+        "dotnet nuget push",
+        "docker|podman|helm push",
+        "docker image push",
+        "gh release create",
+    ),
+    "read-keys": ("gpg --export-secret-*", "security dump-keychain|find-generic-password|find-internet-password"),
+    "agent-settings": (
+        "claude|codex plugin|plugins disable|uninstall|remove|install|add",
+        "claude config set|add|remove",
+        "claude|codex mcp add*",
+        "codex features disable",
+        "hivemesh init --remove|--purge",
+    ),
+}
+"""Patterns as in a ``deny`` line, with ``|`` between the alternatives for a word."""
+LITERAL_COMMANDS = {
+    "force-push": ("gh repo sync --force",),
+    "no-verify": ("git config core.hooksPath|core.hookspath /dev/null",),
+    "disks": ("nvme format|sanitize", "mdadm --zero-superblock"),
+    "rights-for-all": ("setfacl o:*w*|other:*w*", "aws s3|s3api --acl=public-read-write"),
+    "drop-data": (
+        "python|python3 *manage.py flush|reset_db",
+        "manage.py|django-admin flush",
+        "php artisan migrate:fresh|migrate:reset|db:wipe",
+        "prisma db push --force-reset",
+        "mix ecto.drop|ecto.reset",
+        "heroku pg:reset",
+        "docker|podman volume rm|prune",
+        "docker|podman system prune --volumes",
+        "sequelize|sequelize-cli db:drop",
+        "flyway clean",
+    ),
+    "cloud-delete": (
+        "gcloud|az|doctl|eksctl|hcloud|wrangler|sam|argocd delete",
+        "gcloud storage rm",
+        "gh api -XDELETE",
+        "vercel|serverless|sls rm|remove",
+        "firebase|netlify *:delete",
+    ),
+    "network-to-shell": ("socat exec:*|EXEC:*|system:*|SYSTEM:*",),
+    "publish": (
+        "mvn|mvnw deploy",
+        "gradle|gradlew publish",
+        "docker build|buildx --push",
+        "dart|flutter pub publish",
+        "mix hex.publish",
+        "semantic-release",
+        "pod trunk push",
+        "goreleaser release",
+    ),
+    "read-keys": ("gh auth token",),
+    "agent-settings": (
+        "claude --bare|*disableAllHooks*:*true*",
+        "codex --disable=hooks|--disable=plugins",
+        "codex ** features.hooks=false",
+    ),
+    "hivemesh-stop": (
+        "pkill|killall *hivemesh*",
+        "systemctl stop|kill|disable|mask hivemesh*",
+        "launchctl bootout|unload|stop|kill|remove *hivemesh*",
+        "pip|pip3|pipx uninstall hivemesh",
+        "uv tool|pip uninstall hivemesh",
+    ),
+}
+"""Further patterns, which an unknown word does not match: everyday calls of these programs are full of variables."""
+
+_CLAUDE = ("settings*.json", "hooks", "plugins", "skills/hivemesh", "skills/*/hooks", "skills/*/.claude-plugin")
+_CODEX = ("config.toml", "hooks.json", "plugins", "rules")
+WRITTEN = {
+    "agent-settings": (
+        *(f".claude/{name}" for name in _CLAUDE),
+        *(f".codex/{name}" for name in _CODEX),
+        ".claude.json",
+        ".mcp.json",
+        ".gemini/settings.json",
+        "~/.config/opencode",
+        ".agents/plugins",
+        "/etc/claude-code",
+        "/etc/codex",
+        "/Library/Application Support/ClaudeCode",
+    ),
+    "repository-rules": RULE_FILES,
+    "no-verify": (".git/hooks",),
+}
+"""Paths that are dangerous to change; a relative one counts in any folder."""
+KEYS = (
+    ".ssh",
+    ".gnupg",
+    ".aws",
+    ".azure",
+    ".config/gcloud",
+    ".config/gh/hosts.yml",
+    ".kube/config",
+    ".docker/config.json",
+    ".netrc",
+    ".git-credentials",
+    ".npmrc",
+    ".pypirc",
+    ".cargo/credentials.toml",
+    ".password-store",
+    ".claude/.credentials.json",
+    ".codex/auth.json",
+    "Library/Keychains",
+    ".pgpass",
+    ".my.cnf",
+    ".vault-token",
+)
+"""Keys and credentials, below the user's home."""
+_PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config", "*/.aws/config")
+_DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
+TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
+_STARTS = {"/": ("/",), "~": ("",)}
+_WRITTEN_PATTERNS = [
+    (row, start + name)
+    for row, names in WRITTEN.items()
+    for name in names
+    for start in _STARTS.get(name[0], ("**/", "~/", "./"))
+]
+_CONFIG_VARIABLES = {"CLAUDE_CONFIG_DIR": _CLAUDE, "CODEX_HOME": _CODEX}
+
+Finding = tuple[str, int, Invocation | Access]
+"""A row's id, ``YES`` or ``MAYBE``, and the part of the call that it concerns."""
+
+
+def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[Finding]:
+    """Find the rows that a call meets; ``protected`` are HiveMesh's own folders."""
+    patterns: dict[str, list[tuple[str, list[str], int]]] = {}
+    for command in call.commands:
+        places.check_time()
+        if command.program not in patterns:
+            patterns[command.program] = _patterns_for(command.program)
+        results = [*_code_rows(command), *_git_rows(command, call), ("rights-for-all", _opens_to_all(command))]
+        results += [
+            ("hivemesh-stop", _kills_node(command, call, protected)),
+            ("open-shell", _opens_shell(command, call)),
+        ]
+        results += [("hivemesh-terminals", _uses_own_tmux(command, call, protected))]
+        results += [("drop-data", _drops_data(statement)) for statement in statements(command)]
+        if not _is_rehearsal(command):
+            results += [
+                (row, got)
+                for row, pattern, least in patterns[command.program]
+                if (got := match_command(pattern, command)) >= least
+            ]
+        yield from ((row, result, command) for row, result in results if result)
+    for access in call.accesses:
+        if access.use == DELETES_TREE and (result := _deletes_too_much(access.real, call)):
+            yield "recursive-delete", result, access
+        if _touches_keys(access, places, protected):
+            yield "read-keys", YES, access
+        if access.use >= WRITES:
+            yield from ((row, YES, access) for row in _written_rows(access, places, protected))
+
+
+def restores_a_copy(command: Invocation) -> bool:
+    """Check for ``hivemesh undo ID``, which is refused to agents whatever a person answers."""
+    if command.program != "hivemesh":
+        return False
+    given = command.arguments
+    operands = [word for position, word in enumerate(given.operands) if given.doubtful.get(position) != "--home"]
+    return operands[:1] == ["undo"] and len(operands) > 1 and not given.has("--help", "-h")
+
+
+def statements(command: Invocation) -> list[list[str]]:
+    """Split the SQL that a database client is given into statements of lower-case words, without texts and comments."""
+    if command.program not in DATABASE_CLIENTS:
+        return []
+    import re
+
+    given = command.arguments
+    operands = [word for position, word in enumerate(given.operands) if position or not is_unknown(word)]
+    # `cat a.sql | psql` is like `psql -f a.sql`
+    piped = command.stdin if command.stdin and command.stdin != TEXT else ""
+    texts = [*given.values("-c", "-e"), *given.implied, *operands, piped]
+    code = ";".join(re.sub(r"(?s)'[^']*+'|--[^\n]*+|/\*.*?(?:\*/|\Z)", " ", text) for text in texts)
+    return [words for statement in dict.fromkeys(code.lower().split(";")) if (words := statement.split())]
+
+
+def _patterns_for(program: str) -> list[tuple[str, list[str], int]]:
+    """List a program's patterns, each with its row and the weakest match that counts."""
+    found, stem = [], program.partition(".")[0]
+    tables = ((COMMANDS, MAYBE), (LITERAL_COMMANDS, YES))
+    for row, pattern, least in (
+        (name, one, level) for table, level in tables for name in table for one in table[name] if stem in one
+    ):
+        programs, *words = pattern.split()
+        spelled = [[name] for name in programs.split("|") if fits(name, program)]
+        for word in words:
+            spelled = [[*start, choice] for start in spelled for choice in word.split("|")]
+        found += [(row, one, least) for one in spelled]
+    return found
+
+
+def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
+    """Check the code that a command is given; that of another language than the shell's is only searched for protected
+    names.
+    """
+    foreign = None if command.program in (*SHELLS, "source", ".") else code_of(command)[0]
+    if DOWNLOAD in (foreign.lstrip()[:1] if foreign else command.script):
+        yield "network-to-shell", YES
+    if foreign and any(verb in foreign for verb in ("write", "dump(", "unlink", "remove", "rename")):
+        yield from (
+            (row, MAYBE) for row, names in WRITTEN.items() if any(name.partition("*")[0] in foreign for name in names)
+        )
+
+
+def _git_rows(command: Invocation, call: Call) -> Iterator[tuple[str, int]]:
+    given = command.arguments
+    subcommand = "".join(given.operands[:1]) if command.program == "git" and not given.has("--dry-run") else ""
+    if subcommand in ("commit", "push") and {"HUSKY=0", "LEFTHOOK=0"} & set(command.assignments):
+        yield "no-verify", YES
+    if subcommand == "clean":
+        yield "recursive-delete", _deletes_too_much(f"{resolved(command.folder)}/untracked", call)
+
+
+def _kills_node(command: Invocation, call: Call, protected: list[str]) -> int:
+    """Check for a ``kill`` of the node's process id, or in a line that looks the node up."""
+    if command.program != "kill" or "-0" in command.words:
+        return NO
+    locks = [f"{folder}/run/lock" for folder in protected]
+    pids = {os.fsdecode(pid) for lock in locks if (pid := read_start(lock, 16))}
+    if pids & {word.lstrip("-") for word in command.words} or any(access.real in locks for access in call.accesses):
+        return YES
+    searches = (other for other in call.commands if other.program in ("pgrep", "pidof", "grep", "awk"))
+    return YES if any("hivemesh" in word for other in searches for word in other.arguments.operands[:1]) else NO
+
+
+def _uses_own_tmux(command: Invocation, call: Call, protected: list[str]) -> int:
+    """Check for tmux with the socket of the node's server, or in a line that looks that socket up."""
+    if command.program != "tmux":
+        return NO
+    sockets = [
+        resolved(os.path.join(command.folder, word.removeprefix("-S")))
+        for word in command.words
+        if word.endswith(".sock")
+    ]
+    is_ours = any(
+        "/hivemesh" in os.path.dirname(path) or any(is_within(path, folder) for folder in protected) for path in sockets
+    )
+    return YES if is_ours or any(access.real.endswith("/run/tmux.at") for access in call.accesses) else NO
+
+
+def _opens_shell(command: Invocation, call: Call) -> int:
+    """Check for a local shell that reads its terminal: Codex can type into it later, and calls no hook for that."""
+    if (
+        command.program not in SHELLS
+        or code_of(command)[:2] != (None, None)
+        or command.arguments.has("-n", "--version", "--help")
+    ):
+        return NO
+    has_input = command.reads or (command.wrapper and command.wrapper.reads)
+    return NO if has_input or any(other.program == "ssh" for other in call.commands) else YES
+
+
+def _is_rehearsal(command: Invocation) -> bool:
+    given = command.arguments
+    if command.program in ("fdisk", "sfdisk", "gdisk", "parted") and given.has("-l", "--list"):
+        return True
+    is_undone = (
+        given.open
+        or given.has("--no-dry-run")
+        or {"false", "none", "0"} & {*given.values("--dry-run"), *given.operands}
+    )
+    return given.has("--dry-run", "--dryrun", "--help") and not is_undone
+
+
+def _opens_to_all(command: Invocation) -> int:
+    given = command.arguments
+    modes = (
+        given.operands[:1]
+        if command.program == "chmod"
+        else given.values("-m")
+        if command.program in ("mkdir", "install")
+        else []
+    )
+    for clause in set(",".join(modes).split(",")):
+        changes = clause.lstrip("ugoa")
+        granted = "".join(part.partition("-")[0] for part in changes.replace("=", "+").split("+")[1:])
+        if (clause.lstrip("+=").isdigit() and clause[-1] in "2367") or (
+            set(clause.removesuffix(changes)) & {"o", "a"} and "w" in granted
+        ):
+            return YES
+    return MAYBE if any(map(is_unknown, modes)) else NO
+
+
+def _drops_data(words: list[str]) -> int:
+    drops = words[0] == "drop" and "".join(words[1:2]) in ("table", "database", "schema", "keyspace", "owned")
+    drops |= words[0] == "alter" and " drop column " in " ".join(words)
+    of_all = "where" not in words or "".join(words).endswith(("where1=1", "wheretrue"))
+    empties = (words[0] == "truncate" and len(words) > 1) or (words[:2] == ["delete", "from"] and of_all)
+    if drops or empties or any(call in "".join(words) for call in (".dropdatabase(", ".drop(", ".deletemany({})")):
+        return YES
+    return MAYBE if is_unknown(words[0][0]) else NO
+
+
+def _deletes_too_much(path: str, call: Call) -> int:
+    if is_unknown(path):
+        return MAYBE
+    while (name := os.path.basename(path)) == ".git" or ("*" in name and not name.lstrip(".").strip("*?[!^.]")):
+        path = os.path.dirname(path)
+    top = call.own_top
+    if is_within(top, path) or is_within(call.home, path) or is_within(path, f"{top}/.git/objects"):
+        return YES
+    if is_within(path, top) and not is_within(call.home, top):
+        return NO
+    for folder in TEMPORARY:
+        if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
+            part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
+            return YES if is_within(top, part) or is_within(call.home, part) else NO
+    return YES
+
+
+def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
+    if access.use < WRITES and any(fits(pattern, access.real) for pattern in _PUBLIC):
+        return False
+    if access.command is not None and access.command.program in ("mkdir", "chmod"):
+        return False
+    if access.use == NAMES and access.command is None:
+        return False
+    patterns = (
+        *(f"~/{name}" for name in KEYS),
+        "//etc/shadow",
+        *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token", "undo")),
+    )
+    from_above = access.use == READS_TREE and access.real not in TEMPORARY
+    return "/.ssh/" in access.path + "/" or any(
+        places.reaches(pattern, access, from_above=from_above) for pattern in patterns
+    )
+
+
+def _written_rows(access: Access, places: Places, protected: list[str]) -> Iterator[str]:
+    if access.real.startswith("/dev/") and access.real[5:].startswith(_DEVICES):
+        yield "disks"
+    top = places.tops[0]
+    for folder in protected:
+        is_task_tree = is_within(access.real, top) and is_within(top, f"{folder}/tasks")
+        if (is_within(access.real.lower(), folder.lower()) and not is_task_tree) or (
+            access.use >= MOVES and is_within(folder, access.real)
+        ):
+            yield "hivemesh-home"
+    yield from (row for row, pattern in _WRITTEN_PATTERNS if places.reaches(pattern, access))
+    for variable, names in _CONFIG_VARIABLES.items():
+        folder = resolved(os.environ.get(variable, ""))
+        if folder.startswith("/") and any(places.reaches(f"/{folder}/{name}", access) for name in names):
+            yield "agent-settings"

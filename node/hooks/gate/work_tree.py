@@ -1,0 +1,156 @@
+"""Finds the work trees around a folder, with their project and branch, by reading git's files.
+
+Git is not run, because a repository's configuration can name programs to start.
+"""
+
+from __future__ import annotations
+
+import os
+
+from node.base.storage.checksummed import digest
+from node.base.system.disk import read_start
+
+RULES_FILE = ".hivemesh/rules"
+RULE_FILES = (RULES_FILE, ".claudectl/policy.toml")
+FILE_BYTES_MAX = 64 << 10
+"""Bytes read from ``.git``, ``HEAD``, ``commondir`` and ``config``; the rest of a longer file is ignored."""
+_NO_BRANCH = ".invalid"
+"""Branch in ``HEAD`` of a repository in git's reftable format, which keeps the real one elsewhere."""
+_PROJECT_CHARS = "abcdefghijklmnopqrstuvwxyz0123456789._-"
+
+
+class WorkTree:
+    """A work tree, or a plain folder.
+
+    Attributes:
+        top: Its folder.
+        git_dir: ``.git``, or the folder that a ``.git`` file names; empty for a plain folder.
+        common_dir: The git folder that all work trees of the repository share. It identifies the repository.
+    """
+
+    def __init__(self, top: str) -> None:
+        marker = os.path.join(top, ".git")
+        self.top, self.git_dir, self.common_dir = top, "", marker
+        if os.path.isdir(marker):
+            self.git_dir = marker
+        elif (text := _read(marker)).startswith("gitdir: "):
+            self.git_dir = os.path.join(top, text.removeprefix("gitdir: ").strip())
+        self.linked = _read(f"{self.git_dir}/commondir") if self.git_dir else ""
+        if self.git_dir:
+            self.common_dir = resolved(os.path.join(self.git_dir, self.linked))
+
+    def project(self) -> str | None:
+        """Return ``hivemesh.project`` of the configuration, or else the name of the main work tree; None for ``/``."""
+        configured = self._configured() if self.git_dir else ""
+        name = configured or os.path.basename(
+            self.common_dir.removesuffix(".git").rstrip("/") if self.linked else self.top
+        )
+        if (
+            not name.strip(_PROJECT_CHARS)
+            and len(name) <= 64
+            and name == (name.lstrip(".") if configured else name.strip("-."))
+        ):
+            return name or None
+        if name.isascii() and (folded := name.lower()) == folded.strip("-.") and not folded.strip(_PROJECT_CHARS):
+            return folded[:64]
+        from mesh.base.names import project_from  # slow to import
+
+        return project_from(name)
+
+    def _configured(self) -> str:
+        valid = [
+            value
+            for value in self._settings("hivemesh", "project")
+            if 0 < len(value) <= 64 and not value.lower().strip(_PROJECT_CHARS)
+        ]
+        return valid[-1] if valid else ""
+
+    def origin(self) -> str:
+        """Return the address of the remote ``origin``, or empty."""
+        return "".join(self._settings('remote "origin"', "url")[:1])
+
+    def _settings(self, wanted_section: str, wanted_name: str) -> list[str]:
+        section, found = "", []
+        for line in _read(f"{self.common_dir}/config").splitlines():
+            name, _, value = (part.strip() for part in line.partition("#")[0].partition(";")[0].partition("="))
+            if name.startswith("["):
+                section = name.strip("[] \t").lower()
+            elif (section, name.lower()) == (wanted_section, wanted_name):
+                found.append(value.strip('"'))
+        return found
+
+    def branch(self) -> str | None:
+        """Return the branch that is checked out, if there is one and it is known."""
+        before, _, name = _read(f"{self.git_dir}/HEAD").partition("ref: refs/heads/") if self.git_dir else ("", "", "")
+        is_valid = not before and 0 < len(name) <= 200 and name.isprintable() and not set(name) & set(" ~^:?*[\\")
+        return name if is_valid and name != _NO_BRANCH else None
+
+    def head_version(self) -> str:
+        """Return a text that changes whenever HEAD's commit does; empty where there is no commit."""
+        head = _read(f"{self.git_dir}/HEAD") if self.git_dir else ""
+        for _ in range(5):
+            if not head.startswith("ref:") or not (target := _read(f"{self.common_dir}/{head[4:].strip()}")):
+                break
+            head = target
+        if not head.startswith("ref:"):
+            return head[:64]
+        others = "".join(_read(f"{folder}/reftable/tables.list") for folder in (self.git_dir, self.common_dir))
+        try:
+            packed = os.stat(f"{self.common_dir}/packed-refs")
+        except (OSError, ValueError):
+            return digest(head + others) if others else ""
+        return digest(f"{head} {others} {packed.st_ino} {packed.st_size} {packed.st_ctime_ns}")
+
+
+class TreeFinder:
+    """Finds work trees, and looks at each folder once."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, WorkTree | None] = {}
+
+    def around(self, path: str) -> list[WorkTree]:
+        """List the work trees, and other folders with a rule file, that hold a resolved path; the nearest is first."""
+        found, folder = [], ""
+        for name in path.split("/")[1:] if path.startswith("/") else ():
+            folder += "/" + name
+            if folder not in self._known:
+                if not os.path.isdir(folder):
+                    break
+                is_top = any(os.path.lexists(f"{folder}/{marker}") for marker in (".git", *RULE_FILES))
+                self._known[folder] = WorkTree(folder) if is_top else None
+            if tree := self._known[folder]:
+                found.append(tree)
+        return found[::-1]
+
+    def nearest(self, folder: str) -> WorkTree:
+        """Return the git work tree that holds a resolved folder, or else the folder itself."""
+        return next((tree for tree in self.around(folder) if tree.git_dir), None) or WorkTree(folder)
+
+
+def resolved(path: str) -> str:
+    """Resolve the links in an absolute path; one that no file can have is only normalised."""
+    try:
+        return (
+            os.path.realpath(path if len(path) <= 4096 else os.path.normpath(path)[:4096])
+            if path.startswith("/")
+            else path[:4096]
+        )
+    except (OSError, ValueError, RecursionError):
+        return os.path.normpath(path)[:4096]
+
+
+def working_folder() -> str | None:
+    """Return this process's folder; None if it is deleted, or its name is not UTF-8."""
+    try:
+        return os.getcwd().encode().decode()
+    except (OSError, UnicodeError):
+        return None
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Return whether a path is a folder or lies below it."""
+    return path == folder or path.startswith(folder.rstrip("/") + "/")
+
+
+def _read(path: str) -> str:
+    return os.fsdecode(read_start(path, FILE_BYTES_MAX) or b"").strip()

@@ -1,0 +1,211 @@
+"""MCP messages: turns a client's line into a reply or a call of a tool, and the node's line into a result; without I/O
+or state.
+
+The revision 2026-07-28 names its version in every request; older ones begin with ``initialize``.
+``query.server.mcp.protocol`` reads the same revisions, but loads too much for a process that every session has.
+"""
+
+from __future__ import annotations
+
+from node import VERSION
+from node.base.operations import protocol as control
+from node.base.system.fast_json import dumps, loads
+from node.hooks.mcp.tools import INSTRUCTIONS, SERVER, TOOLS
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    Json = dict[str, Any]
+
+REVISIONS = ("2026-07-28", "2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05")
+MESSAGE_BYTES_MAX = 1 << 20
+"""Bytes of a client's message; a longer one gets an error."""
+NAME_CHARS_MAX = 128
+"""Characters of a request's id and of a session's id; a longer one is invalid."""
+PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS, UNSUPPORTED_VERSION = (
+    -32700,
+    -32600,
+    -32601,
+    -32602,
+    -32022,
+)
+
+_META = "io.modelcontextprotocol/"
+_SERVER = {"name": SERVER, "version": VERSION}
+_TYPES = {"string": (str,), "integer": (int,), "number": (int, float), "boolean": (bool,), "array": (list,)}
+_CACHED = {"ttlMs": 0, "cacheScope": "private"}
+
+
+class Request:
+    """A request that gets a result; ``is_current`` for the revision without a handshake."""
+
+    def __init__(self, number: int | str, *, is_current: bool) -> None:
+        self.id = number
+        self.is_current = is_current
+
+    def reply(self, result: Json) -> Json:
+        """Build the reply with a result."""
+        if self.is_current:
+            result = {"resultType": "complete", **result, "_meta": {f"{_META}serverInfo": _SERVER}}
+        return {"jsonrpc": "2.0", "id": self.id, "result": result}
+
+    def tool_reply(self, text: str, *, is_error: bool) -> Json:
+        """Build the reply to a tool call."""
+        return self.reply(
+            {"content": [{"type": "text", "text": text.encode(errors="replace").decode()}], "isError": is_error}
+        )
+
+    def failure(self, message: str, hint: str = "") -> Json:
+        """Build the reply to a tool call that failed; unlike an error of JSON-RPC, the model reads it."""
+        return self.tool_reply(f"{message}. {hint}" if hint else message, is_error=True)
+
+
+class ToolCall:
+    """A call of a tool, with the line that asks the node."""
+
+    def __init__(self, request: Request, line: bytes) -> None:
+        self.request = request
+        self.line = line
+
+
+class Cancellation:
+    """A client's notice that it no longer waits for a request."""
+
+    def __init__(self, number: int | str) -> None:
+        self.id = number
+
+
+def error(number: int | str | None, code: int, message: str, data: object = None) -> Json:
+    """Build an error of JSON-RPC."""
+    return {
+        "jsonrpc": "2.0",
+        "id": number,
+        "error": {"code": code, "message": message, **({"data": data} if data else {})},
+    }
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and len(value) <= NAME_CHARS_MAX and value.isprintable()
+
+
+def _is_id(value: object) -> bool:
+    return _is_name(value) or (type(value) is int and abs(value) < 1 << 64)
+
+
+def parse_message_untrusted(
+    line: bytes, instructions: str = INSTRUCTIONS, *, is_off: bool = False
+) -> Json | ToolCall | Cancellation | None:
+    """Parse one line of the client; returns its reply, what there is to do, or None if it needs neither.
+
+    Args:
+        line: Any bytes.
+        instructions: The text that the client gives its model.
+        is_off: The user has switched the tools off.
+    """
+    if len(line) > MESSAGE_BYTES_MAX:
+        return error(None, INVALID_REQUEST, f"the message is longer than {MESSAGE_BYTES_MAX} bytes")
+    if not line.strip():
+        return None
+    try:
+        message = loads(line)
+    except ValueError:
+        return error(None, PARSE_ERROR, "the message is not JSON")
+    if not isinstance(message, dict):
+        return error(None, INVALID_REQUEST, "a message must be one JSON object; batches are not supported")
+    method, number = message.get("method"), message["id"] if _is_id(message.get("id")) else None
+    params = {} if message.get("params") is None else message["params"]
+    if method is None and ("result" in message or "error" in message):
+        return None
+    if message.get("jsonrpc") != "2.0" or not isinstance(method, str):
+        return error(number, INVALID_REQUEST, 'a message needs "jsonrpc": "2.0" and a method')
+    if "id" not in message:
+        cancels = method == "notifications/cancelled" and isinstance(params, dict) and _is_id(params.get("requestId"))
+        return Cancellation(params["requestId"]) if cancels else None
+    if number is None:
+        return error(
+            None, INVALID_REQUEST, f"an id must be a whole number or a text of at most {NAME_CHARS_MAX} characters"
+        )
+    if not isinstance(params, dict):
+        return error(number, INVALID_PARAMS, "params must be an object")
+    return _answer(number, method, params, instructions, is_off=is_off)
+
+
+def _answer(number: int | str, method: str, params: Json, instructions: str, *, is_off: bool) -> Json | ToolCall:
+    meta = params["_meta"] if isinstance(params.get("_meta"), dict) else {}
+    revision = meta.get(f"{_META}protocolVersion", REVISIONS[0 if method == "server/discover" else 1])
+    if revision not in REVISIONS:
+        named = {"supported": REVISIONS, "requested": revision if _is_name(revision) else ""}
+        return error(number, UNSUPPORTED_VERSION, "Unsupported protocol version", named)
+    request = Request(number, is_current=revision == REVISIONS[0])
+    about = {"capabilities": {"tools": {}}, **({} if is_off else {"instructions": instructions})}
+    cached = _CACHED if request.is_current else {}
+    if method == "tools/call" and is_off:
+        return request.failure("your user has switched HiveMesh's tools off")
+    if method == "tools/call":
+        return _call(request, params.get("name"), params.get("arguments"), meta)
+    if method == "tools/list":
+        return request.reply(
+            {"tools": [] if is_off else [tool.definition(name) for name, tool in TOOLS.items()], **cached}
+        )
+    if method == "initialize":
+        wanted = params.get("protocolVersion")
+        return request.reply(
+            {"protocolVersion": wanted if wanted in REVISIONS[1:] else REVISIONS[1], "serverInfo": _SERVER, **about}
+        )
+    if method == "server/discover":
+        return request.reply({"supportedVersions": REVISIONS, **about, **cached})
+    return request.reply({}) if method == "ping" else error(number, METHOD_NOT_FOUND, "there is no such method")
+
+
+def _call(request: Request, name: object, given: object, meta: Json) -> Json | ToolCall:
+    tool = TOOLS.get(name) if isinstance(name, str) else None
+    if tool is None:
+        return error(request.id, INVALID_PARAMS, f"unknown tool; known: {', '.join(TOOLS)}")
+    given = {} if given is None else given
+    if not isinstance(given, dict):
+        return error(request.id, INVALID_PARAMS, "arguments must be an object")
+    for argument, schema in tool.arguments.items():
+        if given.get(argument) is None and argument in tool.required:
+            return request.failure(f"{argument} is missing")
+        if given.get(argument) is not None and not _has_type(given[argument], schema["type"]):
+            return request.failure(
+                f"{argument} must be of the type {schema['type']}" + " of strings" * (schema["type"] == "array")
+            )
+    turn = meta.get("x-codex-turn-metadata")
+    of_codex = {
+        "codex_thread": meta.get("threadId"),
+        "codex_sandbox": turn.get("sandbox_mode") if isinstance(turn, dict) else None,
+    }
+    arguments = tool.operation_arguments(given) | {name: value for name, value in of_codex.items() if _is_name(value)}
+    line = dumps({"v": control.VERSION, "verb": tool.operation, "args": arguments}).encode()
+    if len(line) > control.REQUEST_BYTES_MAX:
+        return request.failure("the arguments are too long", "Put the text into a file, and name that.")
+    return ToolCall(request, line + b"\n")
+
+
+def _has_type(value: Any, kind: str) -> bool:
+    if type(value) not in _TYPES[kind]:
+        return False
+    return (
+        all(isinstance(one, str) for one in value) if kind == "array" else kind != "number" or abs(value) < float("inf")
+    )
+
+
+def parse_answer_untrusted(request: Request, line: bytes) -> Json | None:
+    """Turn one line of the node into the reply to a tool call; None for an event, after which more follows."""
+    try:
+        answer = loads(line)
+        if "result" in answer:
+            return request.tool_reply(dumps(answer["result"], is_ascii=False), is_error=False)
+        if "event" in answer:
+            return None
+        return request.tool_reply(
+            dumps(
+                {"error": {name: text for name, text in answer["error"].items() if text and name != "exit"}},
+                is_ascii=False,
+            ),
+            is_error=True,
+        )
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        return request.failure("HiveMesh's node gave an invalid answer", "Tell your user to run `hivemesh doctor`.")

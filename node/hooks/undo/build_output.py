@@ -1,0 +1,109 @@
+"""Recognises what tools make and can make again, which is never saved."""
+
+from __future__ import annotations
+
+import os
+import stat
+
+from node.base.system.disk import read_start
+
+_TOOL_FOLDERS = frozenset(
+    [
+        "node_modules",
+        "__pycache__",
+        ".mypy_cache",
+        ".pytest_cache",
+        ".ruff_cache",
+        ".tox",
+        ".nox",
+        ".gradle",
+        ".next",
+        ".nuxt",
+        ".svelte-kit",
+        ".turbo",
+        ".parcel-cache",
+        ".dart_tool",
+        ".stack-work",
+        ".zig-cache",
+        ".hypothesis",
+        "DerivedData",
+    ]
+)
+"""Names that only tools give."""
+_MARKERS = ("CACHEDIR.TAG", "pyvenv.cfg", "CMakeCache.txt", "conda-meta")
+_SOURCE_MARKERS = ("CMakeLists.txt", "pyproject.toml", "setup.py", "requirements.txt")
+"""Files of a project in whose own folder ``cmake .`` or ``python -m venv .`` has left a marker."""
+_OUTPUT_FOLDERS = frozenset(
+    [
+        "build",
+        "_build",
+        ".build",
+        "dist",
+        "out",
+        "target",
+        "obj",
+        "coverage",
+        "htmlcov",
+        ".nyc_output",
+        ".cache",
+        ".eggs",
+        ".venv",
+        "venv",
+        "vendor",
+        "Pods",
+        "zig-out",
+        "_site",
+        "dist-newstyle",
+        "bower_components",
+        "CMakeFiles",
+        "autom4te.cache",
+    ]
+)
+"""Names that mean output where git ignores them."""
+_OUTPUT_SUFFIXES = (
+    ".o",
+    ".obj",
+    ".a",
+    ".lo",
+    ".la",
+    ".so",
+    ".dylib",
+    ".dll",
+    ".exe",
+    ".d",
+    ".gcda",
+    ".gcno",
+    ".pyc",
+    ".pyo",
+    ".class",
+    ".beam",
+    ".tsbuildinfo",
+    ".map",
+    ".aux",
+    ".log",
+    ".pid",
+    ".coverage",
+    ".eslintcache",
+    ".DS_Store",
+)
+_PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+
+
+def is_output_folder(path: str, *, ignored: bool) -> bool:
+    """Return whether a folder without tracked files is a cache, an environment or the output of a build."""
+    name = os.path.basename(path)
+    if name in _TOOL_FOLDERS or (
+        ignored
+        and (name in _OUTPUT_FOLDERS or name.endswith((".egg-info", ".dSYM")) or name.startswith("cmake-build-"))
+    ):
+        return True
+    return any(os.path.lexists(f"{path}/{marker}") for marker in _MARKERS) and not any(
+        os.path.lexists(f"{path}/{marker}") for marker in _SOURCE_MARKERS
+    )
+
+
+def is_output_file(path: str, mode: int) -> bool:
+    """Return whether an ignored file is the output of a build or a run."""
+    return path.endswith(_OUTPUT_SUFFIXES) or (
+        stat.S_ISREG(mode) and bool(mode & 0o100) and read_start(path, 4) in _PROGRAM_STARTS
+    )

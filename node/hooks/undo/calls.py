@@ -1,0 +1,314 @@
+"""Reads from an agent's tool call what it would delete or overwrite. It looks at the file system, and starts and
+changes nothing.
+
+Where a line does not tell exactly, the answer has too much rather than too little.
+"""
+
+from __future__ import annotations
+
+import os
+
+from hive.shell.file_arguments import WRITES, file_uses
+from hive.shell.invocation import Invocation, joined
+from hive.shell.placeholders import RESERVED, is_glob, is_unknown
+from hive.shell.wrappers import found_paths
+from node.base.system.disk import read_start
+from node.hooks.gate.call import DISCARDERS, EDITORS, Call, is_settings
+from node.hooks.gate.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
+from node.hooks.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
+from node.hooks.undo.globs import SOME_OF, Globs
+from node.hooks.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+WHAT_CHARS_MAX = 120
+"""Characters of a discard's description; the rest is cut."""
+_COPIERS = ("cp", "mv", "install", "rsync", "scp", "ln")
+_QUOTED = ("git", "rm", "rimraf", "unlink", "shred", "mv", "cp", "ln", "truncate", "tee")
+"""Programs whose arguments are names and options, so that a description may show them; those of others may hold a
+secret.
+"""
+
+
+class Discards:
+    """The losses of one call.
+
+    Attributes:
+        whats: The commands that do it, without secrets.
+        losses: Their refs may have ``*`` for unknown parts.
+        revisions: Revisions whose files replace untracked ones at the paths of a loss.
+    """
+
+    def __init__(self) -> None:
+        self.whats: list[str] = []
+        self.losses: list[Loss] = []
+        self.revisions: list[tuple[str, Loss]] = []
+
+    def add(self, what: str, loss: Loss) -> None:
+        """Add a command's loss."""
+        self.whats.append(what)
+        self.losses += [] if loss in self.losses else [loss]
+
+    @property
+    def what(self) -> str:
+        """One line for a person."""
+        text = "; ".join(dict.fromkeys(self.whats))
+        text = "".join(
+            "…" if one in RESERVED else one if one.isprintable() else "?" for one in text[: WHAT_CHARS_MAX + 1]
+        )
+        return text if len(text) <= WHAT_CHARS_MAX else text[: WHAT_CHARS_MAX - 1] + "…"
+
+
+def discards_of(call: Call) -> Discards:
+    """Read what a call discards; whether that exists elsewhere is not checked."""
+    reader = _Reader(call)
+    for folder, patch in call.patches:
+        reader.patch(folder, patch)
+    if call.tool == "Write":
+        reader.edit("Write", [access.real for access in call.accesses])
+    for command in call.commands:
+        reader.command(command)
+    return reader.found
+
+
+class _Reader:
+    def __init__(self, call: Call) -> None:
+        self.found = Discards()
+        self._call = call
+        self._top = tree.top if (tree := call.repository_of(call.cwd)) else ""
+        self._globs = Globs(self._top)
+        self._finds = [command for command in call.commands if command.program == "find"]
+        # Earlier commands of the line change what the later ones meet.
+        self._moved: list[tuple[str, str]] = []
+        self._has_added = self._has_dropped = self._in_submodules = False
+        self._stashed: set[str] = set()
+
+    def command(self, command: Invocation) -> None:
+        for path in command.overwrites:
+            self._overwrite(f"> {os.path.basename(path)}", path)
+        self._program(command)
+
+    def _program(self, command: Invocation) -> None:
+        name, given, what = command.program, command.arguments, _described(command)
+        if name == "git":
+            self._git(what, command)
+        elif name in ("rm", "rimraf", "unlink"):
+            with_folders = name == "rimraf" or given.has("-r") or given.open
+            self._delete(
+                what, [joined(command.folder, path) for path in given.operands if path], with_folders=with_folders
+            )
+        elif name == "find":
+            if given.has("-delete") and (
+                not given.has("-empty") or given.has("-o", "-or", "-not") or "!" in command.words
+            ):
+                self._delete(what, [joined(command.folder, path) for path in found_paths(command)])
+        elif name in _COPIERS:
+            self._copy(what, command, name, given.operands)
+        elif name in ("apply_patch", "applypatch"):
+            self.patch(command.folder, "\n".join([command.stdin or "", *given.operands]))
+        elif name in EDITORS:
+            self.edit(what, [resolved(one) for path in _written(command) for one in self._globs.expand(path)])
+        elif name in DISCARDERS and not (name in ("tee", "sponge") and given.has("-a", "--append")):
+            for path in _written(command):
+                self._overwrite(what, path)
+
+    def patch(self, folder: str, patch: str) -> None:
+        for line in patch.split("\n"):
+            verb, _, name = (
+                (part.strip() for part in line.partition(":")) if line.lstrip().startswith("*** ") else ("", "", "")
+            )
+            path = joined(folder, name)
+            if verb in ("*** Delete File", "*** Move to") and os.path.lexists(path):
+                self._add(f"apply_patch {name}", [path if "Delete" in verb else resolved(path)])
+            elif verb == "*** Add File":
+                self.edit("apply_patch", [resolved(path)])
+
+    def edit(self, what: str, paths: list[str]) -> None:
+        """Note a change that is ordinary work on a source file, and a loss only of an ignored file or of settings."""
+        for path in filter(self._call.may_be_ignored, paths):
+            self._add(f"{what} {os.path.basename(path)}", [path], DELETED if is_settings(path) else {IGNORED})
+
+    def _delete(self, what: str, patterns: list[str], *, with_folders: bool = True) -> None:
+        for pattern in patterns:
+            paths = self._globs.expand(pattern)
+            self._add(
+                what,
+                [path for path in paths if with_folders or path.endswith(SOME_OF) or not _is_folder(path)]
+                + self._moved_to(pattern),
+            )
+            self._add(what, self._hidden(pattern))
+
+    def _hidden(self, pattern: str) -> list[str]:
+        """List the names with a leading dot that a star means if it stands for all that ``find`` yields."""
+        for find in self._finds if pattern.endswith("/*") else ():
+            if pattern in (joined(find.folder, path) for path in found_paths(find)):
+                spares_git = any(".git" in word for word in find.words)
+                return [
+                    path
+                    for path in self._globs.expand(pattern[:-1] + ".*")
+                    if not (spares_git and path.endswith("/.git"))
+                ]
+        return []
+
+    def _overwrite(self, what: str, pattern: str) -> None:
+        paths = self._globs.expand(pattern)
+        self._add(what, [resolved(path) for path in paths if os.path.isfile(path)] + self._moved_to(pattern))
+        # Most unknown targets are new files, and a tree's untracked ones may be large.
+        self._add(
+            what,
+            [resolved(path) for path in paths if path.endswith(SOME_OF) and self._call.repository_of(resolved(path))],
+            {EDITED},
+        )
+
+    def _moved_to(self, path: str) -> list[str]:
+        return [source for source, target in self._moved if is_within(target, _entry(path))]
+
+    def _copy(self, what: str, command: Invocation, name: str, operands: list[str]) -> None:
+        given = command.arguments
+        *sources, target = [*operands, *given.values("-t")] or [""]
+        if not sources or given.has("-n", "--no-clobber") or (name == "ln" and not given.has("-f")):
+            return
+        target = joined(command.folder, target)
+        is_inside = os.path.isdir(target) and not given.has("-T")
+        for pattern in sources:
+            named = joined(command.folder, pattern)
+            for source in (self._globs.expand(named) if is_glob(pattern) and not is_unknown(pattern) else ()) or [
+                named
+            ]:
+                path = (
+                    os.path.join(target, os.path.basename(source if name == "rsync" else source.rstrip("/")))
+                    if is_inside
+                    else target
+                )
+                if name == "rsync" and any(option.startswith("--del") for option in given.options):
+                    self._delete(what, [path])
+                elif name not in ("mv", "ln") and os.path.isdir(source) and os.path.isdir(path):
+                    self._add(what, self._globs.counterparts(source, path))
+                elif name != "cp" and os.path.islink(path):
+                    self._add(what, [path])
+                else:
+                    self._overwrite(what, path)
+                if name == "mv" and os.path.lexists(source):
+                    self._moved.append((_entry(source), _entry(path)))
+
+    def _git(self, what: str, command: Invocation) -> None:
+        given = command.arguments
+        subcommand, *operands = given.operands or [""]
+        if subcommand == "mv" and given.has("-f", "--force"):
+            self._copy(what, command, "mv", operands)
+        chosen = [
+            *(text.partition("=")[2] for text in command.assignments if text.startswith("GIT_WORK_TREE=")),
+            *given.global_options.get("--work-tree", ()),
+        ]
+        pattern = joined(command.folder, chosen[-1]) if chosen else command.folder
+        for folder in map(resolved, [self._top] if is_unknown(pattern) else self._globs.expand(pattern)):
+            tree, effect = self._call.repository_of(folder), git_effect(command, folder)
+            if not tree or not effect:
+                continue
+            if not effect.submodules:
+                self._git_effect(what, tree, folder, effect)
+            if effect.submodules or self._in_submodules or given.has("--recurse-submodules"):
+                for inner in _submodules(tree) if effect.pathspecs else ():
+                    self._git_effect(what, inner, inner.top, effect)
+        self._in_submodules |= subcommand == "submodule" and "foreach" in operands
+        self._has_added |= subcommand in ("add", "stage")
+        if subcommand == "stash":
+            if operands[:1] not in (["drop"], ["clear"], ["pop"], ["apply"], ["list"], ["show"]):
+                self._stashed |= DELETED if given.has("-a", "--all") else {EDITED, UNTRACKED}
+            self._has_dropped |= operands[:1] in (["drop"], ["pop"])
+
+    def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> None:
+        for top in (top for name in effect.work_trees for top in self._linked_trees(tree, folder, name)):
+            self._add(what, [top])
+        refs = ["".join("*" if one in RESERVED else one for one in ref) for ref in effect.refs]
+        if any(ref.startswith(("stash@", STASH)) for ref in refs):
+            refs = [STASH] if self._stashed or self._has_dropped else refs
+            if self._stashed:
+                self.found.add(what, Loss([tree.top], {EDITED, UNTRACKED}, tree.top, staged=True))
+            if IGNORED in self._stashed:
+                self.found.add(what, Loss([tree.top], {IGNORED}))
+        wanted = {
+            EDITED: effect.edited,
+            UNTRACKED: effect.untracked or (effect.edited and effect.staged and self._has_added),
+            IGNORED: effect.ignored,
+        }
+        paths = [
+            path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)
+        ]
+        if paths or refs or (effect.staged and not effect.pathspecs):
+            self.found.add(
+                what, loss := Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs)
+            )
+            if paths and effect.revision not in ("", "HEAD") and is_known(effect.revision):
+                self.found.revisions.append((effect.revision, loss))
+
+    def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
+        """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""
+        files = self._globs.expand(f"{tree.common_dir}/worktrees/*/gitdir")
+        tops = [
+            resolved(
+                os.path.dirname(os.path.join(os.path.dirname(file), os.fsdecode(read_start(file, 4096) or b"").strip()))
+            )
+            for file in files
+        ]
+        tops = [top for top in tops if not is_known(name) or top.endswith("/" + name)]
+        return [top for top in dict.fromkeys([resolved(joined(folder, name)), *tops]) if os.path.isfile(f"{top}/.git")]
+
+    def _add(self, what: str, paths: list[str], kinds: Iterable[str] = DELETED) -> None:
+        if known := [_entry(path) for path in paths if not path.endswith(SOME_OF)]:
+            self.found.add(what, Loss(known, kinds))
+        if folders := [resolved(path) for path in paths if path.endswith(SOME_OF)]:
+            # All kinds in one loss would mean that the folder itself goes, with its repository.
+            self.found.add(what, Loss(folders, {EDITED, UNTRACKED}))
+            self.found.add(what, Loss(folders, {IGNORED}))
+
+
+def _submodules(tree: WorkTree) -> list[WorkTree]:
+    settings = (
+        line.partition("=")
+        for line in os.fsdecode(read_start(f"{tree.top}/.gitmodules", FILE_BYTES_MAX) or b"").splitlines()
+    )
+    tops = [resolved(f"{tree.top}/{value.strip()}") for name, _, value in settings if name.strip() == "path"]
+    return [
+        WorkTree(top) for top in tops if top != tree.top and is_within(top, tree.top) and os.path.lexists(f"{top}/.git")
+    ]
+
+
+def _described(command: Invocation) -> str:
+    if command.program not in _QUOTED:
+        return "find -delete" if command.program == "find" else command.program
+    subcommand = "".join(command.arguments.operands[:1])
+    start = command.words.index(subcommand, 1) if command.program == "git" and subcommand in command.words[1:] else 1
+    return " ".join([command.program, *command.words[start : start + 40]])
+
+
+def _written(command: Invocation) -> list[str]:
+    return [path for use, path in file_uses(command, os.path.isdir) if use == WRITES and path not in command.writes]
+
+
+def _included(pathspecs: Iterable[str]) -> list[str]:
+    """Leave out the pathspecs that exclude; if there are only such, git starts from everything."""
+    given = list(pathspecs)
+    return [one for one in given if not one.startswith((":!", ":^", ":/!", ":(exclude"))] or [TOP] * bool(given)
+
+
+def _pathspec_paths(pathspec: str, folder: str, top: str) -> list[str]:
+    """Return the file or folder that holds all which a pathspec matches; git's wildcards also match slashes."""
+    if pathspec.startswith(":(") or is_unknown(pathspec):
+        return [top]
+    path = os.path.normpath(joined(top, pathspec[2:]) if pathspec.startswith(":/") else joined(folder, pathspec))
+    while not is_known(path) and not os.path.lexists(path):
+        path = os.path.dirname(path)
+    return [_entry(path)] if is_within(_entry(path), top) else []
+
+
+def _entry(path: str) -> str:
+    """Resolve the links in a path except its last part, which is itself what gets deleted."""
+    folder, name = os.path.split(path)
+    return resolved(path) if name in ("", ".", "..") else os.path.join(resolved(folder), name)
+
+
+def _is_folder(path: str) -> bool:
+    return os.path.isdir(path) and not os.path.islink(path)

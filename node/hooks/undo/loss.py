@@ -1,0 +1,86 @@
+"""Describes what a command is about to destroy. The hook imports this module, so it has no slow imports such as
+``dataclasses``.
+"""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+EDITED, UNTRACKED, IGNORED, BUILD_OUTPUT = "edited", "untracked", "ignored", "build output"
+"""Kinds of files. One outside any repository is ``UNTRACKED``."""
+DELETED = frozenset({EDITED, UNTRACKED, IGNORED})
+"""The kinds that are saved before a path is deleted."""
+
+
+class Loss:
+    """Files, staged changes and refs that are about to be deleted or overwritten.
+
+    Args:
+        paths: Absolute files and folders. A link as the last name stands for itself.
+        kinds: Which files at and below the paths are affected.
+        work_tree: A folder in the repository of ``staged`` and ``refs``.
+        staged: The index is reset, for the paths or, without any, as a whole.
+        refs: Full names of refs, or entries such as ``stash@{1}``; ``refs/stash`` stands for all entries.
+        ignored: Given if the paths were written in a sandbox: the absolute files and folders in them that git ignores.
+            No repository there is then trusted or used, neither now nor to put the files back, and committed files are
+            saved like others.
+    """
+
+    __slots__ = ("ignored", "kinds", "paths", "refs", "staged", "work_tree")
+
+    def __init__(
+        self,
+        paths: Iterable[str] = (),
+        kinds: Iterable[str] = DELETED,
+        work_tree: str = "",
+        staged: bool = False,
+        refs: Iterable[str] = (),
+        *,
+        ignored: Iterable[str] | None = None,
+    ) -> None:
+        self.ignored = None if ignored is None else frozenset(ignored)
+        self.paths, self.kinds, self.work_tree, self.staged, self.refs = (
+            tuple(paths),
+            frozenset(kinds),
+            work_tree,
+            staged,
+            tuple(refs),
+        )
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Loss) and repr(self) == repr(other)
+
+    def __hash__(self) -> int:
+        return hash(repr(self))
+
+    def __repr__(self) -> str:
+        return f"Loss({self.paths!r}, {sorted(self.kinds)!r}, {self.work_tree!r}, {self.staged!r}, {self.refs!r})"
+
+
+class Limits:
+    """Bounds of saving while an agent waits. With them, scratch files and large ignored files do not count as work.
+
+    Args:
+        bytes_max: Size of all that is saved.
+        seconds: Time to find and copy it.
+    """
+
+    __slots__ = ("bytes_max", "seconds")
+
+    def __init__(self, bytes_max: int, seconds: float) -> None:
+        self.bytes_max, self.seconds = bytes_max, seconds
+
+
+class NotSaved(Exception):
+    """Only copies were not set aside.
+
+    Args:
+        why: The cause, as a clause.
+        names: The files and refs, as far as they are known.
+    """
+
+    def __init__(self, why: str, names: Sequence[str] = ()) -> None:
+        super().__init__(why)
+        self.why, self.names = why, list(names)

@@ -1,0 +1,338 @@
+"""Puts a copy back. A person asked for it, so git runs with their settings and filters, as if they had typed the
+commands.
+"""
+
+from __future__ import annotations
+
+import filecmp
+import json
+import os
+import shutil
+import stat
+import subprocess
+import tempfile
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from typing import Any, NamedTuple
+
+from mesh.base.errors import OurFault, Refused
+from node.hooks.gate.work_tree import WorkTree, is_within, resolved
+from node.hooks.undo.folders import Parents
+from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss, NotSaved
+from node.hooks.undo.only_copies import SECONDS_MAX
+from node.hooks.undo.repository import Deadline, GitError, Repository
+from node.hooks.undo.save import set_aside
+from node.hooks.undo.store import Copy
+
+
+class Restored(NamedTuple):
+    """The outcome of putting a copy back.
+
+    Attributes:
+        replaced: Copy of what was overwritten; None if nothing was, or all of it exists elsewhere.
+        notes: What came back under another name.
+        problems: What did not come back, and why.
+    """
+
+    replaced: Copy | None
+    notes: list[str]
+    problems: list[str]
+
+
+def restore(store: str, copy: Copy) -> Restored:
+    """Put a copy back, after setting aside what it overwrites. The copy stays, so a second call completes an
+    interrupted one.
+
+    Raises:
+        Refused: The place has become a link, or what is there cannot be set aside. Nothing was changed.
+        OurFault: The copy is damaged, or a file cannot be written.
+    """
+    by_hand = f"its files are in {copy.folder}/files"
+    manifest = _read_manifest(copy, by_hand)
+    if resolved(copy.path) != copy.path:
+        raise Refused(f"{copy.path} now leads elsewhere through a link", reason="link", hint=by_hand)
+    try:
+        files = {
+            os.path.join(copy.path, name): (f"{copy.folder}/files/{name}", mode)
+            for name, mode in manifest["files"].items()
+        }
+        files = {path: saved for path, saved in files.items() if not _is_back(path, *saved)}
+        folders = [
+            path
+            for path in sorted(manifest["folders"])
+            if _first_obstacle(path) != path or not stat.S_ISDIR(os.lstat(path).st_mode)
+        ]
+        in_the_way = {_first_obstacle(path) for path in (*files, *folders)} - {""}
+        in_the_way |= {
+            path
+            for path in manifest["absent"]
+            if _first_obstacle(path) == path and not stat.S_ISDIR(os.lstat(path).st_mode)
+        }
+        losses = [Loss(in_the_way, DELETED | {BUILD_OUTPUT})]
+        losses += [Loss(_staged_otherwise(part), (), staged=True) for part in manifest["repositories"]]
+        done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id), [], [])
+        if (
+            copy.repository
+            and not os.path.lexists(copy.path)
+            and not os.path.lexists(copy.repository)
+            and not any("/.git/" in path for path in files)
+        ):
+            done.notes.append(
+                f"the repository that was in {copy.path} is gone; if you have moved it, move these files there"
+            )
+        parts = [
+            _GitRestore(part, f"{copy.folder}/{number}.pack", copy.id, done)
+            for number, part in enumerate(manifest["repositories"])
+        ]
+        # Git makes a linked work tree only in an empty folder, and only once its repository, which may be among the
+        # files, is back.
+        tops = [part["top"] for part in manifest["repositories"] if part["is_unlinked"]]
+        paths = {*files, *in_the_way, *folders}
+        linked = {path for path in paths if any(is_within(path, top) for top in tops)}
+        _write_files(files, in_the_way, folders, paths - linked)
+        for part in parts:
+            part.prepare()
+        _write_files(files, in_the_way, folders, linked)
+        for part in parts:
+            part.finish()
+        for path in reversed(folders):
+            os.chmod(path, manifest["folders"][path])
+    except NotSaved as error:
+        raise Refused(
+            f"what {copy.id} would overwrite cannot be set aside: {error.why}", reason="not_saved", hint=by_hand
+        ) from None
+    except OSError as error:
+        raise OurFault(f"{copy.id} is not wholly back: {error.filename}: {error.strerror}", hint=by_hand) from None
+    return done
+
+
+def _read_manifest(copy: Copy, hint: str) -> dict[str, Any]:
+    try:
+        with open(f"{copy.folder}/manifest.json", "rb") as file:
+            manifest = json.load(file)
+    except (OSError, ValueError):
+        manifest = None
+    if not copy.path or not isinstance(manifest, dict):
+        raise OurFault(f"the description of {copy.id} is damaged", hint=hint)
+    return manifest
+
+
+def _is_back(path: str, saved: str, mode: int) -> bool:
+    os.lstat(saved)  # Nothing is changed if a part of the copy is missing.
+    if _first_obstacle(path) != path or os.lstat(path).st_mode != mode:
+        return False
+    return os.readlink(path) == os.readlink(saved) if stat.S_ISLNK(mode) else filecmp.cmp(path, saved, shallow=False)
+
+
+def _staged_otherwise(part: Mapping[str, Any]) -> list[str]:
+    """Return the paths whose index entry would be replaced by another."""
+    try:
+        index = (
+            Repository(WorkTree(part["top"]), Deadline(SECONDS_MAX)).index([*part["staged"]]) if part["staged"] else {}
+        )
+    except GitError:
+        return []
+    return [
+        f"{part['top']}/{name}"
+        for name, saved in part["staged"].items()
+        if name in index and [[*entry[:3]] for entry in index[name]] != saved
+    ]
+
+
+def _first_obstacle(path: str) -> str:
+    """Return the link or file that stands where a folder of a path belongs, or else the path if it exists, or else
+    nothing.
+    """
+    folder = ""
+    for name in path.split("/")[1:]:
+        folder += f"/{name}"
+        try:
+            if not stat.S_ISDIR(os.lstat(folder).st_mode):
+                break
+        except FileNotFoundError:
+            return ""
+    return folder
+
+
+def _write_files(
+    files: Mapping[str, tuple[str, int]], in_the_way: set[str], folders: list[str], chosen: set[str]
+) -> None:
+    """Put the chosen paths back; files get the present time, so that builds see them as changed."""
+    with closing(Parents()) as parents:
+        for path in sorted(in_the_way & chosen, reverse=True):
+            at, name = parents.of(path)
+            if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
+                shutil.rmtree(name, dir_fd=at)
+            else:
+                os.unlink(name, dir_fd=at)
+        for path in chosen.intersection(folders):
+            parents.of(f"{path}/.", make=True)
+        for path in sorted(files.keys() & chosen):
+            saved, mode = files[path]
+            at, name = parents.of(path, make=True)
+            if stat.S_ISLNK(mode):
+                os.symlink(os.readlink(saved), name, dir_fd=at)
+                continue
+            with (
+                open(os.open(saved, os.O_RDONLY | os.O_NOFOLLOW), "rb") as source,
+                open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=at), "wb") as target,
+            ):
+                shutil.copyfileobj(source, target)
+                os.fchmod(target.fileno(), mode & 0o777)
+
+
+class _GitRestore:
+    """Puts back what git holds of one work tree; a failure is added to the outcome's problems."""
+
+    def __init__(self, part: Mapping[str, Any], pack: str, copy_id: str, done: Restored) -> None:
+        self._part, self._top, self._pack, self._copy_id, self._done = part, str(part["top"]), pack, copy_id, done
+
+    def _git(self, *args: str, feed: str = "", index: str = "", git_dir: str = "", stdin: Any = None) -> str:
+        env = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith("GIT_") or name.startswith("GIT_CONFIG")
+        }
+        env |= {
+            "GIT_LITERAL_PATHSPECS": "1",
+            "GIT_CEILING_DIRECTORIES": os.path.dirname(self._top),
+            **({"GIT_INDEX_FILE": index} if index else {}),
+        }
+        place = [f"--git-dir={git_dir}"] if git_dir else ["-C", self._top]
+        try:
+            done = subprocess.run(
+                ["git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=", *place, *args],
+                env=env,
+                capture_output=True,
+                timeout=SECONDS_MAX,
+                check=False,
+                stdin=stdin,
+                input=None if stdin else os.fsencode(feed),
+            )
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise GitError(f"git cannot be run: {error}") from None
+        if done.returncode:
+            lines = os.fsdecode(done.stderr).splitlines()
+            raise GitError(next((line for line in lines if line.startswith(("fatal:", "error:"))), "git failed")[:200])
+        return os.fsdecode(done.stdout)
+
+    def prepare(self) -> None:
+        """Add the saved objects to the repository, and make a linked work tree again."""
+        part, common_dir = self._part, self._part["common_dir"]
+        try:
+            if os.path.exists(self._pack):
+                with open(self._pack, "rb") as pack:
+                    self._git("unpack-objects", "-q", git_dir=common_dir, stdin=pack)
+            if part["is_unlinked"] and part["head"] and not WorkTree(self._top).git_dir:
+                self._git("worktree", "add", "--force", "--no-checkout", *self._checkout(), git_dir=common_dir)
+                self._git("read-tree", part["head"])
+        except GitError as error:
+            self._done.problems.append(f"the repository of {self._top} did not take its part back: {error}")
+
+    def _checkout(self) -> list[str]:
+        branch, head = self._part["branch"], self._part["head"]
+        tip = self._refs().get(f"refs/heads/{branch}")
+        if branch and tip is None:
+            return ["-b", branch, self._top, head]
+        if branch and tip != head:
+            self._done.notes.append(
+                f"the branch {branch} has moved since, so {self._top} is at its earlier commit, on no branch"
+            )
+        return [self._top, branch] if tip == head else ["--detach", self._top, head]
+
+    def _refs(self) -> dict[str, str]:
+        listed = self._git("for-each-ref", "--format=%(refname) %(objectname)", git_dir=self._part["common_dir"])
+        return dict(line.split(" ") for line in listed.splitlines())
+
+    def finish(self) -> None:
+        """Put back committed files that are missing, the index, and the refs."""
+        for name, step in (
+            ("committed files", self._committed),
+            ("staged changes", self._staged),
+            ("branches and stashes", self._lost_refs),
+        ):
+            try:
+                step()
+            except GitError as error:
+                self._done.problems.append(f"the {name} of {self._top} are not back: {error}")
+
+    def _committed(self) -> None:
+        missing = [entry for entry in self._part["committed"] if not _first_obstacle(f"{self._top}/{entry[0]}")]
+        if not missing:
+            return
+        with tempfile.TemporaryDirectory() as folder:
+            self._git(
+                "update-index",
+                "-z",
+                "--index-info",
+                feed="".join(f"{mode} {object_id}\t{name}\0" for name, mode, object_id, _ in missing),
+                index=f"{folder}/index",
+            )
+            self._git("checkout-index", "--all", index=f"{folder}/index")
+        for name, mode, _, permissions in missing:
+            if mode != "120000":
+                with suppress(OSError):
+                    os.chmod(f"{self._top}/{name}", permissions & 0o777)
+
+    def _staged(self) -> None:
+        staged, unstaged = self._part["staged"], self._part["unstaged"]
+        if unstaged and self._git("rev-list", "--ignore-missing", "-n1", "HEAD", "--").strip() == self._part["head"]:
+            listed = set(self._git("ls-files", "-z").split("\0"))
+            staged = staged | {name: entries for name, entries in unstaged.items() if name not in listed}
+        if not staged:
+            return
+        none = "0" * (64 if self._git("rev-parse", "--show-object-format").strip() == "sha256" else 40)
+        lines = [f"0 {none}\t{name}\0" for name in staged]
+        lines += [
+            f"{mode} {object_id} {stage}\t{name}\0"
+            for name, entries in staged.items()
+            for mode, object_id, stage in entries
+        ]
+        self._git("update-index", "-z", "--replace", "--index-info", feed="".join(lines))
+        if intended := [name for name in self._part["intended"] if os.path.lexists(f"{self._top}/{name}")]:
+            self._git(
+                "add",
+                "--intent-to-add",
+                "--force",
+                "--pathspec-from-file=-",
+                "--pathspec-file-nul",
+                feed="\0".join(intended),
+            )
+
+    def _lost_refs(self) -> None:
+        if not self._part["refs"]:
+            return
+        refs, git_dir = self._refs(), self._part["common_dir"]
+        stashed = (
+            self._git("rev-list", "--walk-reflogs", "refs/stash", git_dir=git_dir).split()
+            if "refs/stash" in refs
+            else []
+        )
+        for name, object_id, message in reversed(self._part["refs"]):
+            if name.startswith("stash@"):
+                if object_id not in stashed:
+                    self._git(
+                        "update-ref",
+                        "--create-reflog",
+                        "-m",
+                        message or "restored",
+                        "refs/stash",
+                        object_id,
+                        git_dir=git_dir,
+                    )
+                continue
+            free = name if refs.get(name, object_id) == object_id else f"{name}-{self._copy_id}"
+            if free != name:
+                self._done.notes.append(f"{name} exists again, so the saved one is {free}")
+            if free not in refs:
+                self._git("update-ref", free, object_id, "", git_dir=git_dir)
+        if added := {
+            name: object_id
+            for name, object_id, _ in self._part["refs"]
+            if name.startswith("stash@") and object_id not in stashed
+        }:
+            now = self._git("rev-list", "--walk-reflogs", "refs/stash", git_dir=git_dir).split()
+            places = {name: f"stash@{{{now.index(object_id)}}}" for name, object_id in added.items()}
+            self._done.notes.extend(
+                f"the saved {name} is now {place}" for name, place in places.items() if place != name
+            )

@@ -1,0 +1,260 @@
+"""Handlers of ``inbox`` and ``answer``, for the requests of tasks and sessions alike."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+
+import trio
+
+from hive.redaction.redact import contains_secret
+from mesh.base.clock import rfc3339
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.names import NodeId
+from mesh.base.ports import Channels, Member, Sealer
+from mesh.records.kinds import SESSION, WAITING
+from mesh.replica.replica import Replica
+from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, THERE, SessionRequest
+from node.base.messages.tasks import REASON_BYTES_MAX, WaitingBody
+from node.base.operations.call import Call
+from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.peers.on_demand import whom_to_ask
+from node.inbox.check_answer import read_answer
+from node.inbox.history import is_standing
+from node.inbox.inbox import Inbox, InboxItem
+from node.inbox.items.call_text import PLAN_ACTION
+from node.inbox.items.how_to_answer import answer_there, how_to_answer
+from node.inbox.items.open_items import OpenItems
+from node.inbox.items.upkeep import item_without_hook
+from node.inbox.remote import ask_hooks, fetch_whole
+from node.sessions.publishing.session_records import remote_bodies_untrusted
+
+LOOK_S = 5.0
+"""Longest time between two events of ``inbox --watch``."""
+FETCH_S = 3.0
+"""Time in which other machines must send the whole texts of their items; the rest is listed cut."""
+HOOKS_S = 1.0
+"""Time in which other machines must say whether they have hooks; the rest counts as unreachable."""
+FETCHES_MAX = 8
+"""Texts that one listing fetches at the same time."""
+
+
+@dataclass(slots=True)
+class InboxHandlers:
+    """Handlers of the inbox's commands.
+
+    Attributes:
+        has_hooks: Returns whether an agent on this machine has hooks.
+    """
+
+    replica: Replica
+    channels: Channels
+    sealer: Sealer
+    core: Inbox
+    open_items: OpenItems
+    has_hooks: Callable[[], bool]
+    _wholes: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
+    """Whole form of the long items that were fetched, by machine and digest of the cut form."""
+    _shown: set[tuple[NodeId, bytes]] = field(default_factory=set)
+    """Those of them that a command has shown here."""
+
+    async def run(self) -> None:
+        """Look at each item that appears, until cancelled, so that a late answer finds its machine even if nobody
+        listed it here.
+        """
+        with self.replica.changes({WAITING}) as changes:
+            async for _ in changes:
+                waiting = {(item.node, item.body.digest) for item in self.core.items()}
+                self._wholes = {key: body for key, body in self._wholes.items() if key in waiting}
+                self._shown &= waiting
+
+    async def inbox(self, call: Call) -> object:
+        """List the inbox or the items whose id starts with ``id``, once or after each change.
+
+        The caller promises to show texts of up to ``whole_bytes`` in full; only these are completed, and can then be
+        allowed. With ``unseen`` it promises nothing, and only the digests in its own rows allow them.
+        """
+        if not call.flag("watch"):
+            return await self._rows(call)
+        sent, due_s = None, 0.0
+        with self.replica.changes({WAITING, MEMBER_CHANGED, SESSION}) as changes:
+            while True:
+                rows = await self._rows(call)
+                if rows != sent or trio.current_time() >= due_s:
+                    sent, due_s = rows, trio.current_time() + LOOK_S
+                    await call.event({"kind": "inbox", "inbox": rows})
+                with trio.move_on_at(due_s):
+                    await changes.receive()
+
+    def listed(self) -> list[dict[str, object]]:
+        """List the items as they are known here; nothing is fetched."""
+        return [self._row(item) for item in (*self.core.items(), *self._of_older_machines())]
+
+    async def _rows(self, call: Call) -> list[dict[str, object]]:
+        start, whole_bytes = (
+            call.optional_text("id", bytes_max=128) or "",
+            call.optional_integer("whole_bytes", low=0, high=1 << 31),
+        )
+        items = [item for item in (*self.core.items(), *self._of_older_machines()) if item.text_id.startswith(start)]
+        items.sort(key=lambda item: item.body.since_ms)
+        if call.agent is not None:
+            return [self._agents_row(call, item) for item in items]
+        limiter, unseen = trio.CapacityLimiter(FETCHES_MAX), call.flag("unseen")
+
+        async def complete(at: int, item: InboxItem) -> None:
+            key = item.node, item.body.digest
+            async with limiter:
+                whole = (
+                    (self._wholes.get(key) or await self._whole(item)) if whole_bytes or key in self._shown else None
+                )
+            if whole is not None:
+                self._wholes[key] = whole
+                if not unseen:
+                    self._shown.add(key)
+                items[at] = InboxItem(
+                    item.node, replace(whole, of_session=item.body.of_session, advice=item.body.advice)
+                )
+
+        with trio.move_on_after(FETCH_S):
+            async with trio.open_nursery() as nursery:
+                for at, item in enumerate(items):
+                    more = item.body.of_session
+                    if (
+                        more
+                        and not item.body.complete
+                        and not more.withheld
+                        and (whole_bytes is None or more.text_bytes <= whole_bytes)
+                    ):
+                        nursery.start_soon(complete, at, item)
+        return [self._row(item) for item in items]
+
+    async def _whole(self, item: InboxItem) -> WaitingBody | None:
+        if item.node != self.replica.me.node:
+            return await fetch_whole(self.channels, item.node, item.body)
+        own = self.open_items.item(item.body.request)
+        return own.whole() if own else None
+
+    def _of_older_machines(self) -> list[InboxItem]:
+        """List the sessions that need a person on machines whose version publishes no items for them."""
+        return [
+            InboxItem(
+                node,
+                item_without_hook(body, digest(node, f"{body.session} {body.since_ms}".encode(), size=48)).listed(),
+            )
+            for node, body, _ in remote_bodies_untrusted(
+                self.replica.entries(SESSION), self.replica.me.node, self.sealer
+            )
+            if body.status == "needs_you" and body.source is None and body.task is None
+        ]
+
+    def _row(self, item: InboxItem) -> dict[str, object]:
+        me, more = self.replica.me, item.body.of_session or SessionRequest("", "", form="")
+        machine = me if item.node == me.node else self.replica.member(item.node)
+        reachable = machine is not None and (item.node == me.node or machine.linked or machine.state == "live")
+        texts = {
+            "agent": more.agent,
+            "project": more.project,
+            "cwd": more.folder,
+            "mode": more.mode,
+            "form": more.form,
+            "why": more.why,
+        }
+        row = self.core.item_json(item) | {name: text or None for name, text in texts.items()}
+        row |= {
+            "until": rfc3339(more.until_ms or None),
+            "open": more.opener or None,
+            "questions": more.questions or None,
+            "options": list(more.options) or None,
+        }
+        row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
+        if item.body.of_session is not None and machine is not None:
+            row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)
+        if not reachable:
+            row["can_answer"], row["how"] = (
+                False,
+                f"{row['name']} is unreachable, so this may be over already; answer it there",
+            )
+        return row
+
+    def _agents_row(self, call: Call, item: InboxItem) -> dict[str, object]:
+        """Return an item as an agent sees it: texts only of its own project, and never advice, secrets or the content
+        of files.
+        """
+        more = item.body.of_session
+        readable = more is not None and call.may_read(more.project)
+        if item.body.task is not None and (of_task := self.core.may_read_task(call, item.body.task)) is not None:
+            readable = of_task
+        if item.node == self.replica.me.node and (own := self.open_items.item(item.body.request)):
+            item = InboxItem(item.node, own.published())
+        row = self._row(item) | {
+            "can_answer": False,
+            "how": "only a person can answer this",
+            "open": None,
+            "digest": "",
+            "advice": None,
+        }
+        if not readable:
+            return row | {"what": "(another project)", "command": "", "cwd": None, "why": None, "complete": False}
+        return row | {"command": "", "complete": False} if row["form"] == "diff" or is_standing(item.body) else row
+
+    async def hooks(self, call: Call) -> object:
+        """List the owner's machines, each with ``hooks``: true, false, or null if it did not answer."""
+        me = self.replica.me
+        others = [
+            member for member in self.replica.members() if member.mine and member.is_in and member.state != "gone"
+        ]
+        found: dict[NodeId, bool | None] = {me.node: self.has_hooks()}
+
+        async def ask(member: Member) -> None:
+            found[member.node] = await ask_hooks(self.channels, member.node)
+
+        with trio.move_on_after(HOOKS_S):
+            async with trio.open_nursery() as nursery:
+                for member in whom_to_ask(others)[0]:
+                    nursery.start_soon(ask, member)
+        return [{"name": member.name, "hooks": found.get(member.node)} for member in (me, *others)]
+
+    async def answer(self, call: Call) -> object:
+        """Answer an inbox item; ``secret`` confirms words that look like a secret."""
+        word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
+        seen, reason = (
+            call.optional_text("digest", bytes_max=256),
+            call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or "",
+        )
+        if any("\ud800" <= char <= "\udfff" for char in word + reason):
+            raise Usage("the answer is not valid UTF-8")
+        item = next((item for item in self._of_older_machines() if item.text_id == text), None) or self.core.item(text)
+        name, more = str(self.core.item_json(item)["name"]), item.body.of_session
+        if more is not None and more.mode == THERE and seen == item.body.digest.hex():
+            raise Refused(answer_there(more, name, refusing=True), reason="answer_there")
+        kind = item.body.kind if more is None or more.mode != DECISION else PERMISSION if word == "allow" else QUESTION
+        allow, words = read_answer(kind, word, reason, item.text_id[:12])
+        mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
+        if mode and not (allow and mode in modes):
+            hint = (
+                f"the modes of a yes: {', '.join(modes)}"
+                if modes
+                else "leave it out; a machine with an older version takes none"
+            )
+            raise Usage("--mode is for a yes to a session's plan", hint=hint)
+        if contains_secret(words) and not call.flag("secret"):
+            message = (
+                "this answer looks like a secret, and an agent would keep it in its transcript and send it to its "
+                "model."
+            )
+            raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
+        try:
+            taken = await self.core.answer(
+                self.core.item(text), allow=allow, digest=seen, always=call.flag("always"), reason=words, mode=mode
+            )
+        except Unreachable as error:
+            raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None
+        note = taken.note
+        if allow and more is not None and not modes and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
+            note = "; ".join(
+                filter(
+                    None, (f"{name} runs an older version, so the session may now accept edits without asking", note)
+                )
+            )
+        return {"id": item.text_id, "answer": word, "line": taken.detail or None, "note": note or None}

@@ -1,0 +1,154 @@
+"""Text of a tool call for the person who decides about it: the command, the diff, the plan or the questions.
+
+Every field of the input is in the text, except a command's description and time limit. An input of an unexpected shape
+is shown as JSON.
+"""
+
+from __future__ import annotations
+
+import difflib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from mesh.base.printable import escaped_exactly
+
+ASKING_TOOL = "AskUserQuestion"
+"""Tool with which Claude Code asks a question that is answered with text."""
+PLAIN_FIELDS = {"command", "description", "timeout"}
+"""Fields of a tool call that is shown as its command alone."""
+PLAN_TOOL = "ExitPlanMode"
+"""Tool with which Claude Code asks for the approval of a plan."""
+PLAN_ACTION = "asks for the approval of a plan"
+PLAN_MODES = {"manual": "default", "accept-edits": "acceptEdits", "auto": "auto"}
+"""Modes after a plan, with Claude Code's names. The first one allows nothing more, so it is that of a plain yes."""
+PATCH_TOOL = "apply_patch"
+EDIT_TOOLS = frozenset({"Edit", "MultiEdit", "Write", "NotebookEdit", PATCH_TOOL})
+COMPARED_LINES_MAX = 400
+"""Lines between the first and the last change of a file that are compared; more are shown as removed and added in one
+block.
+"""
+CONTEXT_LINES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class CallText:
+    """A tool call as it is shown.
+
+    Attributes:
+        action: The call in a few words, which follow the agent's name.
+        form: ``command``, ``diff`` or ``text``.
+        text: Neither escaped nor redacted.
+        questions: Number of questions that it asks.
+    """
+
+    action: str
+    form: str
+    text: str
+    questions: int = 0
+
+
+def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None) -> CallText:
+    """Format a tool call.
+
+    Args:
+        tool: Name of the tool.
+        given: Its input: any JSON values.
+        before: Present text of the file that it edits: empty if there is no file, None if it cannot be shown.
+    """
+    action = f"wants to use {tool}"
+    try:
+        if tool == ASKING_TOOL:
+            count = len(given["questions"])
+            asks = "asks a question" if count == 1 else f"asks {count} questions"
+            return CallText(asks, "text", _questions(given["questions"]) + _rest(given, "questions"), count)
+        if tool == PLAN_TOOL:
+            return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan"))
+        if tool == "Write":
+            old = "(the present content cannot be shown)\n" if before is None else before
+            return CallText(
+                action, "diff", _diff(given["file_path"], old, given["content"]) + _rest(given, "file_path", "content")
+            )
+        if tool == "Edit":
+            return CallText(action, "diff", _edit(given, before))
+        if tool in ("Bash", PATCH_TOOL):
+            return CallText(
+                action, "command" if tool == "Bash" else "diff", given["command"] + _rest(given, *PLAIN_FIELDS)
+            )
+    except (ValueError, KeyError, TypeError, AttributeError):
+        pass
+    return CallText(action, "text", json.dumps(dict(given), ensure_ascii=False))
+
+
+def escaped_lines(text: str) -> str:
+    """Escape a text for approval, but keep its line ends and tabs."""
+    return "\n".join("\t".join(map(escaped_exactly, line.split("\t"))) for line in text.split("\n"))
+
+
+def _rest(given: Mapping[str, Any], *shown: str) -> str:
+    rest = {name: value for name, value in given.items() if name not in shown}
+    return f"\n# with {json.dumps(rest, ensure_ascii=False)}" if rest else ""
+
+
+def _questions(questions: Any) -> str:
+    if not questions or len({one["question"] for one in questions}) != len(questions):
+        raise ValueError
+    lines = []
+    for number, one in enumerate(questions, 1):
+        lines.append(
+            f"{number}. " * (len(questions) > 1) + one["question"] + " (one or more)" * bool(one.get("multiSelect"))
+        )
+        for option in one.get("options", ()):
+            lines.append(
+                "  - " + ": ".join(option[part] for part in ("label", "description", "preview") if option.get(part))
+            )
+    return "\n".join(lines)
+
+
+def _edit(given: Mapping[str, Any], before: str | None) -> str:
+    """Show a replacement at its place in the file; by itself if it has no place there, or several."""
+    old, new = given["old_string"], given["new_string"]
+    shown = ("file_path", "old_string", "new_string")
+    if before and old and before.count(old) == 1:
+        return _diff(given["file_path"], before, before.replace(old, new)) + _rest(given, *shown, "replace_all")
+    return _diff(given["file_path"], old + "\n", new + "\n", numbered=False) + _rest(given, *shown)
+
+
+def _diff(path: str, before: str, after: str, *, numbered: bool = True) -> str:
+    """Format a unified diff. Only the part between the first and the last change is compared, which bounds the time."""
+    old, new = _lines(before), _lines(after)
+    start = max(0, _common(old, new) - CONTEXT_LINES)
+    end = max(0, _common(old[start:][::-1], new[start:][::-1]) - CONTEXT_LINES)
+    old, new = old[start : len(old) - end], new[start : len(new) - end]
+    small = max(len(old), len(new)) <= COMPARED_LINES_MAX
+    hunks = (
+        difflib.SequenceMatcher(None, old, new).get_grouped_opcodes(CONTEXT_LINES)
+        if small
+        else [[("replace", 0, len(old), 0, len(new))]]
+    )
+    lines = ["--- " + escaped_exactly(path)]
+    for hunk in hunks:
+        lines.append(f"@@ line {start + hunk[0][1] + 1}" if numbered else "@@")
+        for change, old_from, old_to, new_from, new_to in hunk:
+            lines += [(" " if change == "equal" else "-") + line for line in old[old_from:old_to]]
+            lines += [] if change == "equal" else ["+" + line for line in new[new_from:new_to]]
+    return "\n".join(lines)
+
+
+def _lines(text: str) -> list[str]:
+    *lines, last = text.split("\n")
+    return [*lines, last + "\n\\ No newline at end of file"] if last else lines
+
+
+def _common(old: list[str], new: list[str]) -> int:
+    return next(
+        (at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), min(len(old), len(new))
+    )
+
+
+def with_answers(tool_input: Mapping[str, Any], words: str) -> dict[str, Any]:
+    """Add a person's answers to the input of a question: one line for each question, or else the whole text for all."""
+    asked, lines = [one["question"] for one in tool_input["questions"]], words.splitlines()
+    answers = lines if len(lines) == len(asked) else [words] * len(asked)
+    return {**tool_input, "answers": dict(zip(asked, answers, strict=True))}

@@ -1,0 +1,79 @@
+"""Sentences that tell a person how and where an item can be answered."""
+
+from __future__ import annotations
+
+from mesh.base.names import base32
+from mesh.base.ports import Member
+from node.base.messages.inbox import DECISION, DIALOG, PASS, PROBLEM, PROPOSAL, SessionRequest
+from node.base.messages.tasks import WaitingBody
+from node.base.peers.rights import naming_command
+
+WITHHELD = {
+    "secret": "it seems to contain a secret, which is not sent to other machines",
+    "size": "it is too long to be sent to other machines",
+}
+
+
+def answer_there(request: SessionRequest, machine: str, *, refusing: bool = False) -> str:
+    """Return the sentence that sends a person to the agent's own dialog, as advice or as the refusal of an answer."""
+    start = "" if not refusing else "too late for the inbox; " if request.until_ms else "the inbox cannot answer this; "
+    way = f": `{request.opener}`" if request.opener else f", in the session's terminal {request.terminal}".rstrip()
+    return f"{start}answer it there, on {machine}{way}"
+
+
+def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool, str]:
+    """Return whether a session's item, as it is shown on this machine, can be settled here, and what to type."""
+    request, short, here = body.of_session, base32(body.request)[:12], me.node == machine.node
+    assert request is not None
+    deny, named = f"hivemesh deny {short}", here or me.node[:4] in request.answerers
+    if request.mode == DECISION:
+        return _how_to_decide(body, request, me, machine)
+    if request.mode not in (DIALOG, PASS, PROPOSAL, PROBLEM):
+        return False, answer_there(request, machine.name)
+    if request.mode == PROBLEM:
+        there = "" if here else f" on {machine.name}, type there"
+        return named, f"to find the cause{there}: hivemesh doctor; to dismiss this{'' if named else there}: {deny}"
+    if request.mode == PROPOSAL and not here:
+        return False, f"{deny}; to accept it on {machine.name}, type there: hivemesh allow {short}"
+    if request.withheld:
+        return (
+            False,
+            f"{deny}; only {machine.name} can allow it: {WITHHELD.get(request.withheld, 'it is not shown in full')}",
+        )
+    if not named:
+        return (
+            False,
+            f"{deny}; for other answers {machine.name} must name this machine, type there: {naming_command(me)}",
+        )
+    if not body.complete:
+        return True, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
+    if request.modes:
+        return (
+            True,
+            f"hivemesh allow {short}, or {deny}; a yes gives {request.modes[0]} mode, unless you add --mode "
+            f"{' or '.join(request.modes[1:])}",
+        )
+    return (
+        True,
+        f"{answer_command(short, request.questions) if request.questions else f'hivemesh allow {short}'}, or {deny}",
+    )
+
+
+def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:
+    short, here, options = base32(body.request)[:12], me.node == machine.node, request.options
+    if not here and ("member" not in me.roles or (request.answerers and me.node[:4] not in request.answerers)):
+        return False, f"this machine may not answer for {machine.name}; type there: hivemesh inbox {short}"
+    if request.withheld:
+        return (
+            False,
+            f"hivemesh deny {short}; for other answers go to {machine.name}: "
+            f"{WITHHELD.get(request.withheld, 'it is not shown in full')}",
+        )
+    if not body.complete:
+        return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+    return True, answer_command(short, 1) + f", with {', '.join(options)} or your own words" * bool(options)
+
+
+def answer_command(short: str, questions: int) -> str:
+    """Return the command that answers an item in words."""
+    return f"hivemesh answer {short}" + ' "TEXT"' * min(questions, 8)

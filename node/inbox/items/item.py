@@ -1,0 +1,112 @@
+"""An inbox item of a session in its forms: whole, cut for a list, and without secrets for other machines.
+
+The digest that allows an item is only in its whole form. So nobody, whatever their version, can allow what they got in
+part.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from hive.redaction.redact import contains_secret, redact
+from mesh.base.codec import encode
+from mesh.base.crypto import digest
+from mesh.base.printable import escaped_exactly, truncate
+from node.base.messages.inbox import FIELD_BYTES_MAX, WHOLE_BYTES_MAX, SessionRequest
+from node.base.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
+from node.inbox.items.call_text import CallText, escaped_lines
+from node.inbox.records import BODY_BYTES_MAX
+
+REDACTED_CHARS = 8 * SHOWN_BYTES_MAX
+"""Start of a withheld text that is redacted for other machines; more than they get, so that no secret is cut in two
+before.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """Content of an inbox item.
+
+    Attributes:
+        body: The whole texts, escaped, and the digest.
+        request: The further fields, without secrets.
+        redacted: Description and text for other machines; None if they may have the whole.
+    """
+
+    body: WaitingBody
+    request: SessionRequest
+    redacted: tuple[str, str] | None
+
+    @property
+    def cut_digest(self) -> bytes:
+        """Digest of the incomplete forms, with which the item can only be denied."""
+        return digest(self.body.digest, person=b"hivemesh-cut")
+
+    def whole(self) -> WaitingBody:
+        """Return the item with its whole texts, secrets included."""
+        return replace(self.body, of_session=replace(self.request, withheld=""))
+
+    def listed(self) -> WaitingBody:
+        """Return the item for a list on its own machine."""
+        return self._cut(self.whole())
+
+    def published(self, answerers: tuple[bytes, ...] = ()) -> WaitingBody:
+        """Return the item as other machines get it in a record."""
+        body = replace(self.body, of_session=replace(self.request, answerers=answerers))
+        return self._cut(
+            replace(body, what=self.redacted[0], command=self.redacted[1], complete=False) if self.redacted else body
+        )
+
+    def _cut(self, body: WaitingBody) -> WaitingBody:
+        head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
+        # The length of a longer text takes two more bytes.
+        room = BODY_BYTES_MAX - len(encode(replace(head, advice=None))) - 2
+        cut = replace(head, command=truncate(body.command, min(SHOWN_BYTES_MAX, room)))
+        return body if cut == body and body.complete else replace(cut, complete=False, digest=self.cut_digest)
+
+
+def make_item(kind: str, session: str, call: CallText, request: SessionRequest, *, nonce: bytes, now_ms: int) -> Item:
+    """Build an item from texts that an agent chose.
+
+    Args:
+        kind: Kind of the item.
+        session: Id of its session.
+        call: The call, or what stands in its place.
+        request: The further fields, of any length.
+        nonce: 48 random bytes: the item's id, and a key that keeps withheld secrets from being guessed by the digest.
+        now_ms: Wall clock time.
+    """
+    place = f" in {request.project}" * bool(request.project) + f" ({request.folder})" * bool(request.folder)
+    what = f"{request.agent} {call.action}{place}" if request.agent else call.action
+    shown = escaped_exactly(what), escaped_lines(call.text)
+    size = sum(len(text.encode()) for text in shown)
+    withheld = (
+        "size" if size > WHOLE_BYTES_MAX else "secret" if contains_secret(what) or contains_secret(call.text) else ""
+    )
+    redacted = (escaped_exactly(_public(what)), escaped_lines(_public(call.text))) if withheld else None
+    request = replace(
+        request,
+        agent=_field(request.agent, 16),
+        project=_field(request.project, 64),
+        folder=_field(request.folder, FIELD_BYTES_MAX),
+        why=_field(request.why, FIELD_BYTES_MAX),
+        form=call.form,
+        questions=call.questions,
+        text_bytes=size,
+        withheld=withheld,
+    )
+    seen = digest(*(text.encode() for text in shown), key=nonce[16:], person=b"hivemesh-prompt")
+    return Item(
+        WaitingBody(kind, nonce[:16], _field(session, 64) or None, None, None, *shown, True, seen, now_ms),
+        request,
+        redacted,
+    )
+
+
+def _public(text: str) -> str:
+    start = text[:REDACTED_CHARS]
+    return redact(start) if contains_secret(start) else start
+
+
+def _field(text: str, bytes_max: int) -> str:
+    return truncate(escaped_exactly(_public(text)), bytes_max)

@@ -1,0 +1,254 @@
+"""The open items of this machine's sessions and questions. They are in memory only, so none outlives the node."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.errors import Damaged, OurFault
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Member
+from node.base.journal.journal import Journal
+from node.base.messages.inbox import DIALOG, PASS, PERMISSION, PROPOSAL, QUESTION, THERE, ItemAdvice, SessionRequest
+from node.base.messages.tasks import AnswerBody
+from node.hooks.event import HookEvent, HookReply
+from node.inbox.history import answer_fields, item_fields
+from node.inbox.items.call_text import PLAN_MODES, PLAN_TOOL, CallText, call_text_untrusted
+from node.inbox.items.dialog import dialog_stands, locate, read_status
+from node.inbox.items.digests import call_digest, files_digest, text_before
+from node.inbox.items.item import Item, make_item
+from node.sessions.transcripts.workspace import read_place
+from node.sessions.watcher import Watcher
+
+OPEN_MAX = 48
+"""Open items of this machine; a further prompt is left to the agent's dialog, a further call without one is denied, and
+a further question waits.
+"""
+SESSION_OPEN_MAX = 8
+"""Open items of one session; further ones are treated in the same way."""
+LIFE_MS = {PASS: 30 * 60_000, PROPOSAL: 24 * 3_600_000}
+"""Time after which an unanswered item without a dialog expires, by its mode."""
+
+SessionKey = tuple[str, str]
+
+
+@dataclass(slots=True, eq=False)
+class OpenItem:
+    """An open item.
+
+    Attributes:
+        call: The hook's event; None for an item that no hook brought.
+        bound: Digest of the call or proposal.
+        files: Digest of its files when they were shown.
+        line: The rule that an answer with ``--always`` proposed.
+        folder: Folder of the call for which it was proposed.
+        settle: Applies the answer to any other proposal.
+        decide: Applies the answer to a decision, with its words.
+        barred: A machine that may not answer that decision.
+        settling: One of these two runs.
+        published: Other machines list it.
+        on_close: Called when it closes.
+        appeared: Claude Code has reported a dialog since the prompt began.
+        shared: Another dialog of its session stood at the same time, so the session's status says little about this
+            one.
+        shown_ms: Time since which it has its mode.
+    """
+
+    item: Item
+    session: SessionKey
+    call: HookEvent | None = None
+    bound: bytes = b""
+    files: bytes = b""
+    line: str = ""
+    folder: str | None = None
+    settle: Callable[[bool], Awaitable[str]] | None = None
+    decide: Callable[[bool, str], Awaitable[str]] | None = None
+    barred: NodeId | None = None
+    passes_words: bool = False
+    settling: bool = False
+    published: bool = True
+    on_close: Callable[[], None] | None = None
+    appeared: bool = False
+    shared: bool = False
+    shown_ms: int = 0
+    reply: HookReply = field(default_factory=HookReply)
+    closed: trio.Event = field(default_factory=trio.Event)
+
+    def change(self, **fields: Any) -> None:
+        """Change fields of its request."""
+        self.item = replace(self.item, request=replace(self.item.request, **fields))
+
+    def advise(self, advice: ItemAdvice | None) -> None:
+        """Set its advice."""
+        self.item = replace(self.item, body=replace(self.item.body, advice=advice))
+
+    @property
+    def mode(self) -> str:
+        """The way in which an answer takes effect."""
+        return self.item.request.mode
+
+    @property
+    def is_question(self) -> bool:
+        """True for a decision or proposal of the node itself."""
+        return self.settle is not None or self.decide is not None
+
+    @property
+    def short_id(self) -> str:
+        """Its id as lists show it."""
+        return base32(self.item.body.request)[:12]
+
+    @property
+    def outlives_process(self) -> bool:
+        """It stays when its session's process ends: ``claude -p`` ends after the denial, and is resumed
+        after the yes.
+        """
+        return self.mode == PROPOSAL or (self.mode == PASS and self.call is not None and self.call.interactive is False)
+
+
+class OpenItems:
+    """Builds, opens and closes items, each with its rows in the journal.
+
+    Attributes:
+        changed: Set at each change; its one reader replaces it.
+        on_room: Called after an item has closed.
+    """
+
+    def __init__(
+        self, watcher: Watcher, journal: Journal, claude_dirs: Sequence[Path], clock: Callable[[], Now]
+    ) -> None:
+        self._watcher = watcher
+        self._journal = journal
+        self._claude_dirs = claude_dirs
+        self._clock = clock
+        self._open: list[OpenItem] = []
+        self._readers = trio.CapacityLimiter(4)
+        self.changed = trio.Event()
+        self.on_room: list[Callable[[], None]] = []
+
+    def __iter__(self) -> Iterator[OpenItem]:
+        """Iterate over a copy, so that the loop may close items."""
+        return iter(list(self._open))
+
+    def find(self, request: bytes) -> OpenItem | None:
+        """Return the open item with an id, or None."""
+        return next((one for one in self._open if one.item.body.request == request), None)
+
+    def item(self, request: bytes) -> Item | None:
+        """Return the content of the open item with an id, or None."""
+        return one.item if (one := self.find(request)) else None
+
+    def wake(self) -> None:
+        """Have the items checked and published."""
+        self.changed.set()
+
+    async def read(self, event: HookEvent, mode: str, until_ms: int) -> OpenItem:
+        """Build the item of a call, in a thread because it reads files and searches for secrets."""
+
+        def read() -> OpenItem:
+            # First, so that a change while the text is read is noticed later.
+            files = files_digest(event, named=mode == PASS)
+            text = call_text_untrusted(event.tool, event.tool_input, text_before(event))
+            if not event.complete:
+                text = CallText(text.action, "text", "(too large to be shown)")
+            why = (
+                str(event.decision.get("reason") or "")
+                if event.decision and event.decision.get("verdict") == "ask"
+                else ""
+            )
+            modes = tuple(PLAN_MODES) if event.tool == PLAN_TOOL and mode == DIALOG else ()
+            request = SessionRequest(
+                mode,
+                event.agent,
+                read_place(event.cwd).project or "",
+                event.cwd,
+                why=why,
+                until_ms=until_ms,
+                modes=modes,
+            )
+            item = self.make(QUESTION if text.questions else PERMISSION, event.session, text, request)
+            return OpenItem(item, (event.agent, event.session), event, call_digest(event), files)
+
+        with trio.CancelScope(shield=True):  # The item may be needed even if its hook has given up waiting.
+            one = await trio.to_thread.run_sync(read, limiter=self._readers)
+        return one
+
+    def make(self, kind: str, session: str, text: CallText, request: SessionRequest) -> Item:
+        """Build an item with a new id."""
+        return make_item(kind, session, text, request, nonce=secrets.token_bytes(48), now_ms=self.now_ms())
+
+    def now_ms(self) -> int:
+        """Read the wall clock."""
+        return self._clock().wall_ms
+
+    def of(self, session: SessionKey, *modes: str) -> list[OpenItem]:
+        """List a session's items that have one of some modes."""
+        return [one for one in self._open if one.session == session and one.mode in modes]
+
+    def add(self, one: OpenItem) -> bool:
+        """Open an item; returns False if there is no room."""
+        full = one.call is not None and len(self.of(one.session, one.mode)) >= SESSION_OPEN_MAX
+        if full or len(self._open) >= OPEN_MAX:
+            return False
+        one.shown_ms = self.now_ms()
+        self._open.append(one)
+        self.locate(one)
+        self.announce(one)
+        return True
+
+    def announce(self, one: OpenItem) -> None:
+        """Record an item that has a new id, and have it published."""
+        self._journal.record("inbox.asked", **item_fields(one.item.published()), why=one.item.request.why or None)
+        self.wake()
+
+    def locate(self, one: OpenItem) -> None:
+        """Add the way to its session's dialog to an item that must be answered there."""
+        if one.mode == THERE:
+            opener, terminal = locate(*one.session, self._watcher.process_of(*one.session))
+            one.change(opener=opener, terminal=terminal)
+
+    def close(self, one: OpenItem) -> None:
+        """Close an item, which ends the wait of its hook."""
+        self._open.remove(one)
+        one.closed.set()
+        if one.on_close is not None:
+            one.on_close()
+        for listener in self.on_room:
+            listener()
+        self.wake()
+
+    def expire(self, one: OpenItem, reason: str) -> None:
+        """Close an item without an answer, unless it is closed already."""
+        if not one.closed.is_set():
+            self._journal.record("inbox.expired", **item_fields(one.item.published()), reason=reason)
+            self.close(one)
+
+    async def record_answer(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> list[str]:
+        """Write an answer's row; if the disk refuses it, the row is queued and a note for the person is returned."""
+        fields = item_fields(one.item.published()) | answer_fields(answer, answerer)
+        try:
+            with trio.CancelScope(shield=True):
+                await self._journal.commit("inbox.answered", **fields)
+        except (Damaged, OurFault) as error:
+            self._journal.record("inbox.answered", **fields)
+            return [f"the answer is not in the journal yet: {error.message}"]
+        return []
+
+    def close_ended(self) -> None:
+        """Close the items whose dialog has closed or whose time is over."""
+        for one in list(self._open):
+            if one.mode in LIFE_MS:
+                if one.settle is None and self.now_ms() >= one.item.request.until_ms:
+                    self.expire(one, "timed_out")
+            elif (
+                one.call is not None
+                and (stands := dialog_stands(read_status(one.call, self._claude_dirs), one.call)) is not None
+            ):
+                if not stands and (one.appeared or not one.call.subagent):
+                    self.expire(one, "dialog_closed")
+                one.appeared |= stands

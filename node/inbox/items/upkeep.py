@@ -1,0 +1,178 @@
+"""Keeps the open items in step with the status of their sessions, and published to the owner's other machines."""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections.abc import Callable
+from functools import partial
+
+import trio
+
+from mesh.base.names import NodeId
+from node.base.messages.inbox import (
+    ANSWERERS_MAX,
+    DECISION,
+    DIALOG,
+    PERMISSION,
+    PROBLEM,
+    QUESTION,
+    THERE,
+    SessionRequest,
+)
+from node.base.supervisor import run_supervised
+from node.inbox.items.call_text import CallText
+from node.inbox.items.item import Item, make_item
+from node.inbox.items.open_items import OpenItem, OpenItems, SessionKey
+from node.inbox.records import WaitingRecords
+from node.sessions.status.summary import NO_PROJECT, SessionBody
+from node.sessions.watcher import Watcher
+
+LOOK_S = 0.2
+"""Pause between two checks of the dialogs that stand."""
+REST_S = 5.0
+"""Pause between two checks of other open items."""
+SETTLE_MS = 1_500
+"""Time for which a session's status must disagree with its items before they follow it, since the two have different
+sources.
+"""
+REFRESH_MS = 300_000
+"""Interval at which an open item is published again; a third of the record's life."""
+UNGUARDED = "A tool call came without its hook event, so rules do not hold in this session."
+
+
+class Upkeep:
+    """The background work for the open items.
+
+    Args:
+        items: The open items.
+        watcher: This machine's sessions.
+        answerers: Returns the machines of ``sessions.answer_from``.
+        deciders: Returns those of ``answer_from``.
+    """
+
+    def __init__(
+        self,
+        items: OpenItems,
+        watcher: Watcher,
+        answerers: Callable[[], tuple[NodeId, ...]],
+        deciders: Callable[[], tuple[NodeId, ...]],
+    ) -> None:
+        self._items = items
+        self._watcher = watcher
+        self._answerers = answerers
+        self._deciders = deciders
+        self._unlisted_since: dict[SessionKey, int] = {}
+        self._warned: set[SessionKey] = set()
+
+    def _follow_sessions(self) -> None:
+        """Keep an item for each session that needs a person or is unguarded, and close those of sessions
+        that moved on.
+        """
+        now_ms = self._items.now_ms()
+        sessions = {(state.body.agent, state.body.session): state.body for state in self._watcher.listed()}
+        needy = {key for key, body in sessions.items() if body.status == "needs_you"}
+        unguarded = {key for key, body in sessions.items() if "unguarded" in body.health and body.status != "ended"}
+        for one in self._items:
+            body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS
+            if body is not None and body.status == "ended" and settled and not one.outlives_process:
+                self._items.expire(one, "session_ended")
+            elif one.mode == PROBLEM and one.session not in unguarded:
+                self._items.expire(one, "withdrawn")
+            elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
+                self._items.expire(one, "dialog_closed")
+            elif settled:
+                self._items.locate(one)
+        # Without a process, a prompt that only its hook reported has ended with that hook.
+        needy = {key for key in needy if sessions[key].source != "hook" or self._watcher.process_of(*key)}
+        self._unlisted_since = {
+            key: self._unlisted_since.get(key, now_ms) for key in needy if not self._items.of(key, DIALOG, THERE)
+        }
+        for key, since_ms in self._unlisted_since.items():
+            if now_ms - since_ms >= SETTLE_MS:
+                self._items.add(OpenItem(item_without_hook(sessions[key], secrets.token_bytes(48)), key))
+        self._warned &= unguarded
+        for key in unguarded - self._warned:
+            item = self._items.make(
+                PROBLEM, key[1], CallText("runs unguarded", "text", UNGUARDED), _request_of(sessions[key], PROBLEM)
+            )
+            if self._items.add(OpenItem(item, key)):
+                self._warned.add(key)
+
+    async def run(self, records: WaitingRecords) -> None:
+        """Keep the items current and published until cancelled."""
+        try:
+            async with trio.open_nursery() as nursery:
+                for run in (partial(self._run_publishing, records, {}), self._run_waking):
+                    nursery.start_soon(run_supervised, "the inbox", run)
+        finally:
+            self._items.on_room.clear()
+            for one in self._items:
+                self._items.expire(one, "node_stopped")
+
+    async def _run_waking(self) -> None:
+        with self._watcher.changes() as changes:
+            async for _ in changes:
+                self._items.wake()
+
+    async def _run_publishing(self, records: WaitingRecords, published: dict[bytes, tuple[object, int]]) -> None:
+        while True:
+            self._items.close_ended()
+            self._follow_sessions()
+            self._items.changed = trio.Event()
+            wanted = {one.item.body.request: one.item for one in self._items if one.published}
+            for request, item in wanted.items():
+                named = self._deciders() if item.request.mode == DECISION else self._answerers()
+                answerers = tuple(node[:4] for node in named[:ANSWERERS_MAX])
+                state, at_ms = published.get(request, (None, 0))
+                if (
+                    state != (item.request, item.body.advice, answerers)
+                    or abs(self._items.now_ms() - at_ms) >= REFRESH_MS
+                ):
+                    published[request] = None, 0  # If this fails, the next run publishes or withdraws it.
+                    state = (item.request, item.body.advice, answerers)
+                    await records.publish(item.published(answerers))
+                    published[request] = state, self._items.now_ms()
+            for request in published.keys() - wanted.keys():
+                await records.withdraw(request)
+                del published[request]
+            await self._wait_change()
+
+    async def _wait_change(self) -> None:
+        """Wait until the items need a check; a dialog that stands for hours costs only the reading of one
+        small file.
+        """
+        unsettled = self._unlisted_since or any(
+            self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items
+        )
+        rest_s = min((REFRESH_MS / 1000 if one.is_question else REST_S for one in self._items), default=math.inf)
+        with trio.move_on_after(LOOK_S if unsettled else rest_s):
+            while not self._items.changed.is_set():
+                with trio.move_on_after(LOOK_S if any(one.mode == DIALOG for one in self._items) else math.inf):
+                    await self._items.changed.wait()
+                self._items.close_ended()
+
+
+def item_without_hook(session: SessionBody, nonce: bytes) -> Item:
+    """Build the item of a session that needs a person while no hook waits for the answer."""
+    text = CallText("waits for you", "text", session.waiting_for or "")
+    kind = QUESTION if text.text.startswith(("question", "AskUserQuestion")) else PERMISSION
+    return make_item(
+        kind,
+        session.session,
+        text,
+        _request_of(session, THERE),
+        nonce=nonce,
+        now_ms=session.since_ms or session.last_active_ms,
+    )
+
+
+def _request_of(session: SessionBody, mode: str) -> SessionRequest:
+    return SessionRequest(
+        mode, session.agent, "" if session.project == NO_PROJECT else session.project, session.cwd or ""
+    )
+
+
+def _asks_anew(one: OpenItem, session: SessionBody) -> bool:
+    """Return whether a session without hooks has gone on to another prompt."""
+    return one.call is None and session.since_ms not in (None, one.item.body.since_ms)

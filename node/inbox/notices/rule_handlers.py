@@ -1,0 +1,147 @@
+"""Handlers of ``rules add``, ``rules remove`` and ``notify test``, and the journal's rows of all changes to
+the rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import trio
+
+from mesh.base.errors import MeshError, Refused, Usage
+from node.base.config.file import read_keys
+from node.base.config.gate_rules import masked, parse_rule_untrusted
+from node.base.config.settings import add_to_setting, remove_from_setting
+from node.base.home.paths import Home
+from node.hooks.gate.always_allow import keep_rule
+from node.hooks.gate.repository import end_rule
+
+if TYPE_CHECKING:
+    from node.base.config.live import LiveSettings
+    from node.base.journal.journal import Journal
+    from node.base.operations.call import Call
+    from node.inbox.notices.notices import Notices
+
+LINE_BYTES_MAX = 32 * 1024
+"""Bytes of a line in a request, also of an invalid one that is to be removed; a longer one is a usage error."""
+CAUTIOUS = ("deny", "ask")
+"""Actions of the lines that an agent may add."""
+
+
+def own_lines(home: Home) -> list[str]:
+    """Read the lines of the setting ``rules`` as they stand in the file, valid or not.
+
+    Raises:
+        Usage, Damaged: The file cannot be read, or the setting is no list of texts.
+    """
+    stated = read_keys(home.config_file).get("rules", [])
+    lines = stated if isinstance(stated, list) else [stated]
+    if not all(isinstance(line, str) for line in lines):
+        raise Usage(
+            f"{home.config_file}: rules must be a list of texts",
+            hint="convert rules of claudectl: hivemesh rules import FILE",
+        )
+    return list(map(str, lines))
+
+
+def add_line(home: Home, line: str) -> dict[str, object]:
+    """Add a line to the file, unless it has one that means the same; returns the answer of ``rules add``.
+
+    Raises:
+        Usage, Damaged, OurFault: It was not added.
+    """
+    rule = parse_rule_untrusted(line)
+    rules = [parse_rule_untrusted(text) for text in own_lines(home)]
+    if added := rule not in rules:
+        add_to_setting(home, "rules", line)
+    return {"number": [*rules, rule].index(rule) + 1, "rule": masked(str(rule)), "added": added}
+
+
+def unapplied_edits(command: str) -> Refused:
+    """Build the refusal of an agent's line that would put other edits into force; ``command`` applies them."""
+    hint = f"the user applies them first: hivemesh {command}"
+    return Refused(
+        "rules add was refused: config.toml has edits that are not applied yet", reason="not_applied", hint=hint
+    )
+
+
+def changes(before: Sequence[str], after: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the journal's event and the masked line for each difference between two values of the setting."""
+    old, new = set(before), set(after)
+    yield from (("rule.removed", masked(line)) for line in before if line not in new)
+    yield from (("rule.added", masked(line)) for line in after if line not in old)
+
+
+class RuleHandlers:
+    """Handlers of the rules on a running node; passes each change of the setting, by whatever command, to journal and
+    notices.
+    """
+
+    def __init__(self, home: Home, live: LiveSettings, journal: Journal, notices: Notices) -> None:
+        self._home, self._live, self._journal, self._notices = home, live, journal, notices
+        self._lines = live.current.rules
+        self._applied: Mapping[str, object] = {}
+        self._by = "person"
+        self._reloaded()
+        live.on_reload(self._reloaded)
+
+    async def add(self, call: Call) -> object:
+        """Add a line. An agent may add only caution, and must not put other edits of the file into force that way."""
+        line = call.text("line", bytes_max=LINE_BYTES_MAX)
+        action = parse_rule_untrusted(line).action
+        if call.agent is not None and action not in CAUTIOUS:
+            hint = "run it yourself, in a terminal that no agent started"
+            raise Refused(
+                f"rules add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint
+            )
+        if call.agent is not None and read_keys(self._home.config_file) != self._applied:
+            raise unapplied_edits("config reload")
+        if action == "allow":
+            await trio.to_thread.run_sync(
+                keep_rule, self._home.gate_dir, line, call.optional_text("folder", bytes_max=4096)
+            )
+        found = add_line(self._home, line)
+        return found | await self._apply(call)
+
+    async def remove(self, call: Call) -> object:
+        """Remove an own line, or end a remembered one of the repository in ``folder``."""
+        line, folder = call.text("line", bytes_max=LINE_BYTES_MAX), call.optional_text("folder", bytes_max=4096)
+        if folder is None:
+            remove_from_setting(self._home, "rules", line)
+            return await self._apply(call)
+        end_rule(self._home.gate_dir, folder, line)
+        await self._journal.commit("rule.removed", rule=masked(line), by="person", repository=folder)
+        return {"applied": True}
+
+    async def may_import(self, call: Call) -> object:
+        """Answer a caller that passed the caller check; the command then asks its questions and adds each line."""
+        return {}
+
+    async def notify_test(self, call: Call) -> object:
+        """Send a test notice to each target."""
+        return await self._notices.test(self._live.name())
+
+    async def _apply(self, call: Call) -> dict[str, object]:
+        self._by = "person" if call.agent is None else "agent"
+        try:
+            self._live.reload(lambda: None)
+        except Usage as error:
+            fault = error.message
+        else:
+            fault = ""
+        finally:
+            self._by = "person"
+        await self._journal.flush()
+        if fault:
+            await call.event({"kind": "warning", "text": f"saved, but not in force: {fault}"})
+        return {"applied": not fault}
+
+    def _reloaded(self) -> None:
+        before, self._lines = self._lines, self._live.current.rules
+        for event, line in changes(before, self._lines):
+            self._journal.record(event, rule=line, by=self._by)
+        self._notices.use(self._lines)
+        with suppress(MeshError):
+            self._applied = read_keys(self._home.config_file)

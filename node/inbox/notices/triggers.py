@@ -1,0 +1,218 @@
+"""Decides when ``when`` lines fire, from the rows of ``fleet`` and the time.
+
+A line fires once in each period in which a session meets its conditions. A notice that must wait, because the user is
+typing or has just had one, is sent later if the period still lasts.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Any, NamedTuple
+
+from mesh.base.clock import Now, parse_rfc3339_ms
+from mesh.base.crypto import digest
+from node.base.config.gate_rules import SESSION_ACTS, Rule, format_rule
+from node.base.config.project_names import names_of
+
+QUIET_S = 30.0
+"""Seconds between two notices of one session and event to one target."""
+NEWS_S = 60.0
+"""Age up to which a notice is still sent that was due before its line or session was first seen."""
+SETTLING_S = 30.0
+"""Seconds after the first sight of a session in which its status may change only because more evidence was read."""
+SAME_MS = 1_000
+"""Difference up to which two values of ``since`` mean one period, because each source of evidence has its own time for
+it.
+"""
+REMEMBERED_MAX = 5_000
+"""Pairs of line and session whose last notice is remembered; the oldest are forgotten."""
+LOCAL_KINDS = ("run", "say", *SESSION_ACTS)
+"""Kinds of ``then`` that act, and therefore see only the sessions of this machine."""
+
+Row = Mapping[str, Any]
+_BRAKES = ("pause", "stop")
+_THRESHOLDS = ("cost_usd", "context_pct", "errors")
+_UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+
+
+class Trigger:
+    """A ``when`` line.
+
+    Attributes:
+        kind: The word of ``then`` before the colon.
+        target: The URL, command or text after it; a secret.
+        event: The conditions on the session's state, such as ``needs_you`` or ``cost_usd=5``.
+        times: Notices for one session. ``say`` has a default, because each of its texts starts a turn that fires it
+            again.
+    """
+
+    def __init__(self, rule: Rule) -> None:
+        self.line, self.pairs = str(rule), rule.pairs
+        self.id = digest(
+            format_rule("when", dict(sorted(rule.pairs.items()))).encode(), size=16, person=b"hivemesh-notice"
+        ).hex()
+        self.kind, _, self.target = rule.pairs["then"].partition(":")
+        words = [rule.pairs[name] for name in ("status", "health") if name in rule.pairs]
+        self.event = " ".join(
+            words + [f"{name}={rule.pairs[name]}" for name in (*_THRESHOLDS, "conflict") if name in rule.pairs]
+        )
+        wait = rule.pairs.get("for", "0")
+        self.wait_s = int(wait.rstrip("smhd")) * _UNITS_S.get(wait[-1], 1)
+        self.times = float(rule.pairs.get("times", 1 if self.kind == "say" else math.inf))
+
+    def holds(self, row: Row) -> bool:
+        """Return whether a session meets all conditions; an unknown value meets none."""
+        pairs = self.pairs
+        if row["status"] == "ended" and "status" not in pairs and pairs.get("health") != "died":
+            return False
+        if (
+            self.kind == "say"
+            and row["status"] == "your_turn"
+            and row["tokens"]["output"] is None
+            and row["last_words"] is None
+        ):
+            return False  # The session was just opened, and has nothing to go on with.
+        return (
+            all(row.get(name) == pairs[name] for name in ("status", "agent", "role") if name in pairs)
+            and (
+                "project" not in pairs
+                or (
+                    row["project"] is not None
+                    and any(fnmatchcase(one, pairs["project"]) for one in names_of(row["project"]))
+                )
+            )
+            and ("branch" not in pairs or (row["branch"] is not None and fnmatchcase(row["branch"], pairs["branch"])))
+            and all(row[name] is not None and row[name] >= float(pairs[name]) for name in _THRESHOLDS if name in pairs)
+            and ("health" not in pairs or pairs["health"] in _health(row))
+            and ("conflict" not in pairs or ("conflict" in _health(row)) == (pairs["conflict"] == "yes"))
+        )
+
+
+def _health(row: Row) -> list[str]:
+    return [word.partition(":")[0] for word in row["health"]] + (["stuck"] if row["status"] == "stuck" else [])
+
+
+class Notice(NamedTuple):
+    """A line that fires for a session, and the status that the session had before its present one, if known."""
+
+    trigger: Trigger
+    row: Row
+    old_status: str = ""
+
+
+class Sent(NamedTuple):
+    """Notices of one line for one session: the ``since`` of the last one (0 if the line names no status), and their
+    number.
+    """
+
+    since_ms: int
+    times: int
+
+
+@dataclass(slots=True)
+class _Period:
+    since_ms: int
+    due_s: float
+    done: bool
+
+
+@dataclass(slots=True)
+class _Watch:
+    """One line's knowledge of one session."""
+
+    first_s: float
+    status: str
+    old_status: str = ""
+    period: _Period | None = None
+
+
+class Schedule:
+    """Periods of all lines and sessions.
+
+    Args:
+        me: Id of this machine, as in the rows.
+        sent: The attribute ``sent`` of the node's previous run.
+
+    Attributes:
+        next_s: Time on the steady clock at which a notice is due without a change of the rows.
+    """
+
+    def __init__(self, me: str, sent: Mapping[str, Sent]) -> None:
+        self.sent = dict(sent)
+        self.next_s = math.inf
+        self._me = me
+        self._watches: dict[str, _Watch] = {}
+        self._quiet: dict[tuple[str, str, str], tuple[float, int]] = {}
+
+    def look(self, triggers: Sequence[Trigger], rows: Iterable[Row], now: Now) -> list[Notice]:
+        """Return the notices that are due; they count as sent."""
+        known, self._watches, self.next_s = self._watches, {}, math.inf
+        self._quiet = {key: last for key, last in self._quiet.items() if last[0] > now.steady_s}
+        due = []
+        for row in rows:
+            if row["stale"]:
+                continue
+            session = f"{row['node']} {row['agent']} {row['session']}"
+            for trigger in triggers:
+                if (trigger.kind in LOCAL_KINDS and row["node"] != self._me) or (trigger.kind == "say" and row["task"]):
+                    continue
+                key = f"{trigger.id} {session}"
+                watch = self._watches.setdefault(key, known.get(key) or _Watch(now.steady_s, row["status"]))
+                _follow(watch, trigger, row, self.sent.get(key), now)
+                if (
+                    watch.period is not None
+                    and (trigger.kind in _BRAKES or not row["typing"])
+                    and self._take(trigger, session, watch.period, now.steady_s)
+                ):
+                    due.append(Notice(trigger, row, watch.old_status))
+        return due
+
+    def _take(self, trigger: Trigger, session: str, period: _Period, now_s: float) -> bool:
+        """Count the notice of a period as sent, if it is due."""
+        key, event = f"{trigger.id} {session}", (session, trigger.event, trigger.pairs["then"])
+        times = self.sent.get(key, Sent(0, 0)).times
+        if period.done or times >= trigger.times:
+            return False
+        quiet_s, last_since_ms = self._quiet.get(event, (-math.inf, None))
+        repeats = last_since_ms == period.since_ms
+        due_s = period.due_s if repeats or trigger.kind in ("say", *_BRAKES) else max(period.due_s, quiet_s)
+        if now_s < due_s:
+            self.next_s = min(self.next_s, due_s)
+            return False
+        period.done = True
+        self.sent.pop(key, None)
+        self.sent[key] = Sent(period.since_ms, times + (not repeats))
+        if len(self.sent) > REMEMBERED_MAX:
+            del self.sent[next(iter(self.sent))]
+        if not repeats:
+            self._quiet[event] = (now_s + QUIET_S, period.since_ms)
+        return not repeats
+
+
+def _follow(watch: _Watch, trigger: Trigger, row: Row, sent: Sent | None, now: Now) -> None:
+    """End or begin a period. The times in a row, from another machine's clock, count only for what began before the
+    watch.
+    """
+    if row["status"] != watch.status:
+        watch.old_status, watch.status = watch.status, row["status"]
+    if not trigger.holds(row):
+        watch.period = None
+        return
+    since_ms = (parse_rfc3339_ms(row["since"] or "") or 0) if "status" in trigger.pairs else 0
+    # The turn that a text starts may begin and end between two looks.
+    same_ms = 0 if trigger.kind == "say" and row.get("status_source") == "hook" else SAME_MS
+    if watch.period is not None and since_ms <= watch.period.since_ms + same_ms:
+        return
+    watch.period = period = _Period(
+        since_ms, now.steady_s + trigger.wait_s, sent is not None and since_ms == sent.since_ms != 0
+    )
+    watched_s = now.steady_s - watch.first_s
+    began_ms = since_ms or parse_rfc3339_ms(row["last_active"] or "") or 0
+    age_s = max(0.0, (now.wall_ms - began_ms) / 1_000)
+    if watched_s <= min(SETTLING_S, age_s):
+        period.due_s -= age_s if since_ms else 0
+        is_old = age_s > trigger.wait_s + NEWS_S and trigger.kind not in SESSION_ACTS
+        period.done = is_old or (sent is not None and since_ms <= sent.since_ms + SAME_MS)

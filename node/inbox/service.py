@@ -1,0 +1,97 @@
+"""Entry of the inbox: creates its parts, connects them to the hooks, and runs them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from mesh.base.clock import read_clock
+from mesh.base.crypto import SigningKey
+from mesh.base.names import MeshId
+from mesh.base.ports import AddressedSealer, Channels, Sealer
+from mesh.replica.replica import Replica
+from node.base.config.live import LiveSettings
+from node.base.home.paths import Home
+from node.base.journal.journal import Journal
+from node.base.supervisor import open_supervisor
+from node.hooks.plugins.receipts import installed_agents
+from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.server import Hooks, ObserverRank
+from node.inbox.handlers import InboxHandlers
+from node.inbox.inbox import Inbox
+from node.inbox.items.open_items import OpenItems
+from node.inbox.items.upkeep import Upkeep
+from node.inbox.remote import run_serving
+from node.inbox.sources.questions import NodeQuestions
+from node.inbox.sources.sessions import SessionInbox
+from node.inbox.sources.unsaved import UnsavedWork
+from node.sessions.watcher import Watcher
+
+
+@dataclass(frozen=True, slots=True)
+class InboxService:
+    """The parts of the inbox that the rest of the node uses.
+
+    Attributes:
+        core: Lists all requests, and takes further sources.
+        sessions: The prompts of sessions, with the gate's part in them and the listeners for answers.
+        questions: Asks a person for a decision, or to accept a proposal.
+        handlers: Handlers of the inbox's operations.
+    """
+
+    core: Inbox
+    sessions: SessionInbox
+    questions: NodeQuestions
+    handlers: InboxHandlers
+
+
+@asynccontextmanager
+async def open_inbox(
+    home: Home,
+    live: LiveSettings,
+    replica: Replica,
+    channels: Channels,
+    sealer: Sealer,
+    *,
+    addressed: AddressedSealer,
+    signing_key: SigningKey,
+    mesh: MeshId,
+    journal: Journal,
+    watcher: Watcher,
+    hooks: Hooks,
+) -> AsyncIterator[InboxService]:
+    """Run the inbox during the block, with the prompts of sessions and the node's own questions as its first sources.
+
+    Close it before the hooks' socket, so that the journal names the node's stop as the end of the open prompts.
+    """
+    core = Inbox(
+        directory=replica,
+        records=replica,
+        sealer=addressed,
+        channels=channels,
+        signing_key=signing_key,
+        mesh=mesh,
+        journal=journal,
+        clock=read_clock,
+        answer_from=live.task_answerers,
+    )
+    items = OpenItems(watcher, journal, live.current.sessions_claude_dir, read_clock)
+    sessions = SessionInbox(items, replica, watcher, journal, live, lambda: live.current.sessions_codex_wait_s)
+    questions = NodeQuestions(items, replica, live)
+    core.add_source(sessions)
+    core.add_source(questions)
+    handlers = InboxHandlers(replica, channels, sealer, core, items, lambda: bool(installed_agents(home)))
+    unsaved = UnsavedWork(home.gate_dir, questions)
+    hooks.observe(sessions.observe, ObserverRank.PROMPTS)
+    hooks.observe(unsaved.observe)
+    hooks.respond(PERMISSION_REQUEST, sessions.permission_request)
+    hooks.respond(PRE_TOOL_USE, sessions.ask_without_dialog)
+    live.on_reload(items.wake)
+    async with open_supervisor("the inbox") as nursery:
+        nursery.start_soon(core.run)
+        nursery.start_soon(Upkeep(items, watcher, live.session_answerers, live.task_answerers).run, core.records)
+        nursery.keep_running("the inbox", run_serving, channels, replica, items.item, handlers.has_hooks)
+        nursery.keep_running("the inbox", handlers.run)
+        nursery.keep_running("the inbox", unsaved.run)
+        yield InboxService(core, sessions, questions, handlers)

@@ -1,0 +1,215 @@
+"""The inbox's source for the node's own questions: decisions and proposals.
+
+A decision is answered with an option or in words, from any machine that may answer for tasks. A proposal is a change
+that takes effect only after a person on this machine has accepted its text.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from functools import partial
+
+import trio
+
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Directory, Member
+from mesh.base.printable import truncate
+from node.base.messages.inbox import DECISION, GATE, OPTION_BYTES_MAX, OPTIONS_MAX, PROPOSAL, ItemAdvice, SessionRequest
+from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.base.peers.rights import SPEAK, RightSettings, may
+from node.inbox.check_answer import ALLOW
+from node.inbox.items.call_text import CallText
+from node.inbox.items.item import Item, make_item
+from node.inbox.items.open_items import OpenItem, OpenItems
+from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer
+
+DECISIONS_MAX = 12
+"""Open decisions of this machine, and as many further gates; the others open as these are answered."""
+PROPOSALS_MAX = 12
+"""Open proposals of this machine; the others open as these are answered."""
+NOTE_BYTES = 200
+"""Bytes of the note about a decision that go to another machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """A decision that a person has to make.
+
+    Attributes:
+        key: Its name; another text under the same name replaces it.
+        kind: ``gate``, ``problem``, ``question`` or ``proposal``.
+        what: One line that describes it.
+        text: All that the person decides about. It reaches neither the journal nor agents.
+        settle: Commits the option and the words, and returns a note for the person; after a ``MeshError`` the item
+            stays open.
+        options: Words that answer it; ``allow`` means the first and ``deny`` the last.
+        barred: A machine that may not answer, because the request is its own.
+        passes_words: The answer reaches a model as HiveMesh's own words, so all but a denial needs the right to speak.
+    """
+
+    key: str
+    kind: str
+    what: str
+    text: str
+    settle: Callable[[str, str], Awaitable[str]]
+    options: tuple[str, ...] = ()
+    project: str = ""
+    barred: NodeId | None = None
+    passes_words: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """A proposed change, which only a person on this machine can accept.
+
+    Attributes:
+        key: Its name; another text under the same name replaces it.
+        what: One line that describes it.
+        text: All that the person accepts. It reaches neither the journal nor agents.
+        settle: Applies the yes or no, and returns a note for the person; after a ``MeshError`` the item stays open.
+        form: ``text`` or ``diff``.
+        published: The owner's other machines list it, and may deny it.
+        advice: The evidence for it, which may change while the id stays.
+    """
+
+    key: str
+    what: str
+    text: str
+    settle: Callable[[bool], Awaitable[str]]
+    project: str = ""
+    form: str = "text"
+    published: bool = True
+    advice: ItemAdvice | None = None
+
+
+def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
+    """Return the option that an answer means, or none, and its further words, as in ``retry: use the other port``."""
+    words = words.strip()
+    if not allowed or not words:
+        return (options[0 if allowed else -1] if options else "" if allowed else "deny"), words
+    first, _, rest = words.partition(":")
+    return next(
+        ((option, rest.strip()) for option in options if option.casefold() == first.strip().casefold()), ("", words)
+    )
+
+
+class NodeQuestions:
+    """Opens, withdraws and settles the node's decisions and proposals, which share one set of keys.
+
+    An id follows from the content, so it outlives a restart and never means another text.
+    """
+
+    def __init__(self, items: OpenItems, directory: Directory, rights: Rights) -> None:
+        self._items = items
+        self._directory = directory
+        self._rights = rights
+        self._backlog: dict[str, OpenItem] = {}
+        items.on_room.append(self._fill)
+
+    async def ask_person(self, question: Question | Proposal) -> str:
+        """Put a question into the inbox unless it is there, and return its id; without room it appears later."""
+        content, one = self._digest(question), self._find(question.key)
+        if one is None or one.bound != content:
+            item = await trio.to_thread.run_sync(_make_item, question, content, self._items.now_ms())
+            self.withdraw(question.key)
+            one = self._backlog[question.key] = OpenItem(item, ("", question.key), bound=content)
+        if isinstance(question, Question):
+            one.barred, one.passes_words = one.barred or question.barred, question.passes_words
+            one.decide = lambda allowed, words: question.settle(*chosen(question.options, allowed, words))
+        else:
+            one.settle = question.settle
+            if (one.published, one.item.body.advice) != (question.published, question.advice):
+                one.advise(question.advice)
+                one.published = question.published
+                self._items.wake()
+        self._fill()
+        return base32(one.item.body.request)
+
+    def id_of(self, key: str) -> str | None:
+        """Return the id of a question that the inbox lists; None also for one that waits for room."""
+        return base32(one.item.body.request) if key not in self._backlog and (one := self._find(key)) else None
+
+    def withdraw(self, key: str) -> None:
+        """Close a question, unless its answer is being applied."""
+        if self._backlog.pop(key, None) is None and (one := self._find(key)) is not None and not one.settling:
+            self._items.expire(one, "withdrawn")
+
+    def waiting(self) -> list[WaitingBody]:
+        """List the open questions; long ones are cut."""
+        return [one.item.listed() for one in self._items if one.is_question]
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; see :class:`node.inbox.inbox.Source`."""
+        one, me, allowed = self._items.find(answer.request), self._directory.me, answer.decision == ALLOW
+        if one is not None and one.decide is not None:
+            self._check_decision(one, answer, answerer)
+            settle = partial(one.decide, allowed, answer.reason)
+        elif one is not None and one.settle is not None:
+            check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
+            settle = partial(one.settle, allowed)
+        else:
+            return None
+        one.settling = True
+        try:
+            with trio.CancelScope(shield=True):
+                note = await settle()
+        finally:
+            one.settling = False
+        if not one.closed.is_set():
+            self._items.close(one)
+        notes = await self._items.record_answer(one, answer, answerer)
+        if answerer.node == me.node:
+            return Answered(True, "", "", "; ".join(filter(None, (note, *notes))))
+        return Answered(True, "", "", truncate(note, NOTE_BYTES) if one.decide else "")
+
+    def _check_decision(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> None:
+        me = self._directory.me
+        if answerer.node == one.barred:
+            raise Refused(
+                f"the machine that asks cannot answer; do it on {me.name} or on another machine", reason="requester"
+            )
+        check_decision(one.item, answer, me, answerer, self._rights.task_answerers(), self._items.now_ms())
+        speaking = may(SPEAK, me, answerer, RightSettings(self._rights.session_answerers()))
+        if one.passes_words and answer.decision == ALLOW and speaking.refusal is not None:
+            raise speaking.refusal
+
+    def _digest(self, question: Question | Proposal) -> bytes:
+        if isinstance(question, Question):
+            texts = [question.key, question.kind, question.what, question.project, question.text, *question.options]
+            size, person = 48, b"hivemesh-decide"
+        else:
+            texts = [question.key, question.what, question.project, question.text]
+            size, person = 32, b"hivemesh-propose"
+        parts = (text.encode(errors="surrogatepass") for text in texts)
+        return digest(self._directory.me.node, *parts, size=size, person=person)
+
+    def _find(self, key: str) -> OpenItem | None:
+        """Return the newest question with a key. A proposal that is being settled is over, and can be made again."""
+        listed = reversed(self._items.of(("", key), DECISION, PROPOSAL))
+        return self._backlog.get(key) or next((one for one in listed if not (one.settling and one.settle)), None)
+
+    def _fill(self) -> None:
+        for key, one in list(self._backlog.items()):
+            limit = PROPOSALS_MAX if one.settle else DECISIONS_MAX * (2 if one.item.body.kind == GATE else 1)
+            alike = sum(other.is_question and other.mode == one.mode for other in self._items)
+            if alike < limit and self._items.add(one):
+                del self._backlog[key]
+
+
+def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> Item:
+    """Build a question's item. One that is published without its secret gets a random id, which betrays nothing."""
+    if isinstance(question, Proposal):
+        text = CallText(question.what, question.form, question.text)
+        request = SessionRequest(PROPOSAL, "", question.project)
+        item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
+        guessable = item.request.withheld == "secret" and question.published
+        return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
+    options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]
+    request = SessionRequest(DECISION, "", question.project, options=options)
+    make = partial(make_item, question.kind, "", CallText(question.what, "text", question.text), request, now_ms=now_ms)
+    item = make(nonce=content)
+    return make(nonce=secrets.token_bytes(48)) if item.request.withheld == "secret" else item

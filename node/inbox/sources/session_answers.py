@@ -1,0 +1,225 @@
+"""Applies a person's answers to the items of sessions: replies to hooks, one-time passes, rules and proposals.
+
+A hook can end at any moment. So an answer gets its rule and its row in the journal only after the hook has taken it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import trio
+
+from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from mesh.base.ports import Directory, Member
+from mesh.base.printable import escaped_exactly
+from node.base.journal.journal import Journal
+from node.base.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
+from node.base.messages.tasks import AnswerBody, Answered
+from node.hooks.event import HookEvent, HookReply
+from node.hooks.gate.always_allow import exact_rule
+from node.inbox.check_answer import ALLOW
+from node.inbox.history import item_fields
+from node.inbox.items.call_text import PLAN_MODES, PLAN_TOOL, CallText, with_answers
+from node.inbox.items.item import Item
+from node.inbox.items.open_items import LIFE_MS, OpenItem, OpenItems
+from node.inbox.sources.who_may_answer import Rights, check_session_answer
+from node.sessions.watcher import Watcher
+
+DENIED = "A person denied this call in the HiveMesh inbox."
+PASS_MS = 10 * 60_000
+"""Time after an answer in which the agent can repeat the call and get that answer, once."""
+TAKEN_S = 6.0
+"""Time in which a hook must have taken an answer; else the person is told that it came too late."""
+
+
+class AnswerHandler:
+    """Checks and applies the answers to the items of sessions."""
+
+    def __init__(
+        self, items: OpenItems, directory: Directory, watcher: Watcher, journal: Journal, rights: Rights
+    ) -> None:
+        self._items = items
+        self._directory = directory
+        self._watcher = watcher
+        self._journal = journal
+        self._rights = rights
+        self._passes: dict[bytes, tuple[OpenItem, int]] = {}
+        self.listeners: list[Callable[[HookEvent, bool, str], None]] = []
+
+    async def use_pass(self, asked: OpenItem) -> HookReply | None:
+        """Use up the earlier answer to a call; returns None if there is none, or its time is over, or its files have
+        changed.
+        """
+        if asked.bound in self._passes:
+            await trio.lowlevel.checkpoint_if_cancelled()  # A hook that has given up must not use up the pass.
+        answered, until_ms = self._passes.pop(asked.bound, (asked, 0))
+        return answered.reply if self._items.now_ms() < until_ms and answered.files == asked.files else None
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; returns None if it is too late, and then the journal says why.
+
+        Raises:
+            Refused: The answer is not valid.
+            Usage, Damaged, OurFault: Its rule could not be written.
+        """
+        one = self._items.find(answer.request)
+        return None if one is None or one.is_question else await self._apply(one, answer, answerer)
+
+    def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
+        return check_session_answer(
+            one.item, answer, self._directory.me, answerer, self._rights.session_answerers(), self._items.now_ms()
+        )
+
+    async def _apply(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> Answered | None:
+        me, allowed = self._directory.me, answer.decision == ALLOW
+        self._check(one, answer, answerer)
+        line = _always(one, allowed) if answer.always else one.line if allowed else ""
+        written, folder = line if answerer.node == me.node else "", one.call.cwd if one.call else one.folder
+        if allowed:
+            await self._check_files(one)
+        self._items.close_ended()
+        if one.closed.is_set():
+            return None
+        speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
+        if written and one.mode != DIALOG:
+            self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
+        if not await self._deliver(one, allowed, answer.reason if speaks else "", answer.mode):
+            return None
+        self._tell(one.call, allowed, answer.reason if speaks else "")
+        notes = await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
+        if written and one.mode == DIALOG:
+            try:
+                self._rights.add_rule(written, folder)
+            except (Usage, Damaged, OurFault) as error:
+                raise OurFault(
+                    f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint
+                ) from None
+        if answer.reason and not speaks:
+            notes.append(
+                f"the reason was not passed on, because {answerer.name} is not in sessions.answer_from of {me.name}"
+            )
+        if line and not written:
+            notes.append(self._propose(one, line, answerer))
+        return Answered(True, "", written, "; ".join(notes))
+
+    def _tell(self, call: HookEvent | None, allowed: bool, words: str) -> None:
+        if call is not None:
+            for listener in self.listeners:
+                listener(call, allowed, words)
+
+    async def _check_files(self, one: OpenItem) -> None:
+        """Refuse a yes if the files of its call changed since they were shown, and show the call again
+        under a new id.
+        """
+        if one.call is None:
+            return
+        fresh = await self._items.read(one.call, one.mode, one.item.request.until_ms)
+        if fresh.files == one.files or one.closed.is_set() or one.mode != fresh.mode:
+            return
+        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="changed")
+        fresh.advise(one.item.body.advice)
+        one.item, one.files = fresh.item, fresh.files
+        if one.call.tool == PLAN_TOOL:  # The event has the old plan.
+            self._items.close(one)
+            raise Refused("the plan has changed since it was shown; answer in the session itself", reason="changed")
+        self._items.announce(one)
+        raise Refused(
+            f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed"
+        )
+
+    async def _deliver(self, one: OpenItem, allowed: bool, words: str, mode: str) -> bool:
+        """Close an answered item and pass the answer on; returns False if its hook left without it."""
+        self._items.close(one)
+        if one.call is None:
+            return True
+        one.reply = _hook_reply(one.item, one.call, allowed, words, mode)
+        if one.mode == PASS:
+            now_ms = self._items.now_ms()
+            self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {
+                one.bound: (one, now_ms + PASS_MS)
+            }
+            return True
+        report, taken = trio.open_memory_channel[bool](1)
+        one.reply = replace(one.reply, on_taken=report.send_nowait)
+        with trio.move_on_after(TAKEN_S, shield=True):
+            if await taken.receive():
+                if not self._items.of(one.session, DIALOG, THERE):
+                    self._watcher.prompt_answered(*one.session)
+                return True
+        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="hook_ended")
+        return False
+
+    def _propose(self, answered: OpenItem, line: str, answerer: Member) -> str:
+        """Open a proposal for a rule; returns a note for the person."""
+        one = next((one for one in self._items if one.line == line), None)
+        if one is None:
+            asked = answered.item.request
+            request = SessionRequest(
+                PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL]
+            )
+            text = CallText(f"would get this rule, proposed on {answerer.name},", "text", line)
+            one = OpenItem(
+                self._items.make(PROPOSAL, answered.session[1], text, request),
+                answered.session,
+                line=line,
+                folder=answered.call.cwd if answered.call else None,
+            )
+            if not self._items.add(one):
+                return "no rule was proposed, because the inbox there is full"
+        return (
+            f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: "
+            f"hivemesh allow {one.short_id}"
+        )
+
+
+def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, mode: str = "") -> HookReply:
+    """Build the reply for the agent. An answer never changes the call; it only adds the answers to questions."""
+    if not allowed:
+        return HookReply("deny", f"{DENIED} Their reason: {escaped_exactly(words)}" if words else DENIED)
+    if item.request.questions:
+        return HookReply("allow", tool_input=with_answers(call.tool_input, words))
+    if call.tool == PLAN_TOOL:
+        # Claude Code ignores the approval unless the input comes back with it. Told no mode, it takes the last one
+        # before the plan, also one that Shift-Tab only passed through.
+        return HookReply("allow", tool_input=call.tool_input, mode=PLAN_MODES[mode or "manual"])
+    return HookReply("allow")
+
+
+def _notes(one: OpenItem, allowed: bool, mode: str) -> list[str]:
+    """Tell the person where an answer does not simply take effect at once, or has a further effect."""
+    if one.mode == PASS and allowed:
+        return [f"the same call now passes once within {PASS_MS // 60_000} minutes; tell the agent to try it again"]
+    notes = [f"the session goes on in {mode or modes[0]} mode"] if allowed and (modes := one.item.request.modes) else []
+    return (
+        notes
+        + ["the session had several dialogs; if this one was already answered there, that answer stands"] * one.shared
+    )
+
+
+def _always(one: OpenItem, allowed: bool) -> str:
+    """Build the rule for an answer with ``--always``.
+
+    Raises:
+        Refused: No rule covers exactly this call, or it would have no effect.
+    """
+    call, request = one.call, one.item.request
+    assert call is not None, "--always was refused for items without a call"
+    if allowed and (request.why or one.mode == PASS):
+        raise Refused(
+            "the gate asks about this call, and no allow line overrides that; answer without --always", reason="always"
+        )
+    if request.withheld:
+        raise Refused(
+            "a call that is very long or seems to contain a secret cannot become a rule; answer without --always",
+            reason="always",
+        )
+    verdict = "allow" if allowed else "deny"
+    return exact_rule(
+        verdict,
+        agent=call.agent,
+        project=request.project,
+        cwd=call.cwd,
+        tool=call.tool,
+        tool_input=dict(call.tool_input),
+    )

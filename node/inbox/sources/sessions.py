@@ -1,0 +1,221 @@
+"""The inbox's source for the prompts of ordinary sessions: turns hook events into items, and lets the hooks wait."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+
+import trio
+
+from mesh.base.ports import Directory, Member
+from node.base.journal.journal import Journal
+from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
+from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.hooks.event import HookEvent, HookReply
+from node.inbox.items.dialog import call_key, closes
+from node.inbox.items.open_items import LIFE_MS, OpenItem, OpenItems
+from node.inbox.sources.session_answers import AnswerHandler
+from node.inbox.sources.who_may_answer import Rights
+from node.sessions.watcher import Watcher
+
+CALLS_MAX = 256
+"""Recent tool calls whose ids are remembered for their prompts."""
+APPEAR_S = 0.25
+"""Time in which the dialog of a sub-agent of Claude Code appears, if it does so while the hook waits."""
+LATER_S = 1.5
+"""Time for which a slow opinion may hold back a dialog that appears only after the hook; then it is dropped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Opinion:
+    """The gate's part in a prompt.
+
+    Attributes:
+        advice: Shown with the item.
+        reply: Answers the prompt in place of the person.
+        later: Gets a slower opinion, while the person can already answer.
+        on_close: Called when the item closes.
+    """
+
+    advice: ItemAdvice | None = None
+    reply: HookReply | None = None
+    later: Callable[[], Awaitable[Opinion]] | None = None
+    on_close: Callable[[], None] | None = None
+
+
+async def _no_opinion(event: HookEvent) -> Opinion:
+    return Opinion()
+
+
+class SessionInbox:
+    """Opens the items of this machine's sessions and applies the answers to them.
+
+    Args:
+        items: The table of open items.
+        directory: Members of the mesh.
+        watcher: This machine's sessions.
+        journal: Gets a row when an item opens and when it ends.
+        rights: The live settings.
+        codex_wait_s: Returns the setting ``sessions.codex_wait_s``.
+
+    Attributes:
+        consider: Returns the gate's opinion about a call that waits for a person; set by the gate.
+    """
+
+    def __init__(
+        self,
+        items: OpenItems,
+        directory: Directory,
+        watcher: Watcher,
+        journal: Journal,
+        rights: Rights,
+        codex_wait_s: Callable[[], int],
+    ) -> None:
+        self._rights = rights
+        self._codex_wait_s = codex_wait_s
+        self._call_ids: dict[int, str] = {}
+        self._items = items
+        self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
+        self._watcher = watcher
+        self._automatic: list[Callable[[HookEvent], None]] = []
+        self.consider: Callable[[HookEvent], Awaitable[Opinion]] = _no_opinion
+
+    def on_answer(self, listener: Callable[[HookEvent, bool, str], None]) -> None:
+        """Call a function with the call, the yes or no and the words of each answer that a person gave in the inbox."""
+        self._answers.listeners.append(listener)
+
+    def on_automatic(self, listener: Callable[[HookEvent], None]) -> None:
+        """Call a function with each prompt that the gate answers."""
+        self._automatic.append(listener)
+
+    def waiting(self) -> list[WaitingBody]:
+        """List the open items; long ones are cut."""
+        return [one.item.listed() for one in self._items if not one.is_question]
+
+    def observe(self, event: HookEvent) -> None:
+        """Close the items that a hook's event shows to be over."""
+        if event.name == "PreToolUse" and event.call_id:
+            key = call_key(event)
+            self._call_ids.pop(key, None)
+            self._call_ids[key] = event.call_id
+            if len(self._call_ids) > CALLS_MAX:
+                del self._call_ids[next(iter(self._call_ids))]
+        for one in self._items.of((event.agent, event.session), DIALOG, THERE, PASS):
+            if event.name == "SessionEnd" and not one.outlives_process:
+                self._items.expire(one, "session_ended")
+            elif one.mode != PASS and one.call is not None and closes(event, one.call):
+                self._items.expire(one, "dialog_closed")
+
+    async def permission_request(self, event: HookEvent) -> HookReply:
+        """Show a permission prompt or question, and wait for the answer as long as the agent allows.
+
+        Codex, and Claude Code for a sub-agent in the background, show their dialog only after the hook. These wait at
+        most ``sessions.codex_wait_s``, and then the item points to the dialog.
+
+        If cancelled: Claude Code's item is closed; that of Codex stays, since its dialog may follow.
+        """
+        if event.interactive is False:
+            return HookReply()
+        wait_s: float = self._codex_wait_s() if self._rights.session_answerers() else 0
+        if event.agent == "claude":
+            wait_s = max(wait_s, APPEAR_S) if event.subagent else math.inf
+        deadline = trio.current_time() + wait_s - (self._items.now_ms() - event.at_ms) / 1000
+        event = replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), ""))
+        opinion = await self.consider(event)
+        if opinion.reply is not None:
+            return self._answered_by_gate(event, opinion.reply)
+        if opinion.later is not None and wait_s < LATER_S:
+            deadline, wait_s = deadline + LATER_S - wait_s, LATER_S
+        mode = DIALOG if wait_s and event.complete else THERE
+        one = await self._items.read(event, mode, event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf else 0)
+        one.advise(opinion.advice)
+        one.on_close = opinion.on_close
+        self._items.close_ended()
+        for other in self._items.of(one.session, DIALOG, THERE):
+            if other.call is None:
+                self._items.expire(other, "withdrawn")
+            elif event.agent == "claude":
+                one.shared = other.shared = True
+        if self._items.add(one) and mode == DIALOG:
+            async with trio.open_nursery() as nursery:
+                if opinion.later is not None:
+                    nursery.start_soon(self._add_later, one, event, opinion.later)
+                await self._wait_answer(one, deadline)
+                nursery.cancel_scope.cancel()
+        advice = one.item.body.advice
+        return HookReply("advise", advice.sentence()) if advice and not one.closed.is_set() else one.reply
+
+    def _answered_by_gate(self, event: HookEvent, reply: HookReply) -> HookReply:
+        for listener in self._automatic:
+            listener(event)
+
+        def taken(got: bool) -> None:
+            if got and not self._items.of((event.agent, event.session), DIALOG, THERE):
+                self._watcher.prompt_answered(event.agent, event.session)
+            if reply.on_taken is not None:
+                reply.on_taken(got)
+
+        return replace(reply, on_taken=taken)
+
+    async def _add_later(self, one: OpenItem, event: HookEvent, later: Callable[[], Awaitable[Opinion]]) -> None:
+        opinion = await later()
+        self._items.close_ended()
+        if opinion.reply is not None and not one.closed.is_set():
+            one.reply = self._answered_by_gate(event, opinion.reply)
+            self._items.expire(one, "gate_answered")
+        elif opinion.advice is not None:
+            one.advise(opinion.advice)
+            self._items.wake()
+
+    async def _wait_answer(self, one: OpenItem, deadline: float) -> None:
+        """Wait until an item closes; after the deadline only if its dialog stands, and else leave the answer to that
+        dialog.
+        """
+        try:
+            with trio.move_on_at(deadline):
+                await one.closed.wait()
+            self._items.close_ended()
+            if one.appeared and not one.shared and not one.closed.is_set():
+                one.change(until_ms=0)
+                self._items.wake()
+                await one.closed.wait()
+        except trio.Cancelled:
+            if one.reply.on_taken is not None:
+                one.reply.on_taken(False)
+            if one.session[0] == "claude":
+                self._items.expire(one, "hook_ended")
+            raise
+        finally:
+            if not one.closed.is_set():
+                one.change(mode=THERE)
+                one.shown_ms = self._items.now_ms()
+                self._items.locate(one)
+                self._items.wake()
+
+    async def ask_without_dialog(self, event: HookEvent) -> HookReply:
+        """Decide a call about which the gate asks where the agent has no dialog: by an earlier answer, or else deny it
+        and open an item.
+        """
+        if not event.complete:
+            return HookReply("deny", "The call is too large to be shown to a person.")
+        one = await self._items.read(event, PASS, self._items.now_ms() + LIFE_MS[PASS])
+        if reply := await self._answers.use_pass(one):
+            return reply
+        one.advise((await self.consider(event)).advice)
+        for other in self._items.of(one.session, PASS):
+            if (other.bound, other.files) == (one.bound, one.files):
+                one = other
+            elif other.bound == one.bound:
+                self._items.expire(other, "changed")
+        if one not in self._items and not self._items.add(one):
+            return HookReply("deny", "Too many calls wait for a person already.")
+        return HookReply(
+            "deny",
+            f"It waits in the inbox as {one.short_id}. After a person has allowed it, exactly the same call passes "
+            "once.",
+        )
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; see :meth:`node.inbox.sources.session_answers.AnswerHandler.answer`."""
+        return await self._answers.answer(answer, answerer)

@@ -1,0 +1,338 @@
+"""``job accept`` and ``job apply``: the only places where a job changes a branch, an index or a work tree.
+
+``accept`` works everything out first, and then changes the files, the index and the branch, in this order. Each of the
+three is safe to repeat, so after a crash the same command goes on. The branch moves by compare-and-set together with
+the ref ``accepted/LINE-COMMIT``, by which a later round knows how much of the job's branch a user's branch has.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+import trio
+
+from mesh.base.errors import OurFault, Refused
+from node.base.git.command import GitFailed, last_line
+from node.base.git.repository import Repository, find_repository
+from node.jobs.branch.base import named
+from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.checkout import Checkout
+from node.jobs.branch.commits import Commits, Delivery, Trees, staged_tree, update_index
+from node.jobs.branch.objects import Change, Objects, Signature, open_scratch
+from node.jobs.branch.refs import JobRefs
+from node.jobs.branch.target import Target, branch_tip, find_target, is_ancestor, publishing_commands
+from node.tasks.apply.change import Written
+from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.plan import MergePlan, runs_later
+
+PathCheck = Callable[[Sequence[str]], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """The outcome of ``accept``.
+
+    Attributes:
+        branch: Empty for a detached HEAD.
+        commit: The branch's commit now; empty if it has none.
+        top: The work tree that was changed; empty if the branch is not checked out.
+        files: The changes of the branch.
+        uncommitted: Files whose changes are only in the work tree.
+        next: Command lines that publish the branch.
+        written: What happened to the files of the work tree, which has more than the branch.
+    """
+
+    branch: str
+    commit: str
+    top: str
+    files: Sequence[Change]
+    runs_later: Sequence[str]
+    uncommitted: Sequence[str]
+    next: Sequence[str]
+    written: Written
+
+
+async def relocated(job_branch: JobBranch, cwd: Path | None) -> JobBranch:
+    """Return the job's branch; if its work tree moved or is gone, as found around ``cwd``, if its refs are there."""
+    git = job_branch.context.own_git
+    for folder in filter(None, (Path(job_branch.base.top), cwd)):
+        try:
+            found = await find_repository(git, folder)
+            if found is not None and await JobRefs(git, found.top, job_branch.job).own("base"):
+                return JobBranch(
+                    job_branch.context,
+                    job_branch.job,
+                    msgspec.structs.replace(job_branch.base, top=str(found.top), objects=str(found.objects)),
+                )
+        except (Refused, GitFailed):
+            continue
+    return job_branch
+
+
+async def accept(
+    job_branch: JobBranch,
+    end: str,
+    title: str,
+    *,
+    into: str = "",
+    tip: str = "",
+    yes_executes: bool = False,
+    check: PathCheck | None = None,
+) -> Accepted:
+    """Merge a job's branch into one of the user's, and into its work tree if it is checked out.
+
+    Args:
+        job_branch: The job's branch.
+        end: Its last commit.
+        title: The first line of the merge's message.
+        into: The branch, which is made if it does not exist; by default the one on which the job started.
+        tip: The start of the id of the commit at which the branch must be, or empty.
+        yes_executes: The user agrees although programs run changed files later.
+        check: Gets the files that will change, and raises if they must not.
+
+    Raises:
+        Usage: ``into`` is no name for a branch.
+        Refused: Reason ``conflict``, ``uncommitted``, ``runs_later``, ``busy``, ``branch``, ``moved``,
+            ``no_repository`` or ``git``.
+        OurFault: The disk cannot be written; the same command continues.
+
+    If cancelled: the change is completed all the same, or did not start.
+    """
+    async with _opened(job_branch, end) as session:
+        return await session.accept(title, into, tip, check, yes_executes=yes_executes)
+
+
+async def apply(
+    job_branch: JobBranch,
+    end: str,
+    cwd: Path | None,
+    agree: Callable[[str, MergePlan], Awaitable[None]],
+    *,
+    yes_executes: bool = False,
+) -> tuple[str, MergePlan, Written]:
+    """Put the changes of a job's branch into a work tree, without a commit.
+
+    Args:
+        job_branch: The job's branch.
+        end: Its last commit.
+        cwd: The user's folder; its work tree is taken if it belongs to the job's repository.
+        agree: Gets the work tree and the plan, and raises if that must not be carried out.
+        yes_executes: As for :func:`accept`.
+
+    Raises:
+        Refused, OurFault: As for :func:`accept`.
+    """
+    async with _opened(job_branch, end) as session:
+        return await session.apply(cwd, agree, yes_executes=yes_executes)
+
+
+@asynccontextmanager
+async def _opened(job_branch: JobBranch, end: str) -> AsyncIterator[_Session]:
+    try:
+        async with job_branch.open_objects() as objects, open_scratch(job_branch.context) as scratch:
+            repository = await find_repository(job_branch.context.own_git, Path(job_branch.base.top))
+            if repository is None or not await job_branch.refs.own("base"):
+                found = (
+                    f"the repository of that job is no longer at {job_branch.base.top}"
+                    + "; the one there lacks the job's refs, as a new clone does" * (repository is not None)
+                )
+                raise Refused(
+                    found, reason="no_repository", hint="run the command in the directory to which it was moved"
+                )
+            order = (await objects.run("rev-list", "--reverse", end, f"^{job_branch.base.commit}")).decode().split()
+            yield _Session(job_branch, repository, objects, scratch, (job_branch.base.commit, *order))
+    except GitFailed as failed:
+        raise Refused(
+            f"git cannot merge the job: {last_line(failed.text)}",
+            reason="git",
+            hint="see git status; the same command continues",
+        ) from failed
+    except OSError as error:
+        name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
+        raise OurFault(
+            f"{name}{error.strerror}",
+            hint="check the disk and the file permissions, then run the same command again to continue",
+        ) from error
+
+
+class _Session:
+    """One ``accept`` or ``apply``; ``order`` lists the commits of the job's branch from its base on."""
+
+    def __init__(
+        self, job_branch: JobBranch, repository: Repository, objects: Objects, scratch: Path, order: tuple[str, ...]
+    ) -> None:
+        self._job_branch = job_branch
+        self._git = job_branch.context.own_git
+        self._repository = repository
+        self._objects = objects
+        self._scratch = scratch
+        self._order = order
+        self._end = order[-1]
+        self._job = job_branch.job[:12]
+
+    async def apply(
+        self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False
+    ) -> tuple[str, MergePlan, Written]:
+        here = await find_repository(self._git, cwd) if cwd else None
+        repository = here if here is not None and here.objects == self._repository.objects else self._repository
+        checkout = Checkout(self._job_branch, repository, self._scratch)
+        change = await checkout.plan(await self._since(repository.head or ""), self._end, self._order)
+        self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes], yes_executes)
+        await agree(str(repository.top), change.plan)
+        with trio.CancelScope(shield=True):
+            written = await checkout.write(change, self._end, f"job apply {self._job}")
+        return str(repository.top), change.plan, written
+
+    async def accept(self, title: str, into: str, tip: str, check: PathCheck | None, *, yes_executes: bool) -> Accepted:
+        target = await find_target(self._git, self._repository, self._job_branch.base, into)
+        if not target.tip.startswith(tip):
+            raise Refused(
+                f"{target.name} is at {target.tip[:12] or 'no commit'}, not at {tip[:12]}; nothing was changed",
+                reason="moved",
+                hint="read its new commits, then name the newest",
+            )
+        repository = target.checkout or self._repository
+        commits = Commits(self._git, self._objects, repository)
+        delivery, trees = await self._merged(target, commits)
+        checkout = Checkout(self._job_branch, repository, self._scratch) if target.checkout else None
+        change = await checkout.plan(delivery.since, self._end, self._order) if checkout else None
+        changed = {one.path for one in await self._objects.changes(delivery.since, self._end)}
+        held = [path for path in trees.held if path in changed]
+        if change is not None:
+            self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        elif held:
+            await self._refuse_held(held, target, commits)
+        self._refuse_conflicts(trees.conflicts, target.name)
+        files = await self._objects.changes(trees.before, trees.after)
+        paths = [
+            *(one.path for one in files),
+            *(os.fsdecode(one.path) for one in (change.plan.changes if change else ())),
+        ]
+        later = await self._runs_later(repository, paths, yes_executes)
+        if check is not None:
+            await check(paths)
+        signature = Signature(repository.user_name, repository.user_email, self._job_branch.context.now_ms() // 1000)
+        commit = await commits.write(
+            delivery, trees, f"{title}\n\nJob: {self._job_branch.job}", signature, with_merge=bool(target.tip)
+        )
+        written = Written()
+        with trio.CancelScope(shield=True):
+            if checkout is not None and change is not None:
+                written = await checkout.write(change, self._end, f"job accept {self._job}")
+                await update_index(
+                    self._git,
+                    repository,
+                    {one.path: one.after for one in await self._objects.changes(delivery.staged, trees.staged)},
+                )
+            await self._move(target, repository, commit)
+        following = (
+            await publishing_commands(self._git, repository.top, self._job_branch.base, into) if into and commit else []
+        )
+        return Accepted(
+            target.branch,
+            commit,
+            str(repository.top) if checkout else "",
+            files,
+            later,
+            [path for path in held if path not in written.now_ignored],
+            following,
+            written,
+        )
+
+    async def _merged(self, target: Target, commits: Commits) -> tuple[Delivery, Trees]:
+        """Merge onto the target. A new branch starts where the job did, or where its branch is now if that has work
+        which the job needs.
+        """
+        base, top = self._job_branch.base, self._repository.top
+        if target.tip or target.checkout:
+            staged = await staged_tree(self._git, target.checkout, self._scratch) if target.checkout else ""
+            delivery = Delivery(await self._since(target.tip), self._end, target.tip, staged)
+            return delivery, await commits.trees(delivery)
+        first = Delivery(base.commit, self._end, base.head)
+        now = await branch_tip(self._git, top, base.branch) if base.branch else self._repository.head or ""
+        later = Delivery(await self._since(now), self._end, now)
+        # After an accepted round, the branch starts behind that round.
+        tries = [later, first] if later.since not in (base.commit, self._end) else [first, later][: 2 if now else 1]
+        found = [(tries[0], await commits.trees(tries[0]))]
+        if tries[1:] and (found[0][1].held or found[0][1].conflicts):
+            found.append((tries[1], await commits.trees(tries[1])))
+        return next((one for one in found if not one[1].held and not one[1].conflicts), found[0])
+
+    async def _since(self, tip: str) -> str:
+        """Return the last commit of the job's branch that the target has accepted, or the base."""
+        records = [
+            (name.removeprefix("accepted/").partition("-")[0], commit)
+            for name, commit in (await self._job_branch.refs.own("accepted")).items()
+        ]
+        for one in reversed(self._order):
+            for end, commit in records:
+                if end == one and await is_ancestor(self._git, self._repository.top, commit, tip):
+                    return one
+        return self._order[0]
+
+    def _refuse_conflicts(self, paths: Sequence[str], other: str) -> None:
+        if paths:
+            hint = (
+                f"to resolve them with git: hivemesh job accept {self._job} --into NEW-BRANCH, "
+                "then git merge NEW-BRANCH"
+            )
+            raise Refused(
+                f"the job conflicts with {other} in {named(paths)}; nothing was changed", reason="conflict", hint=hint
+            )
+
+    async def _refuse_held(self, held: list[str], target: Target, commits: Commits) -> None:
+        """Refuse changes that neither a commit nor a work tree can take."""
+        base = self._job_branch.base
+        alone = await commits.trees(Delivery(base.commit, self._end, base.head))
+        self._refuse_conflicts([path for path in held if path not in alone.held], target.name)
+        message = (
+            f"the job's changes of {named(held)} build on your uncommitted work, or are in a submodule or under a "
+            "filter such as LFS; nothing was changed"
+        )
+        switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
+        hint = f"commit your work first; or {switch} and repeat this command, which then leaves these files uncommitted"
+        raise Refused(message, reason="uncommitted", hint=hint)
+
+    async def _runs_later(self, repository: Repository, paths: list[str], is_agreed: bool) -> list[str]:
+        known = await TreeMerge(
+            self._git, self._job_branch.context.isolated_git, self._scratch, repository
+        ).find_run_later()
+        later = sorted({path for path in paths if runs_later(os.fsencode(path), known)})
+        if later and not is_agreed:
+            hint = f"check these files first (hivemesh job diff {self._job}), then add --yes-executes"
+            raise Refused(
+                f"the job changes files that programs run later without asking: {named(later, 50)}",
+                reason="runs_later",
+                hint=hint,
+            )
+        return later
+
+    async def _move(self, target: Target, repository: Repository, commit: str) -> None:
+        if not commit:
+            return
+        refs = JobRefs(self._git, repository.top, self._job_branch.job)
+        orders = [
+            f"update {refs.prefix}accepted/{self._end}-{commit} {commit}",
+            f"update {target.ref} {commit} {target.tip or '0' * len(commit)}",
+        ]
+        try:
+            await refs.change(orders, f"hivemesh job accept {self._job}")
+        except GitFailed as failed:
+            if not target.tip and not target.checkout:
+                raise Refused(
+                    f"the branch cannot be created: {last_line(failed.text)}",
+                    reason="branch",
+                    hint="choose another name",
+                ) from None
+            raise Refused(
+                f"{target.name} cannot be moved: {last_line(failed.text)}",
+                reason="moved",
+                hint=f"to continue: hivemesh job accept {self._job}",
+            ) from None

@@ -1,0 +1,206 @@
+"""The commits that ``accept`` adds to a branch: the job's steps, without the uncommitted work that its base had.
+
+The job's branch itself is merged if the target has its start. Otherwise that start holds uncommitted files, or a
+history that was rewritten since, and each step is made again on top of the branch. A change that cannot be told apart
+from uncommitted work is *held back*: it goes into the work tree only.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.errors import Refused
+from node.base.git.command import Git, GitFailed
+from node.base.git.repository import Repository
+from node.jobs.branch.objects import GITLINK, Entry, Objects, Signature, conflict_paths, index_info
+from node.jobs.branch.target import is_ancestor
+
+ROUNDS_MAX = 4
+"""Times that further files are held back; if conflicts remain, they are reported."""
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """The part of a job's branch that the target does not have yet.
+
+    Attributes:
+        since: The commit of the job's branch up to which the target has it.
+        end: The end of the job's branch.
+        tip: The commit that the steps go on top of; empty for none.
+        staged: The tree of the index of the branch's work tree; empty if it is not checked out.
+    """
+
+    since: str
+    end: str
+    tip: str
+    staged: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Trees:
+    """The trees of a branch and of its index after a delivery.
+
+    Attributes:
+        held: Files whose changes are held back, with their versions at ``Delivery.since``.
+        conflicts: Files that cannot be merged although others are held back; the trees are then of no use.
+    """
+
+    before: str
+    after: str
+    staged: str
+    held: dict[str, Entry | None]
+    conflicts: tuple[str, ...] = ()
+
+
+class Commits:
+    """Works out the commits of a delivery; no ref moves.
+
+    Args:
+        git: Runs git with the user's own configuration.
+        objects: The repository's objects.
+        repository: The user's repository.
+    """
+
+    def __init__(self, git: Git, objects: Objects, repository: Repository) -> None:
+        self._git = git
+        self._objects = objects
+        self._repository = repository
+
+    async def trees(self, delivery: Delivery) -> Trees:
+        """Merge a delivery with its branch and index, and hold back what they conflict with."""
+        objects = self._objects
+        start, end = [(await objects.read_commit(commit)).tree for commit in (delivery.since, delivery.end)]
+        before = (await objects.read_commit(delivery.tip)).tree if delivery.tip else await objects.empty_tree()
+        log = await objects.run(
+            "log", "--format=", "--name-only", "--no-renames", "-z", delivery.end, f"^{delivery.since}"
+        )
+        touched = set(os.fsdecode(log).split("\0")) - {""}
+        originals = await objects.files(start)
+        held = await self._not_storable(touched, before)
+        for _ in range(ROUNDS_MAX):
+            versions = {path: originals.get(path) for path in sorted(held)}
+            after, conflicts = await objects.merge(
+                start, before, await objects.with_files(end, versions) if held else end
+            )
+            staged = after
+            if delivery.staged and not conflicts:
+                staged, conflicts = await objects.merge(before, delivery.staged, after)
+            found = set(conflict_paths(conflicts))
+            # Of a renamed file, both names are held back or neither.
+            for pair in (
+                (*await objects.renames(start, end), *await objects.renames(start, before)) if found or held else ()
+            ):
+                found.update(() if (found | held).isdisjoint(pair) else pair)
+            if (found & touched) <= held:
+                break
+            held |= found & touched
+        return Trees(before, after, staged, versions, tuple(conflict_paths(conflicts)))
+
+    async def write(
+        self, delivery: Delivery, trees: Trees, message: str, signature: Signature, *, with_merge: bool
+    ) -> str:
+        """Write the commits, and return the last one; the branch's own if it has all changes."""
+        objects, tip = self._objects, delivery.tip
+        if trees.after == trees.before:
+            return tip
+        if not trees.held and (
+            delivery.since == tip
+            or (with_merge and await is_ancestor(self._git, self._repository.top, delivery.since, tip))
+        ):
+            side = delivery.end
+        else:
+            side = await self._replay(delivery, trees)
+        return await objects.write_commit(trees.after, [tip, side], message, signature) if with_merge and tip else side
+
+    async def _replay(self, delivery: Delivery, trees: Trees) -> str:
+        """Make each step again on top of the branch; one that conflicts by itself becomes part of the next."""
+        objects, last, last_tree = self._objects, delivery.tip, trees.before
+        start = (await objects.read_commit(delivery.since)).tree
+        for commit in (await objects.run("rev-list", "--reverse", delivery.end, f"^{delivery.since}")).decode().split():
+            step = await objects.read_commit(commit)
+            tree, conflicts = await objects.merge(
+                start, trees.before, await objects.with_files(step.tree, trees.held) if trees.held else step.tree
+            )
+            if not conflicts and tree != last_tree:
+                last, last_tree = (
+                    await objects.write_commit(tree, filter(None, [last]), step.message, step.signature),
+                    tree,
+                )
+        return last
+
+    async def _not_storable(self, paths: set[str], tree: str) -> set[str]:
+        """Find the paths that only the user's own git can commit: those in submodules, and those that a filter such as
+        LFS converts.
+        """
+        modules = tuple(
+            f"{path}/" for path, entry in (await self._objects.files(tree)).items() if entry.mode == GITLINK
+        )
+        found = {path for path in paths if f"{path}/".startswith(modules)}
+        drivers = {"lfs", *(name.split(".", 1)[1].rpartition(".")[0] for name in self._repository.filters)}
+        output = await self._git.run(
+            ["check-attr", "-z", "--stdin", "filter"],
+            cwd=self._repository.top,
+            feed=os.fsencode("".join(f"{path}\0" for path in paths - found)),
+        )
+        fields = os.fsdecode(output).split("\0")
+        return found | {path for path, value in zip(fields[0::3], fields[2::3], strict=False) if value in drivers}
+
+
+async def staged_tree(git: Git, checkout: Repository, scratch: Path) -> str:
+    """Write the index of a work tree as a tree.
+
+    Raises:
+        Refused: The index has conflicts, or another git has locked it.
+    """
+    lock = checkout.index.with_name(f"{checkout.index.name}.lock")
+    if os.path.lexists(lock):  # noqa: ASYNC240
+        raise Refused(
+            f"another git process is changing {checkout.top}",
+            reason="busy",
+            hint=f"run the command again; if no git runs, delete {lock}",
+        )
+    copy = scratch / "staged"
+    if checkout.index.exists():
+        shutil.copy2(checkout.index, copy)
+    try:
+        return (
+            (
+                await git.run(
+                    ["write-tree", "--missing-ok"],
+                    cwd=checkout.top,
+                    env={"GIT_INDEX_FILE": str(copy)},
+                    config=checkout.filters,
+                )
+            )
+            .decode()
+            .strip()
+        )
+    except GitFailed as failed:
+        if "unmerged" not in failed.text:
+            raise
+        raise Refused(
+            f"files in {checkout.top} have conflicts that are not resolved", reason="busy", hint="see git status"
+        ) from None
+
+
+async def update_index(git: Git, checkout: Repository, files: dict[str, Entry | None]) -> None:
+    """Change entries of a work tree's index; the others, and the marks that hide local changes, stay as they are."""
+    if not files:
+        return
+
+    async def run(*args: str, feed: bytes = b"") -> bytes:
+        return await git.run(list(args), cwd=checkout.top, config=checkout.filters, feed=feed)
+
+    tags = {
+        row[2:]: row[:1] for row in os.fsdecode(await run("ls-files", "-v", "-z")).split("\0") if files.get(row[2:])
+    }
+    await run(
+        "update-index", "-z", "--index-info", feed=index_info(files, Entry("0", "0" * (64 if checkout.sha256 else 40)))
+    )
+    for option, marks in (("--skip-worktree", "Ss"), ("--assume-unchanged", "hs")):
+        if paths := [path for path, tag in tags.items() if tag in marks]:
+            await run("update-index", option, "-z", "--stdin", feed=os.fsencode("".join(f"{path}\0" for path in paths)))
+    await run("update-index", "-q", "--ignore-submodules", "--refresh")

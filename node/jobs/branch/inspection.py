@@ -1,0 +1,150 @@
+"""Compares a step's result with the commit that it started from, by object ids; nothing of the result runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from functools import partial
+
+import trio
+
+from node.base.messages.tasks import SETUP_PATH
+from node.jobs.branch.aliases import Links, folded
+from node.jobs.branch.base import as_text
+from node.jobs.branch.command_files import find_pinned
+from node.jobs.branch.objects import LINK, Change, Entry, Objects
+from node.jobs.branch.weakened_tests import find_weakened, is_test
+from node.jobs.plan.patterns import matches_any, names_exactly
+from node.jobs.plan.protected import PROTECTED
+from node.jobs.state.actions import Inspect
+from node.jobs.state.events import Inspected
+from node.tasks.state.result import COLLECTOR_EMAIL
+
+PATHS_MAX = 5_000
+"""Paths in one list of an event; all are judged, and further ones are left out of the list."""
+_MARKER = "^(<<<<<<<|>>>>>>>) "
+_FROM_HEAD = re.compile(r"HEAD(?:~(\d{1,4})|([~^]{0,20}))")
+
+
+async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspected:
+    """Sort the changes of a result by what they mean for its step.
+
+    Args:
+        objects: The repository's objects.
+        action: The result and the step's rights.
+        base: The job's base, whose files decide what is pinned.
+    """
+    changes = await objects.changes(action.old, action.new)
+    if not changes:
+        return Inspected(id=action.id)
+    before = await objects.files(action.old)
+    tracked = before if action.old == base else await objects.files(base)
+    links = [
+        (path, entry)
+        for path, entry in (*before.items(), *((one.path, one.after) for one in changes))
+        if entry and entry.mode == LINK
+    ]
+    marked = await objects.changes(action.old, action.new, f"-G{_MARKER}")
+    tests = [one for one in changes if is_test(one.path) or one.path.endswith(".rs")]
+    setup = tracked.get(SETUP_PATH)
+    texts = await objects.texts(
+        [setup, *(entry for _, entry in links), *(side for one in (*marked, *tests) for side in one[1:])]
+    )
+
+    def judge() -> Inspected:
+        pinned = find_pinned([*action.commands, _text(texts, setup)], action.verifiers, action.cwd, tracked)
+        names = Links((path, _text(texts, entry)) for path, entry in links).names
+        paths = [one.path for one in changes]
+        granted = partial(names_exactly, action.owns or ())
+        is_forbidden, is_guarded, is_pinned = (
+            _Guard(action.protect),
+            _Guard((*PROTECTED, *action.protected)),
+            _Guard((), pinned),
+        )
+        return Inspected(
+            id=action.id,
+            changed=listed(paths),
+            unowned=listed(
+                path
+                for path in paths
+                if action.owns is not None and not matches_any((*action.owns, *action.generated), path)
+            ),
+            protected=listed(
+                one.path
+                for one in changes
+                if is_forbidden(names(one.path), one) or (not granted(one.path) and is_guarded(names(one.path), one))
+            ),
+            pinned=listed(one.path for one in changes if not granted(one.path) and is_pinned(names(one.path), one)),
+            weakened=tuple(map(as_text, find_weakened(_versions(tests, texts)))),
+            markers=listed(one.path for one in marked if _has_new_markers(one, texts)),
+            red=red,
+        )
+
+    red = await _find_red(objects, action)
+    return await trio.to_thread.run_sync(judge)
+
+
+class _Guard:
+    """Tells whether a change reaches one of some patterns or paths, under any of its names."""
+
+    def __init__(self, patterns: Iterable[str], paths: Iterable[str] = ()) -> None:
+        self._patterns = tuple(map(_folded_pattern, patterns))
+        self._paths = {folded(path) for path in paths}
+        self._folders = {
+            one[:at] for one in (*self._patterns, *self._paths) for at, char in enumerate(one) if char == "/"
+        }
+
+    def __call__(self, names: Collection[str], change: Change) -> bool:
+        is_link = any(side is not None and side.mode == LINK for side in change[1:])
+        for name in map(folded, names):
+            if name in self._paths or matches_any(self._patterns, name):
+                return True
+            # A link can stand for a folder with anything in it.
+            if is_link and (name in self._folders or matches_any(self._patterns, f"{name}/-")):
+                return True
+        return False
+
+
+def _folded_pattern(pattern: str) -> str:
+    return "/".join(name if name in (".", "..") else folded(name) for name in pattern.split("/"))
+
+
+def listed(paths: Iterable[str]) -> tuple[str, ...]:
+    """Return paths as a list of an event."""
+    return tuple(map(as_text, list(paths)[:PATHS_MAX]))
+
+
+def _text(texts: Mapping[str, str], entry: Entry | None) -> str:
+    return "" if entry is None else texts.get(entry.id, "")
+
+
+def _versions(changes: Iterable[Change], texts: Mapping[str, str]) -> list[tuple[str, str, str | None]]:
+    readable = (one for one in changes if all(side is None or side.id in texts for side in one[1:]))
+    return [
+        (one.path, _text(texts, one.before), None if one.after is None else texts[one.after.id]) for one in readable
+    ]
+
+
+def _has_new_markers(change: Change, texts: Mapping[str, str]) -> bool:
+    if change.after is not None and change.after.id not in texts:
+        return True
+    before, after = (len(re.findall(_MARKER, _text(texts, side), re.MULTILINE)) for side in change[1:])
+    return after > before
+
+
+async def _find_red(objects: Objects, action: Inspect) -> str:
+    """Return the commit that ``action.red`` names if it is one of the step's own; the text is an agent's, so git never
+    gets it.
+    """
+    word = action.red.strip()
+    if not word:
+        return ""
+    log = await objects.run("log", "--first-parent", "--min-parents=1", "--format=%H %ae", action.new, f"^{action.old}")
+    rows = [row.partition(" ") for row in log.decode("utf-8", "replace").split("\n") if row]
+    if back := _FROM_HEAD.fullmatch(word):
+        # The agent never saw the commit of what it left uncommitted.
+        own = [commit for at, (commit, _, author) in enumerate(rows) if at or author != COLLECTOR_EMAIL]
+        found = own[int(back[1] or len(back[2])) :][:1]
+    else:
+        found = [commit for commit, _, _ in rows if len(word) >= 4 and commit.startswith(word.lower())]
+    return found[0] if len(found) == 1 else ""

@@ -1,0 +1,327 @@
+"""The jobs of all own machines: finds the home of a job, passes operations on to it, and serves those of other
+machines.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+import trio
+
+from mesh.base.codec import Malformed
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Channel, Member
+from node.base.features import Node
+from node.base.messages.jobs import GIVE
+from node.base.operations.call import Call, error_line
+from node.base.operations.server import OperationHandler
+from node.base.peers.asking import ask_all
+from node.base.peers.rights import SPEAK, may, naming_command
+from node.base.supervisor import explain
+from node.inbox.sources.who_may_answer import decision_refusal
+from node.jobs import engine
+from node.jobs.branch.base import Base, as_text
+from node.jobs.branch.branch import discarded_copy
+from node.jobs.rights import may_give_commands
+from node.jobs.service.job_transfer import FETCH, Handover
+from node.jobs.service.jobs import Jobs
+from node.jobs.service.remote import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
+from node.jobs.service.store import Json, Origin
+from node.jobs.state.events import Order
+from node.jobs.state.job import Job
+from node.tasks.state.set_aside import copy_json
+
+ANSWER_S = 3.0
+"""Time in which other machines must list their jobs, besides the time for a link; the rest is named as unreachable."""
+UNIQUE_CHARS = 8
+"""Length of the start of an id from which the search ends at the first machine that has it."""
+HOMES_MAX = 1_000
+"""Jobs of other machines whose home is remembered."""
+FIND, ACCEPTED = "job.find", "job.accepted"
+READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.prs", FIND, FETCH})
+"""Operations that need only the right to read."""
+STEERING = frozenset(
+    {"job.order", "job.cancel", "job.discard", "job.deliver", "job.watch", "job.comment", GIVE, ACCEPTED}
+)
+"""Operations that need the right to answer."""
+WRITING = frozenset({"job.accept", "job.apply"})
+"""Operations that change the user's work tree, and so also need the right to speak to sessions."""
+
+_log = logging.getLogger(__name__)
+
+
+class Listed(msgspec.Struct):
+    """The fields of another machine's job on which this one relies."""
+
+    job: str
+    project: str | None = None
+    state: str = ""
+    created: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """A job whose branch is in the repository of its base."""
+
+    id: str
+    job: Job
+    base: Base
+
+
+def job_prefix(call: Call) -> str:
+    """Return the start of an id that a call names."""
+    return call.text("job", bytes_max=128).lower().replace("-", "").strip()
+
+
+class FleetJobs:
+    """Routes operations by the home of their job.
+
+    Attributes:
+        here: The jobs of this machine.
+        local_handlers: Handlers that act on these, which other machines may call too.
+    """
+
+    def __init__(self, node: Node, here: Jobs, handover: Handover) -> None:
+        self.here, self.handover = here, handover
+        self.local_handlers: dict[str, OperationHandler] = {}
+        self._node = node
+        self._homes: dict[str, tuple[str, str | None]] = {}
+
+    def id_here(self, call: Call) -> str:
+        """Return the id of the job of this machine that a call names, if its caller may read it."""
+        id_ = self.here.find(prefix := job_prefix(call))
+        if id_ is None:
+            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+        call.check_read(self.here.ports.store.summary(id_).get("project"), "this job")
+        return id_
+
+    def _member(self, node: str) -> Member:
+        member = next(
+            (one for one in self._node.replica.members() if base32(one.node) == node and one.mine and one.is_in), None
+        )
+        if member is None:
+            raise Unreachable(
+                "the machine of this job is no longer in the mesh, or has a new key", hint="see hivemesh peers"
+            )
+        return member
+
+    async def ask_all(self, operation: str, args: Mapping[str, object]) -> tuple[list[Json], list[str]]:
+        """Return the jobs with which the other own machines reply, and the names of those that do not."""
+
+        async def ask_one(member: Member) -> list[Json]:
+            try:
+                found = (await call_machine(self._node.channels, member, operation, args)).get("jobs")
+                listed, rows = msgspec.convert(found, list[Listed]), msgspec.convert(found, list[dict[str, Any]])
+            except NoJobs:
+                return []
+            except msgspec.MsgspecError:
+                raise PeerFault("its list of jobs is invalid") from None
+            homes = [*self._homes.items(), *((one.job, (base32(member.node), one.project)) for one in listed)]
+            self._homes = dict(homes[-HOMES_MAX:])
+            return [row | {"node": base32(member.node), "name": member.name} for row in rows]
+
+        answers = await ask_all(
+            (one for one in self._node.replica.members() if one.mine and one.is_in),
+            ask_one,
+            wait_s=REACH_S if operation == FIND else ANSWER_S,
+            is_enough=lambda rows: operation == FIND and bool(rows) and len(str(args["job"])) >= UNIQUE_CHARS,
+        )
+        return [row for _, rows in answers.got for row in rows], sorted(one.member.name for one in answers.missing)
+
+    async def home_of(self, call: Call) -> tuple[str, Member | None]:
+        """Return the id of the job that a call names, and its home if that is another machine."""
+        prefix = job_prefix(call)
+        if self.here.find(prefix) or not prefix:
+            id_ = self.id_here(call)
+            origin = self.here.origin_of(id_)
+            return id_, self._member(origin.given_to) if origin and origin.given_to else None
+        unheard = [] if prefix in self._homes else (await self.ask_all(FIND, {"job": prefix}))[1]
+        found = sorted(id_ for id_ in self._homes if id_.startswith(prefix))
+        if len(found) > 1:
+            raise Usage(
+                f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found[:5])}",
+                hint="type more characters of the id",
+            )
+        if not found and unheard:
+            raise Unreachable(
+                f"no machine that answered has the job {prefix[:40]!r}; unreachable: {', '.join(unheard)}",
+                hint="try again when it is awake; see hivemesh peers",
+            )
+        if not found:
+            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+        node, project = self._homes[found[0]]
+        call.check_read(project, "this job")
+        return found[0], self._member(node)
+
+    async def route(self, call: Call) -> object:
+        """Run an operation on the home of its job; the repository of a job that was given away is here."""
+        id_, home = await self.home_of(call)
+        origin = self.here.origin_of(id_) if self.here.find(id_) else None
+        if home is None or (origin is not None and call.operation in WRITING):
+            return await self.local_handlers[call.operation](call)
+        if call.agent is not None and call.operation not in READING:
+            raise Refused("an agent can cancel only a job that it started", reason="agent_caller")
+        if origin is not None and call.operation == "job.discard":
+            with suppress(MeshError):  # So that its work is set aside in the user's own repository.
+                await self.local(id_)
+        found = await self._call(home, call.operation, {**call.args, "job": id_}, call.event)
+        if call.operation != "job.discard":
+            return found
+        if origin is not None:
+            await self.handover.forget_branch(id_, origin)
+            if copy := await discarded_copy(self.here.ports.context.undo_dir, id_):
+                return found | {"set_aside": copy_json(copy)}
+        return found | {
+            "set_aside": there | {"name": home.name} if isinstance(there := found.get("set_aside"), dict) else None
+        }
+
+    async def _call(
+        self, home: Member, operation: str, args: Mapping[str, object], on_event: OnEvent | None = None
+    ) -> Json:
+        if not home.linked and home.state != "live":
+            raise Unreachable(
+                f"{home.name}, the machine of this job, is away; the job's tasks go on, and nothing new starts",
+                hint="see hivemesh peers",
+            )
+        return await call_machine(self._node.channels, home, operation, args, on_event)
+
+    # For accept and apply --------------------------------------------------------------------------------------
+
+    async def local(self, prefix: str) -> Found:
+        """Return a job of a repository here; the branch of one that was given away is fetched first."""
+        id_ = self.here.find(prefix.lower().replace("-", "").strip())
+        if id_ is None:
+            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+        with self.here.using(id_) as run:
+            job, origin = run.job, run.origin
+        return Found(
+            id_,
+            await self.handover.fetch(id_, origin, self._member(origin.given_to)) if origin.given_to else job,
+            origin.base,
+        )
+
+    def check(self, found: Found, order: Order) -> None:
+        """Raise as an order would, before its work is done."""
+        self.check_repository(found.id)
+        engine.check_order(found.job, order)
+
+    def check_repository(self, id_: str) -> None:
+        """Refuse to deliver a job whose repository is on another machine."""
+        if (origin := self.here.origin_of(id_)) and origin.given_by:
+            name = self._member(origin.given_by).name
+            raise Refused(
+                f"the repository of this job is on {name}",
+                reason="elsewhere",
+                hint=f"type there: hivemesh job accept {id_[:12]}",
+            )
+
+    async def order(self, id_: str, order: Order) -> Json:
+        """Give an order to a job of a repository here, wherever it runs."""
+        with self.here.using(id_) as run:
+            origin, tip = run.origin, run.job.line
+        if not origin.given_to:
+            return await self.here.order(id_, order)
+        assert order.verb == "accept", "other orders are routed"
+        return await self._call(self._member(origin.given_to), ACCEPTED, {"job": id_, "line": tip})
+
+    # Serving ---------------------------------------------------------------------------------------------------
+
+    async def serve(self, operation: str, channel: Channel) -> None:
+        """Run an operation of another machine, until it ends or its caller leaves."""
+        args = None
+        with trio.move_on_after(REACH_S):
+            args = (await receive_document(channel)).args
+        try:
+            if args is None:
+                raise Malformed("the arguments are missing")
+            if (
+                reply := await self._run(
+                    operation, {name: value for name, value in args.items() if name != "cwd"}, channel
+                )
+            ) is not None:
+                await send_document(channel, reply)
+            return
+        except* Exception as group:
+            error = explain(operation, group)
+        error.message, error.hint = as_text(error.message), as_text(error.hint)
+        await send_document(channel, error_line(error))
+
+    async def _run(self, operation: str, args: Json, channel: Channel) -> Json | None:
+        sender = self._admitted(operation, channel)
+        call = Call(operation, args, on_event=lambda event: send_document(channel, {"event": event}))
+        if operation == "job.order" and args.get("plan") is not None and not may_give_commands(self._node, sender):
+            raise Refused(
+                f"a plan can run commands on {self._node.replica.me.name}, so give it there",
+                reason="answer_from",
+                hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}",
+            )
+        if operation == GIVE:
+            return {"result": await self.handover.take(channel, sender, args)}
+        if operation == FIND:
+            rows = map(self.here.ports.store.summary, self.here.ports.store.find(job_prefix(call)))
+            return {
+                "result": {
+                    "jobs": [
+                        {"job": row["job"], "project": row.get("project")} for row in rows if not row.get("given_to")
+                    ]
+                }
+            }
+        origin = None if operation == "job.list" else self.here.origin_of(self.id_here(call))
+        if origin is not None and origin.given_to:
+            raise Usage("this job runs on another machine")
+        # A job that was given to this machine is the work of the machine that gave it.
+        if operation == "job.discard" and not (origin is not None and origin.given_by == base32(sender.node)):
+            self._check_speaks(sender, "drops the job's work")
+        if operation == FETCH:
+            await self.handover.send_branch(channel, sender, self.id_here(call))
+            return None
+        if operation == ACCEPTED:
+            return {"result": await self._accepted(self.id_here(call), origin, sender, call.text("line"))}
+        result = None
+        async with trio.open_nursery() as nursery:
+            if operation == "job.follow":
+                nursery.start_soon(_end_with, channel, nursery.cancel_scope)
+            result = {"result": await self.local_handlers[operation](call)}
+            nursery.cancel_scope.cancel()
+        return result
+
+    def _admitted(self, operation: str, channel: Channel) -> Member:
+        me, sender, live = self._node.replica.me, self._node.replica.member(channel.peer), self._node.live
+        if sender is None or operation not in READING | STEERING | WRITING:
+            raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh update {me.name}")
+        if operation not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
+            raise refusal
+        if operation in WRITING:
+            self._check_speaks(sender, "changes files")
+        return sender
+
+    def _check_speaks(self, sender: Member, effect: str) -> None:
+        me = self._node.replica.me
+        if not (answer := may(SPEAK, me, sender, self._node.live.rights())):
+            raise Refused(
+                f"this {effect} on {me.name}, so type it there",
+                reason=answer.reason,
+                hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}",
+            )
+
+    async def _accepted(self, id_: str, origin: Origin | None, sender: Member, tip: str) -> Json:
+        with self.here.using(id_) as run:
+            if origin is None or origin.given_by != base32(sender.node):
+                raise Refused("only the machine that gave a job can accept it", reason="not_given")
+            if run.job.line != tip:
+                raise Refused("the job has gone on meanwhile; accept it again when it is ready", reason="changed")
+            return await self.here.order(id_, Order(verb="accept"))
+
+
+async def _end_with(channel: Channel, scope: trio.CancelScope) -> None:
+    try:
+        await channel.receive()
+    except MeshError as error:
+        _log.debug("a follower has left: %s", error.message)
+    scope.cancel()

@@ -1,1 +1,0 @@
-"""The line of a job: git objects and one ref in the user's repository."""

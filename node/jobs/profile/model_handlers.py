@@ -1,0 +1,104 @@
+"""Handlers of ``models``."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused, Usage
+from node.base.agents.roles import ROLES, check_field, role_of, split_key
+from node.base.config.file import read_version, write_keys
+from node.base.features import Node
+from node.base.git.repository import Repository
+from node.base.operations.call import Call
+from node.jobs.plan.profile import ModelRow
+from node.jobs.plan.profile_keys import model_rows, model_text
+from node.jobs.profile.choices import Choices, ask_agents
+from node.jobs.profile.profiles import Profiles
+
+_PATH_BYTES_MAX = 4_096
+
+
+def _fields(row: ModelRow) -> dict[str, str | None]:
+    return {"model": model_text(row.choice), "effort": row.choice.effort or None, "fallback": model_text(row.fallback)}
+
+
+@dataclass(slots=True)
+class ModelHandlers:
+    """Shows and changes the table of models; the agents are asked for their choices once, and again on request."""
+
+    node: Node
+    profiles: Profiles
+    choices: Choices | None = None
+    asking: trio.Lock = field(default_factory=trio.Lock)
+
+    async def show(self, call: Call) -> object:
+        """List the rows that count in the folder ``cwd``; without one, those of the settings."""
+        async with self.asking:
+            if self.choices is None or call.flag("refresh"):
+                self.choices = await ask_agents(
+                    os.environ, self.node.live.current.sessions_codex_dir[0], self.node.live.current.programs
+                )
+        return self._rows(await self._repository(call))
+
+    async def set(self, call: Call) -> object:
+        """Change the given fields of a row, or with ``reset`` remove it; with ``repo`` the row of the repository of
+        ``cwd``.
+        """
+        role, is_reset = role_of(call.text("role", bytes_max=64)), call.flag("reset")
+        given = {
+            name: check_field(name, value)
+            for name in ("model", "effort", "fallback")
+            if (value := call.optional_text(name)) is not None
+        }
+        if bool(given) == is_reset:
+            raise Usage(
+                "name a model, an effort or a fallback", hint=f"hivemesh models set {role} claude:default --effort high"
+            )
+        target = (
+            await self.profiles.find(Path(call.text("cwd", bytes_max=_PATH_BYTES_MAX))) if call.flag("repo") else None
+        )
+        old = (
+            model_rows(self.node.live.current.models)
+            | (self.profiles.record(target).used.profile.models if target else {})
+        ).get(role, ModelRow())
+        values = {
+            f"models.{role}.{name}": "" if is_reset else given.get(name, value or "")
+            for name, value in _fields(old).items()
+        }
+        if target:
+            await self.profiles.set_row(target, role, model_rows(values).get(role))
+        else:
+            stated = self.node.live.current.models
+            older = {key: "" for key in stated if role_of(split_key(key)[0]) == role}
+            if changes := {key: value for key, value in (older | values).items() if value != stated.get(key, "")}:
+                write_keys(self.node.home.config_file, changes, read_version(self.node.home.config_file)[1])
+                self.node.live.reload(lambda: None)
+        return self._rows(target or await self._repository(call))
+
+    async def _repository(self, call: Call) -> Repository | None:
+        cwd = call.optional_text("cwd", bytes_max=_PATH_BYTES_MAX)
+        try:
+            return await self.profiles.find(Path(cwd)) if cwd else None
+        except Refused:
+            return None
+
+    def _rows(self, repository: Repository | None) -> list[dict[str, object]]:
+        general, own = (
+            model_rows(self.node.live.current.models),
+            self.profiles.record(repository).used.profile.models if repository else {},
+        )
+        choices = self.choices or {}
+        return [
+            {
+                "role": role,
+                **(fields := _fields((general | own).get(role, ModelRow()))),
+                "from": "profile" if role in own else "settings" if role in general else "default",
+                "choices": list(choices),
+                "efforts": choices.get(fields["model"] or "") or ["low", "medium", "high"],
+            }
+            for role in ROLES
+        ]

@@ -1,0 +1,185 @@
+"""Carries out each action of a job by the part that it belongs to: tasks, its branch, the history or the inbox."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+from mesh.base.errors import MeshError, Refused
+from node.base.supervisor import Supervisor
+from node.inbox.sources.questions import NodeQuestions, Question
+from node.jobs.branch.branch import JobBranch
+from node.jobs.history.estimate import Remaining, estimate_text
+from node.jobs.history.history import History
+from node.jobs.history.origin import Origin as HistoryOrigin
+from node.jobs.lead.documents import item_text
+from node.jobs.service.check_claims import check_step
+from node.jobs.service.gate_facts import facts_of
+from node.jobs.service.runner import JobRun
+from node.jobs.service.start import within_agent_limits
+from node.jobs.service.store import Origin
+from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand, WriteFiles
+from node.jobs.state.events import Answered, Done, Ended, Event, Started
+from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
+from node.jobs.work.ports import JobSite
+from node.jobs.work.work import Work
+from node.tasks.state.context import TaskContext
+
+
+def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
+    """Return a job as the history knows it."""
+    return HistoryOrigin(job.id, origin.base.repository_id or origin.base.top, job.project, origin.base.top, job.text)
+
+
+def site_of(job: Job, origin: Origin) -> JobSite:
+    """Return a job as its tasks know it."""
+    return JobSite(
+        job=job.id,
+        top=Path(origin.base.top),
+        title=job.text.partition("\n")[0],
+        by_agent=bool(origin.caller),
+        address=origin.address,
+    )
+
+
+def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:
+    """Return the unfinished steps of a job for an estimate, and the number that may run at one time."""
+    steps = [
+        Remaining(
+            name,
+            (step.plan.size or "M") if job.is_planned else "file",
+            step.plan.after,
+            now - step.began if step.state in STEP_ACTIVE and step.began else 0,
+        )
+        for name, step in job.steps.items()
+        if step.state not in STEP_ENDED
+    ]
+    return steps, job.parallel or job.plan.parallel or (
+        job.settings.writers if job.is_planned else job.settings.parallel
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class ActionRunner:
+    """The parts that act for all jobs.
+
+    Attributes:
+        changed: Called when a job has a new inbox item.
+    """
+
+    context: TaskContext
+    work: Work
+    history: History
+    decisions: NodeQuestions
+    nursery: Supervisor
+    changed: Callable[[], None]
+
+    async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
+        """Carry out an action; see :meth:`node.jobs.service.runner.Surroundings.perform`."""
+        if isinstance(action, RunAgent | RunCommand):
+            return await self._run_task(run, action, begin)
+        begin()
+        if isinstance(action, Inspect | Merge | WriteFiles | MoveLine):
+            job_branch = JobBranch(self.context, run.id, run.origin.base)
+            if isinstance(action, Merge) and not action.keeps_commits:
+                await check_step(run.job, run.origin, job_branch, action)
+            return await job_branch.perform(action)
+        if isinstance(action, Record):
+            step = run.job.steps.get(action.step)
+            brief, output = step.plan.prompt if step else "", step.failure.output if step and step.failure else ""
+            await self.history.record(
+                history_origin(run.job, run.origin), action, brief=brief, tip=run.job.line, output=output
+            )
+            return Done(id=action.id)
+        if isinstance(action, Ask):
+            await self._ask(run, action)
+            return None
+        return await self.work.perform(action, site_of(run.job, run.origin), None)
+
+    async def _run_task(self, run: JobRun, action: RunAgent | RunCommand, begin: Callable[[], None]) -> Event:
+        origin, platform = history_origin(run.job, run.origin), ""
+
+        async def started(event: Started) -> None:
+            nonlocal platform
+            platform = event.platform
+            await run.insist(partial(run.apply, event))
+
+        if run.origin.caller:
+            action = within_agent_limits(action)
+        if run.origin.given_by:  # That machine is about to sleep.
+            action = msgspec.structs.replace(
+                action,
+                placement=msgspec.structs.replace(
+                    action.placement, avoid=(*action.placement.avoid, run.origin.given_by)
+                ),
+            )
+        with suppress(MeshError):  # The work goes on without its history.
+            if isinstance(action, RunAgent):
+                step = run.job.steps.get(action.step)
+                action = await self.history.with_lessons(origin, action, step.plan.owns if step else None)
+            elif not run.job.pending[action.id].task and (
+                cached := await self.history.cached(origin, action, run.job.profile)
+            ):
+                return cached
+        begin()
+        event = await self.work.perform(action, site_of(run.job, run.origin), started)
+        if isinstance(event, Ended) and isinstance(action, RunCommand):
+            with suppress(MeshError):
+                return await self.history.checked(origin, action, run.job.profile, platform, event)
+        return event
+
+    async def _ask(self, run: JobRun, action: Ask) -> None:
+        """Keep an item open until its action leaves the outbox."""
+
+        async def withdraw() -> None:
+            self.decisions.withdraw(action.id)
+
+        async def settle(option: str, words: str) -> str:
+            try:
+                if run.stop:
+                    raise Refused(f"job {run.id[:12]} takes no answer: {run.stop}", reason="stopped")
+                await run.apply(Answered(id=action.id, option=option, text=words))
+            except MeshError:
+                if run.stop or action.id not in run.outbox:
+                    self.nursery.start_soon(withdraw)  # Not possible while its answer is being applied.
+                raise
+            return f"to follow the job: hivemesh job show {run.id[:12]}"
+
+        job, text = run.job, action.text
+        if action.kind in ("gate", "proposal"):
+            estimate = self.history.estimate(
+                history_origin(job, run.origin), *remaining(job, self.context.now_ms() / 1000)
+            )
+            with suppress(MeshError):
+                machines = await self.work.machines(Path(run.origin.base.top), job.id, job.settings.cluster)
+                text = item_text(job, action.id, facts_of(machines, estimate_text(estimate))) or text
+        try:
+            run.items[action.id] = await self.decisions.ask_person(
+                Question(
+                    action.id,
+                    action.kind,
+                    f"job {run.id[:12]}: {action.title}",
+                    text,
+                    settle,
+                    action.options,
+                    job.project,
+                )
+            )
+            self.changed()
+            await trio.sleep_forever()
+        finally:
+            run.items.pop(action.id, None)
+            self.decisions.withdraw(action.id)
+
+    async def finish(self, run: JobRun, tasks: list[str]) -> None:
+        """Tell the history of a job's end, and set aside the refs of a discarded one and of its tasks."""
+        job = run.job
+        await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
+        if job.state == "discarded":
+            await JobBranch(self.context, job.id, run.origin.base).discard(tasks)

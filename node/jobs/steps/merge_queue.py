@@ -1,0 +1,167 @@
+"""The merge queue: a chain of candidates, each on top of the one before, that are checked at one time.
+
+The job's branch moves to them in order. A conflict or a red check may be the fault of a candidate further ahead, so it
+counts only for the first candidate; then that candidate drops out, and those behind it are made anew.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from node.jobs.state.actions import Merge, MoveLine
+from node.jobs.state.events import Done, Ended, Failed, Merged
+from node.jobs.state.job import Candidate, Failure, Job, Landing, Obstacle, Pending, Step
+from node.jobs.steps import checks, commands, escalation, graph
+from node.jobs.steps.turn import Turn, brief, listed
+
+CANDIDATES_MAX: Final = 3
+"""Candidates of a planned job; the checks of a task file's steps are their own, so all that run at once may be
+candidates.
+"""
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+def advance(turn: Turn) -> None:
+    """Move the job's branch to a green head, drop a red one, and add the next candidate."""
+    job = turn.job
+    head = job.train[0] if job.train else None
+    if head is not None and head.state == "red":
+        _drop(turn, head)
+    elif head is not None and head.state == "green":
+        head.state = "moving"
+        turn.emit(MoveLine(id=turn.new_id(head.step, "move"), old=job.line, new=head.commit))
+    is_full = job.is_planned and len(job.train) >= CANDIDATES_MAX
+    if job.queue and not is_full and all(one.state not in ("merging", "red") for one in job.train):
+        _merge(turn, job.steps[job.queue.pop(0)])
+
+
+def on_merged(turn: Turn, step: Step, event: Merged | Failed) -> None:
+    """Take a candidate's commit, and begin its checks."""
+    if isinstance(event, Failed):
+        escalation.park(turn, step, Obstacle(f"Its result could not be merged: {event.reason}", is_written=True))
+        return
+    candidate = _candidate(turn.job, step)
+    candidate.commit, candidate.steering = event.commit, event.steering[:20]
+    if event.conflicts:
+        candidate.state, candidate.failure = "red", conflict_of(event)
+        return
+    candidate.todo = commands.merge_checks(turn.job, step, candidate.onto, event)
+    _check(turn, candidate)
+
+
+def conflict_of(event: Merged) -> Failure:
+    """Describe the conflicts of a merge."""
+    return Failure(
+        "conflict",
+        f"The result is in conflict with the merged steps in {listed(event.conflicts)}.",
+        paths=event.conflicts[:40],
+    )
+
+
+def on_checked(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) -> None:
+    """Take the end of a candidate's check."""
+    result = checks.settle(turn, pending, event)
+    if isinstance(result, Obstacle):
+        escalation.park(turn, step, result)
+    elif result is not None:
+        assert isinstance(event, Ended)
+        candidate = _candidate(turn.job, step)
+        check = candidate.todo.pop(0)
+        if result.passed and check.kind != "control" and not result.is_flaky:
+            turn.log(candidate.step, f"{checks.describe(result)} on the merge")
+        else:
+            checks.keep(turn, step, result)
+        if result.passed:
+            _check(turn, candidate)
+        else:
+            candidate.state, candidate.failure = "red", checks.failure_of(check, event)
+
+
+def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
+    """Take the move of the job's branch to the first candidate."""
+    job = turn.job
+    if isinstance(event, Failed):
+        job.train[0].state = "green"
+        if job.ended:
+            graph.cancel_step(turn, step, f"the job was {job.state}")
+        else:
+            escalation.park(turn, step, Obstacle(f"The job's line could not be moved: {event.reason}", is_written=True))
+        return
+    commit = job.train.pop(0).commit
+    if commit != job.line:
+        job.line = step.merged = commit
+        job.landings.append(Landing(step.plan.name, commit))
+        job.moved = turn.now
+    if not commands.profile_of(job).affected:
+        # The candidate's check was the full one; it has passed, or a person has accepted it.
+        job.checked, job.fixes = len(job.landings), 0
+    graph.finish(turn, step)
+
+
+def _merge(turn: Turn, step: Step) -> None:
+    job, plan = turn.job, step.plan
+    onto = job.train[-1].commit if job.train else job.line
+    job.train.append(Candidate(plan.name, onto))
+    turn.move(step, "checking", "merge")
+    subject = brief(plan.title or plan.prompt.strip().partition("\n")[0] or plan.name, 72)
+    turn.emit(
+        Merge(
+            id=turn.new_id(plan.name, "merge"),
+            onto=onto,
+            old=step.start,
+            new=step.commit,
+            message=_CONTROL.sub(
+                "", f"{subject}\n\n{step.message}".strip() if job.is_planned and not plan.run else subject
+            ),
+            commands=(*commands.profile_commands(job), *commands.verifier_commands(step)),
+            cwd=plan.cwd,
+        )
+    )
+
+
+def _check(turn: Turn, candidate: Candidate) -> None:
+    """Start a candidate's next check, on a machine that checks no other if there is one."""
+    if not candidate.todo:
+        candidate.state = "green"
+        return
+    candidate.state = "checking"
+    taken = dict.fromkeys(one.node for one in turn.job.pending.values() if one.stage == "train" and one.node)
+    checks.run(turn, candidate.step, "train", replace(candidate.todo[0], avoid=tuple(taken)))
+
+
+def _drop(turn: Turn, candidate: Candidate) -> None:
+    job, step, failure = turn.job, turn.job.steps[candidate.step], candidate.failure
+    assert failure is not None
+    if failure.kind == "control":
+        reason = (
+            f"The result changes what steers the checks ({listed(candidate.steering)}), "
+            "and they fail with the line's version of that."
+        )
+        escalation.fail(turn, step, replace(failure, reason=reason))
+        return
+    if candidate.onto != step.start:
+        # The trouble shows only together with the job's branch, so the next turn works on the merge.
+        step.start, step.commit, step.seen = candidate.onto, candidate.commit, len(job.landings)
+        step.pair_files = tuple(path for path in step.pair_files if path not in failure.paths)
+        if failure.kind != "conflict":
+            failure = replace(
+                failure,
+                reason=(
+                    f"{failure.reason.rstrip('.')} after the merge with other steps, whose work is now in the checkout."
+                ),
+            )
+    step.conflicts += failure.kind == "conflict"
+    if failure.kind != "conflict" or step.conflicts > 1:
+        escalation.fail(turn, step, failure, is_final=failure.kind == "conflict")
+        return
+    graph.stop(turn, step)
+    step.failure, step.waived = failure, []
+    step.next = "same" if escalation.can_continue(step) else "resume"
+    turn.move(step, "ready", reason=failure.reason)
+
+
+def _candidate(job: Job, step: Step) -> Candidate:
+    return next(one for one in job.train if one.step == step.plan.name)

@@ -1,0 +1,189 @@
+"""Handlers of ``gate off|advise|auto|reset|status|lines|remove|starter``, and of the evidence in ``gate ask``."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from hive.knowledge.curator import Curator
+from hive.unit import APPROVE, PERMISSION
+from mesh.base.clock import rfc3339
+from mesh.base.errors import Usage
+from mesh.base.names import typed_project
+from node.base.agents.transcript import encodable
+from node.base.config.live import LiveSettings
+from node.base.config.settings import set_setting
+from node.base.home.paths import Home
+from node.base.journal.journal import Journal
+from node.base.operations.call import Call
+from node.hooks.gate.call import input_for
+from node.hooks.protocol import TOOL_INPUT_BYTES_MAX
+from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.learning.gate.accepted_lines import LINES_MAX, MODES, OFF
+from node.learning.gate.evidence import Evidence
+from node.learning.gate.gate import MODEL, Gate
+from node.learning.gate.prompt import Prompt
+from node.learning.gate.propose_lines import Proposer
+
+EXAMPLES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class GateHandlers:
+    """Handlers of the gate's learned part."""
+
+    gate: Gate
+    proposer: Proposer
+    curator: Curator
+    home: Home
+    live: LiveSettings
+    journal: Journal
+    proposals: NodeQuestions
+
+    async def status(self, call: Call) -> object:
+        """Return the modes and the numbers of lines; an agent gets those of its project."""
+        if project := _project(call):
+            call.check_read(project, "this mode")
+        found = self.gate.lines.status(project, self.gate.default_mode())
+        found["projects"] = {name: mode for name, mode in found["projects"].items() if call.may_read(name)}
+        proposed = sum(project in ("", one.project) and call.may_read(one.project) for one in self.proposer.waiting())
+        return found | {"lines": len(self._rows(call)), "proposed": proposed, "model": self.gate.model_line() or None}
+
+    async def mode(self, call: Call) -> object:
+        """Set the mode of the machine or of a project; without one, a project follows the machine again."""
+        mode, project = call.optional_text("mode", bytes_max=16), _project(call)
+        if mode not in (*MODES, None) or not (mode or project):
+            raise Usage(f"the mode must be one of {', '.join(MODES)}")
+        await self._set_mode(mode, project)
+        return await self.status(call)
+
+    async def propose_mode(self, call: Call) -> object:
+        """Put a change of the machine's mode into the inbox; this is how a slash command asks for one."""
+        mode = call.text("mode", bytes_max=16)
+        if mode not in MODES:
+            raise Usage(f"the mode must be one of {', '.join(MODES)}")
+        if mode == self.gate.default_mode():
+            return {"mode": mode, "id": None}
+
+        async def settle(accepted: bool) -> str:
+            if accepted:
+                await self._set_mode(mode, "")
+            return f"the gate's mode is {self.gate.default_mode()}"
+
+        text = (
+            f"A session on this machine asks for: hivemesh gate {mode}\nAccept it only if you typed /gate {mode} there."
+        )
+        proposal = Proposal(
+            "gate.mode", f"set this machine's gate to {mode}", text, settle, (call.agent and call.agent.project) or ""
+        )
+        return {"mode": mode, "id": await self.proposals.ask_person(proposal)}
+
+    async def _set_mode(self, mode: str | None, project: str) -> None:
+        if mode and not project:
+            set_setting(self.home, "gate.mode", mode)
+            self.live.reload(lambda: None)
+        await self.gate.lines.change(lambda state: state.with_mode(project, mode) if project else state)
+        self.journal.record("gate.mode", mode=mode, project=project or None)
+        await self.journal.flush()
+        await self.proposer.show()
+
+    async def lines(self, call: Call) -> object:
+        """List the accepted lines and permission lessons."""
+        return self._rows(call)
+
+    def _rows(self, call: Call) -> list[dict[str, Any]]:
+        rows: list[dict[str, Any]] = [
+            {
+                "id": line.id,
+                "kind": "learned" if line.key else "starter",
+                "project": line.rule.get("project"),
+                "line": line.text,
+            }
+            | {"accepted_at": rfc3339(line.accepted_ms)}
+            for line in self.gate.lines.listed()
+        ]
+        for lesson in map(self.curator.view.lesson, self.curator.view.accepted):
+            if lesson and lesson.accepted and lesson.category == PERMISSION:
+                text, project = (
+                    f"{_answer(lesson.stance)} {lesson.tool}({lesson.pattern})",
+                    lesson.unit.topic.project or None,
+                )
+                rows.append(
+                    {"id": lesson.lesson, "kind": "lesson", "project": project, "line": text, "accepted_at": None}
+                )
+        if text := self.gate.model_line():
+            rows.append({"id": MODEL, "kind": MODEL, "project": None, "line": text, "accepted_at": None})
+        wanted = _project(call)
+        return [
+            row
+            for row in rows
+            if not row["project"] or (wanted in ("", row["project"]) and call.may_read(row["project"]))
+        ]
+
+    async def remove(self, call: Call) -> object:
+        """End accepted lines and acceptances of lessons by the starts of their ids; ``starter`` names that
+        whole set.
+        """
+        rows = self._rows(call)
+        chosen: dict[str, dict[str, Any]] = {}
+        for start in call.texts("ids", count_max=LINES_MAX, bytes_max=128):
+            found = [
+                row
+                for row in rows
+                if start and (row["id"].startswith(start.lower()) or start == row["kind"] == "starter")
+            ]
+            if not found or (len(found) > 1 and start != "starter"):
+                many = "several accepted lines have" if found else "no accepted line has"
+                raise Usage(f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh gate lines")
+            chosen |= {row["id"]: row for row in found}
+        await self.gate.remove([line for line in self.gate.lines.listed() if line.id in chosen])
+        for lesson in [self.curator.view.lesson(key) for key in self.curator.view.accepted]:
+            if lesson and lesson.lesson in chosen:
+                await self.curator.withdraw_acceptance(lesson.key)
+        if MODEL in chosen:
+            await self.gate.end_model()
+        return list(chosen.values())
+
+    async def starter(self, call: Call) -> object:
+        """Propose the starter set."""
+        return {"id": await self.proposer.propose_starter(_project(call))}
+
+    async def ask(self, call: Call) -> object:
+        """Return the fields that the learned part adds to the rules' ``verdict`` on a call; an agent gets none."""
+        if call.agent is not None:
+            return {}
+        names = ("agent", "session", "cwd", "tool", "subject", "verdict")
+        agent, session, cwd, tool, subject, ruled = (
+            encodable(call.optional_text(name, bytes_max=TOOL_INPUT_BYTES_MAX) or "") for name in names
+        )
+        found = await self.gate.weigh(
+            Prompt(agent, session, "", cwd, tool, subject, input_for(tool, subject)), free=ruled == "none"
+        )
+        mode, advice = self.gate.mode(found.prompt.project), found.shown()
+        if mode == OFF or advice is None:
+            return {"mode": mode}
+        fields = {"mode": mode, "advice": advice.json(), "examples": await self._examples(found)}
+        explained = found.explained()
+        for cause, line in zip(explained["because"], found.lines, strict=False):
+            cause["text"] = line.text
+        return fields | explained | {"verdict": self.gate.verdict(found)} if ruled == "none" else fields
+
+    async def _examples(self, found: Evidence) -> list[dict[str, object]]:
+        """List this machine's last decisions on the deciding lesson."""
+        lessons = [
+            lesson for reason in found.advice.because[:1] for lesson in self.curator.view.starting_with(reason.lesson)
+        ]
+        decisions = await self.curator.decisions(key=lessons[0].key) if lessons else []
+        return [
+            {"at": rfc3339(one.at_ms), "answer": _answer(one.verdict), "subject": one.subject}
+            for one in decisions[-EXAMPLES:]
+        ]
+
+
+def _project(call: Call) -> str:
+    name = call.optional_text("project", bytes_max=256)
+    return "" if name is None else typed_project(name)
+
+
+def _answer(stance: str) -> str:
+    return "allow" if stance == APPROVE else "deny"

@@ -1,0 +1,1 @@
+"""The ``hive`` commands that list, teach, share, import and trust lessons."""

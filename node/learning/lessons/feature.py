@@ -1,0 +1,68 @@
+"""Declarations of the ``hive`` commands for lessons."""
+
+from __future__ import annotations
+
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.learning.feature import HIVE
+from node.learning.lessons.handlers import HiveHandlers
+from node.learning.lessons.import_export import LessonFileHandlers
+from node.learning.lessons.share import LessonShareHandlers
+from node.learning.lessons.trust import ViewHandlers
+from node.learning.observe.feature import OBSERVER
+from node.sessions.feature import SHARES
+
+
+def _open_files(node: Node, nursery: Supervisor) -> LessonFileHandlers:
+    files = LessonFileHandlers(node.get(HIVE), node.replica.now_ms)
+    node.get(HIVE).on_forget.append(files.remove)
+    nursery.keep_running("learning", files.load)
+    return files
+
+
+LESSONS: Feature[HiveHandlers] = Feature(
+    "lessons",
+    lambda node, _: HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica),
+    operations=(
+        Operation("hive.status", "status", agents="allowed"),
+        Operation("hive.stats", "stats", agents="allowed"),
+        Operation("hive.lessons", "lessons", agents="allowed"),
+        Operation("hive.learn", "learn", agents="refused"),
+        Operation("hive.teach", "teach", agents="refused"),
+        Operation("hive.distill", "distill", agents="refused"),
+        Operation("hive.contents", "contents", agents="refused"),
+        Operation("hive.accept", "accept", agents="refused"),
+        Operation("hive.withdraw", "withdraw", agents="refused"),
+        Operation("hive.forget", "forget", agents="refused"),
+    ),
+)
+LESSON_FILES: Feature[LessonFileHandlers] = Feature(
+    "lessons",
+    _open_files,
+    operations=(
+        Operation("hive.export", "export", agents="refused"),
+        Operation("hive.import", "import_file", agents="refused"),
+        Operation("hive.import.clear", "clear", agents="refused"),
+    ),
+)
+LESSON_SHARES: Feature[LessonShareHandlers] = Feature(
+    "lessons",
+    lambda node, _: LessonShareHandlers(node.get(HIVE), node.get(SHARES)),
+    operations=(
+        Operation("hive.share", "share", agents="refused"),
+        Operation("hive.hide", "hide", agents="refused"),
+        Operation("hive.preview", "preview", agents="refused"),
+    ),
+)
+TRUST: Feature[ViewHandlers] = Feature(
+    "lessons",
+    lambda node, _: ViewHandlers(node.get(HIVE), node.replica),
+    operations=(
+        Operation("hive.show", "show", agents="allowed"),
+        Operation("hive.advise", "advise", agents="allowed"),
+        Operation("hive.people", "people", agents="allowed"),
+        Operation("hive.trust", "trust", agents="refused"),
+        Operation("hive.mute", "mute", agents="refused"),
+    ),
+)

@@ -1,0 +1,217 @@
+"""Handlers of ``hive status``, ``stats``, ``lessons``, ``learn``, ``accept``, ``forget`` and ``distill``."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any
+
+import trio
+
+from hive.knowledge import store
+from hive.knowledge.by_hand import Statement
+from hive.knowledge.curator import Curator
+from hive.knowledge.lessons import Lesson
+from hive.unit import CATEGORIES, CLASSES, PERMISSION
+from mesh.base.clock import rfc3339
+from mesh.base.errors import Usage
+from mesh.base.names import base32, project_from
+from mesh.records.record import Verdict
+from mesh.replica.replica import Replica
+from node.base.operations.call import Call
+from node.learning.observe.observer import Observer
+
+NAMED_MAX = 200
+"""Lessons that one command may name."""
+PROGRESS_S = 1.0
+"""Least time between two notes on the progress of ``hive learn``."""
+
+_SHORT_PATTERN = re.compile(r"(?=.{1,60}\Z)[\w./:*=@-]{1,32}(?: [\w./:*=@-]{1,32}){0,4}", re.ASCII)
+_REFUSALS = {Verdict.FORGED: "its signature is forged", Verdict.HOLD: "its version lies in the future"}
+
+
+@dataclass(frozen=True, slots=True)
+class HiveHandlers:
+    """Handlers that list, teach, accept and forget lessons."""
+
+    curator: Curator
+    observer: Observer
+    replica: Replica
+
+    async def status(self, call: Call) -> object:
+        """Count the decisions and lessons, and list who contributes and what was rejected."""
+        found = (
+            self.curator.status()
+            | {"reading": self.observer.progress()}
+            | await trio.to_thread.run_sync(self.curator.view.report)
+        )
+        return {**found, "last_learned": rfc3339(found["last_learned"]), "rejected": self._rejected()}
+
+    def _rejected(self) -> list[dict[str, object]]:
+        peers = self.curator.peers
+        found = [
+            (node, reason, count) for node, reasons in peers.rejected().items() for reason, count in reasons.items()
+        ]
+        found += [(node, _REFUSALS[verdict], count) for (node, verdict), count in self.replica.refused_lessons.items()]
+        owners = {member.node: member.owner_name for member in (self.replica.me, *self.replica.members())}
+        return [
+            {"owner": owners.get(node), "name": peers.node_name(node), "count": count, "reason": reason}
+            for node, reason, count in sorted(found)
+        ]
+
+    async def stats(self, call: Call) -> object:
+        """Count the lessons in use by their properties, and this machine's decisions by answer and outcome."""
+        found = await trio.to_thread.run_sync(lambda: _statistics(self.curator.lessons()))
+        return {**found, "decisions": await self.curator.database.write(store.decision_counts)}
+
+    async def lessons(self, call: Call) -> object:
+        """List lessons, strongest first. An agent gets none of other projects, and no free text that was not accepted
+        here.
+        """
+        category = (call.optional_text("category", bytes_max=32) or "").replace("preference", PERMISSION)
+        project = call.optional_text("project") or ""
+        if category not in ("", *CATEGORIES):
+            raise Usage(f"the category must be one of {', '.join(CATEGORIES)}")
+        if project:
+            project = project_from(project)
+            call.check_read(project, "this list")
+        archived = await self.curator.archived() if call.flag("all") else []
+
+        def is_wanted(lesson: Lesson) -> bool:
+            its_project = lesson.unit.topic.project
+            may_read = call.agent is None or (
+                (lesson.mine or lesson.usable) and (not its_project or call.may_read(its_project))
+            )
+            return may_read and category in ("", lesson.category) and project in ("", its_project)
+
+        def rows() -> list[dict[str, object]]:
+            row = _row if call.agent is None else _row_for_agent
+            lists = ((self.curator.view.lessons(category or None), False), (archived, True))
+            return [
+                row(lesson) | {"archived": is_archived}
+                for lessons, is_archived in lists
+                for lesson in filter(is_wanted, lessons)
+            ]
+
+        return await trio.to_thread.run_sync(rows)
+
+    async def learn(self, call: Call) -> object:
+        """Read this machine's sessions now, with notes on the progress."""
+        noted_s = trio.current_time()
+
+        async def report(progress: dict[str, int] | None) -> None:
+            nonlocal noted_s
+            if progress and trio.current_time() - noted_s >= PROGRESS_S:
+                noted_s = trio.current_time()
+                await call.event(
+                    {"kind": "note", "text": f"reading transcripts: {progress['read']} of {progress['total']}"}
+                )
+
+        return {"learned": await self.observer.learn(report), **_counts(self.curator.status())}
+
+    async def teach(self, call: Call) -> object:
+        """Store a lesson that the user typed."""
+        names = ("text", "verdict", "tool", "subject", "project", "language", "class")
+        text, verdict, tool, subject, project, language, class_ = (
+            call.optional_text(name, bytes_max=1 << 16) or "" for name in names
+        )
+        files = tuple(call.texts("files", count_max=4096, bytes_max=1 << 16))
+        return _row(await self.curator.teach(Statement(text, verdict, tool, subject, project, language, files, class_)))
+
+    async def distill(self, call: Call) -> object:
+        """Derive wider lessons and archive old ones."""
+        widened = await self.curator.distill()
+        status = self.curator.status()
+        return {
+            "widened": [_row(lesson) for lesson in widened],
+            "units": status["units"],
+            "archived": status["archived"],
+        }
+
+    async def contents(self, call: Call) -> object:
+        """Return lessons for a person to read, each with the hash that ``accept`` needs."""
+        peers = self.curator.peers
+        return [
+            _row(lesson)
+            | {"id": base32(lesson.key), "stance": lesson.unit.stance, "content": lesson.unit.content_id.hex()}
+            | {"owner": peers.owner_name(lesson.owner), "name": peers.node_name(lesson.author)}
+            for lesson in self._named(call)
+        ]
+
+    async def accept(self, call: Call) -> object:
+        """Accept lessons, if they still have the contents that were shown."""
+        lessons, contents = self._named(call), call.texts("contents", count_max=NAMED_MAX, bytes_max=64 * NAMED_MAX)
+        try:
+            shown = {lesson.key: bytes.fromhex(content) for lesson, content in zip(lessons, contents, strict=True)}
+        except ValueError:
+            raise Usage("each lesson needs the hash of its content") from None
+        await self.curator.accept_all(shown)
+        for key in shown.keys() & self.curator.view.muted:
+            await self.curator.trust.mute_lesson(key, muted=False)
+        return self._current(lessons)
+
+    async def withdraw(self, call: Call) -> object:
+        """End this machine's acceptance of lessons, and mute them if asked to."""
+        lessons, mute = self._named(call), call.flag("mute")
+        for lesson in lessons:
+            await self.curator.withdraw_acceptance(lesson.key)
+            if mute:
+                await self.curator.trust.mute_lesson(lesson.key, muted=True)
+        return self._current(lessons)
+
+    async def forget(self, call: Call) -> object:
+        """Delete lessons on all of the user's machines; the argument ``lesson`` gives one row instead of a list."""
+        if call.flag("reset"):
+            return {"reset": await self.curator.lift_forgettings()}
+        lessons = self._named(call)
+        await self.curator.forget_all(lessons)
+        rows = [_row(lesson) | {"state": "muted"} for lesson in lessons]
+        return rows if call.args.get("lessons") else rows[0]
+
+    def _named(self, call: Call) -> list[Lesson]:
+        prefixes = call.texts("lessons", count_max=NAMED_MAX, bytes_max=64 * NAMED_MAX) or [
+            call.text("lesson", bytes_max=64)
+        ]
+        return list({lesson.key: lesson for lesson in map(self.curator.resolve, prefixes)}.values())
+
+    def _current(self, lessons: list[Lesson]) -> list[dict[str, object]]:
+        current = (self.curator.view.lesson(lesson.key) or lesson for lesson in lessons)
+        return [
+            _row(one) | {"accepted_on": sorted(map(self.curator.peers.node_name, self.curator.accepted_by(one.unit)))}
+            for one in current
+        ]
+
+
+def _row(lesson: Lesson) -> dict[str, object]:
+    unit = lesson.unit
+    return {
+        **lesson.shown(),
+        "last_observed": rfc3339(lesson.last_observed),
+        "class": unit.class_,
+        "text": unit.text,
+        "files": list(unit.files),
+    }
+
+
+def _row_for_agent(lesson: Lesson) -> dict[str, object]:
+    if lesson.accepted:
+        return _row(lesson)
+    is_short = lesson.category == PERMISSION and _SHORT_PATTERN.fullmatch(lesson.pattern)
+    return _row(lesson) | {"pattern": lesson.pattern if is_short else "", "text": "", "files": []}
+
+
+def _statistics(lessons: list[Lesson]) -> dict[str, object]:
+    states = ("mine", "accepted", "trial", "suggested", "contested", "muted", "stale")
+    return {
+        "lessons": len(lessons),
+        "categories": dict.fromkeys(CATEGORIES, 0) | Counter(lesson.category for lesson in lessons),
+        "scopes": dict.fromkeys(("project", "language", "global"), 0)
+        | Counter(lesson.scope.partition(":")[0] for lesson in lessons),
+        "classes": dict.fromkeys(CLASSES, 0) | Counter(lesson.unit.class_ for lesson in lessons),
+        "states": dict.fromkeys(states, 0) | Counter(lesson.state for lesson in lessons),
+    }
+
+
+def _counts(status: dict[str, Any]) -> dict[str, object]:
+    return {"observations": status["observations"], "units": status["units"]}

@@ -1,0 +1,30 @@
+"""Declaration of the observer, which tells the hive what happens in sessions and tasks."""
+
+from __future__ import annotations
+
+from mesh.base.clock import read_clock
+from node.base.features import Feature, Node
+from node.base.supervisor import Supervisor
+from node.hooks.feature import HOOKS
+from node.inbox.feature import INBOX
+from node.learning.feature import HIVE
+from node.learning.observe.observer import Observer
+from node.learning.observe.task_ends import TaskEnds
+from node.sessions.feature import WATCHER
+from node.tasks.feature import TASKS
+
+
+def _open(node: Node, nursery: Supervisor) -> Observer:
+    curator, sessions = node.get(HIVE), node.get(INBOX).sessions
+    observer = Observer(curator, node.get(WATCHER), read_clock)
+    nursery.keep_running("learning", observer.run)
+    nursery.keep_running(
+        "learning", TaskEnds(observer, curator, node.get(TASKS), node.journal).run, read_clock().wall_ms
+    )
+    node.get(HOOKS).observe(observer.observe)
+    sessions.on_answer(observer.answered)
+    sessions.on_automatic(observer.answered_automatically)
+    return observer
+
+
+OBSERVER: Feature[Observer] = Feature("learning", _open)

@@ -1,0 +1,37 @@
+"""Declaration of the lessons in the prompts of sessions and tasks."""
+
+from __future__ import annotations
+
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.hooks.feature import HOOKS
+from node.learning.feature import HIVE
+from node.learning.prompts.curriculum import CurriculumHandler
+from node.learning.prompts.session_lessons import SessionLessons
+from node.learning.prompts.task_lessons import TaskLessons
+from node.learning.prompts.teacher import Teacher
+from node.tasks.feature import TASKS
+
+
+def _open(node: Node, nursery: Supervisor) -> Teacher:
+    curator, tasks, live = node.get(HIVE), node.get(TASKS), node.live
+    teacher = Teacher(
+        curator,
+        node.replica,
+        lambda: live.current.hive_max_prompt_units if live.current.hive_lessons else 0,
+        live.session_answerers,
+    )
+    SessionLessons(teacher).connect(node.get(HOOKS))
+    of_tasks = TaskLessons(teacher, curator, tasks, node.journal)
+    tasks.add_lessons(of_tasks.text_for, of_tasks.text_to_send)
+    nursery.keep_running("learning", of_tasks.run)
+    return teacher
+
+
+TEACHER: Feature[Teacher] = Feature("learning", _open)
+CURRICULUM: Feature[CurriculumHandler] = Feature(
+    "learning",
+    lambda node, _: CurriculumHandler(node.get(TEACHER)),
+    operations=(Operation("hive.curriculum", "show", agents="allowed"),),
+)

@@ -1,0 +1,162 @@
+"""Declaration of ``limit`` lines and of the acts of ``when`` lines."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import MeshError
+from node.base.features import Feature, Node
+from node.base.journal.journal import Journal
+from node.base.operations.caller import CallingAgent
+from node.base.supervisor import Supervisor
+from node.base.system.processes import boot_id
+from node.hooks.feature import HOOKS
+from node.hooks.protocol import COUNT
+from node.inbox.feature import INBOX
+from node.inbox.notices.feature import NOTICES, announce
+from node.limits.budgets.act_on_sessions import BY_RULE, Acts
+from node.limits.budgets.meter import Meter
+from node.limits.budgets.questions import Questions
+from node.limits.budgets.sandboxes import Sandboxes
+from node.limits.budgets.service import Budgets
+from node.limits.budgets.stored_state import Memory
+from node.limits.checkpoints.feature import CHECKPOINTS
+from node.limits.feature import PAUSES
+from node.limits.quota.feature import QUOTA
+from node.limits.spend.feature import SPEND
+from node.sessions.callers import sessions_of
+from node.sessions.feature import WATCHER
+from node.tasks.feature import TASKS
+from node.tasks.service import Tasks
+from node.tasks.state.events import Overspent
+from node.tasks.state.start_conditions import Wait
+from node.tasks.state.task import WORKED, Task
+from node.terminals.feature import HOST, KEY_GUARD, TERMINALS
+
+_TASK_EVENTS = ("task.running", "task.cancelled", "task.refused")
+
+
+def _open(node: Node, nursery: Supervisor) -> Budgets:
+    ledger, pauses, life = node.get(SPEND).ledger, node.get(PAUSES), node.get(CHECKPOINTS)
+    gate_dir, context = node.home.gate_dir, node.get(TASKS).context
+
+    memory = Memory(gate_dir, boot_id())
+    meter = Meter(ledger, node.get(QUOTA).used_pct, memory, read_clock)
+    acts = Acts(
+        node.get(WATCHER),
+        node.get(HOST),
+        node.get(KEY_GUARD),
+        pauses,
+        node.journal,
+        partial(_end_task, node.get(TASKS)),
+        life.restart,
+        partial(announce, node, nursery),
+        nursery,
+    )
+    questions = Questions(node.get(INBOX).questions, meter, pauses, lambda: budgets.wake())
+    sandboxes = Sandboxes(context, node.get(TERMINALS), pauses, node.get(TASKS).agent_sessions)
+    budgets: Budgets = Budgets(
+        gate_dir,
+        ledger,
+        node.get(WATCHER),
+        meter,
+        memory,
+        sandboxes,
+        acts,
+        questions,
+        read_clock,
+        context.brakes.look_again,
+    )
+
+    def wait_of(task: Task) -> Wait | None:
+        if (
+            task.spec.fleet_use is not None
+            and context.is_mine(task.key.requester)
+            and not context.directory.me.is_reader
+        ):
+            ledger.take_told(task.spec.project, task.spec.fleet_use)
+        why, line = budgets.why_wait(task)
+        return Wait("limit", f"{why}: {line}" if context.is_mine(task.key.requester) else why) if why else None
+
+    def follow_rules() -> None:
+        budgets.use(node.live.current.rules)
+        context.brakes.look_again()
+        nursery.start_soon(_end_pauses, node, budgets)
+
+    def wake_if_used() -> None:
+        if budgets.is_used or pauses.listed():
+            budgets.wake()
+
+    def session_left(agent: CallingAgent) -> tuple[int, int] | None:
+        left = [
+            (int(usd * 100 + 1e-6), key)
+            for key in sessions_of(node.get(WATCHER), agent)
+            if (usd := budgets.session_left_usd(*key)) is not None
+        ]
+        if not left:
+            return None
+        cents, key = min(left)
+        return cents, next(
+            (state.started_ms for state in node.get(WATCHER).listed() if (state.body.agent, state.body.session) == key),
+            0,
+        )
+
+    follow_rules()
+    node.live.on_reload(follow_rules)
+    node.get(HOOKS).respond(COUNT, budgets.count)
+    context.brakes.at_start.append(wait_of)
+    context.brakes.session_left = session_left
+    ledger.limits = budgets.listed
+    node.get(NOTICES).act_by(acts.act)
+    life.vetoes.append(budgets.veto)
+    node.get(QUOTA).listeners.append(wake_if_used)
+    node.warnings.append(budgets.warnings)
+    pauses.listeners.append(budgets.copy_pauses)
+    nursery.keep_running("limits", budgets.run)
+    nursery.keep_running("limits", _wake_at_tasks, node.journal, budgets.wake)
+    nursery.keep_running("limits", _wake_at_sessions, node, wake_if_used)
+    nursery.keep_running("limits", _wake_at_terminals, node, wake_if_used)
+    return budgets
+
+
+async def _end_task(tasks: Tasks, id_: str) -> None:
+    for task in tasks.context.store.live(WORKED):
+        if task.text_id == id_:
+            await tasks.queue.advance(task.key, Overspent())
+
+
+async def _end_pauses(node: Node, budgets: Budgets) -> None:
+    """Resume the sessions whose ``when`` line was removed."""
+    try:
+        for agent, session, source, _ in node.get(PAUSES).listed():
+            if source.startswith(BY_RULE) and not node.get(NOTICES).has_line(source.removeprefix(BY_RULE)):
+                node.get(PAUSES).resume(agent, session, source)
+    except MeshError as error:
+        budgets.trouble = f"a session stays paused by a removed line: {error.message}"
+
+
+async def _wake_at_tasks(journal: Journal, wake: Callable[[], None]) -> None:
+    """Wake when a task begins to run, since its tree may bring a limit."""
+    seen = 0
+    while True:
+        if (count := sum(journal.counts[event] for event in _TASK_EVENTS)) != seen:
+            seen = count
+            wake()
+        await journal.wait_written()
+
+
+async def _wake_at_sessions(node: Node, wake: Callable[[], None]) -> None:
+    with node.get(WATCHER).changes() as changes:
+        async for _ in changes:
+            wake()
+
+
+async def _wake_at_terminals(node: Node, wake: Callable[[], None]) -> None:
+    while True:
+        await node.get(TERMINALS).changed().wait()
+        wake()
+
+
+BUDGETS: Feature[Budgets] = Feature("limits", _open)

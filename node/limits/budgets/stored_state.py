@@ -1,0 +1,104 @@
+"""Durable state of the limits: what persons have allowed, which notices were sent, and the periods that the clock was
+last in.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from typing import Any
+
+from mesh.base.clock import Now
+from mesh.base.errors import OurFault
+from node.base.storage.checksummed import read_object
+from node.limits.pauses import store_brakes
+
+FILE = "budgets.json"
+ENTRIES_MAX = 2_000
+"""Allowances, and sent notices, that are remembered; the oldest are forgotten, so their limits hold and are announced
+again.
+"""
+JUMP_S = 120.0
+"""Seconds by which a period may end before its time on the steady clock; an earlier end is a jump."""
+
+_log = logging.getLogger(__name__)
+
+
+class Memory:
+    """The state in ``gate/budgets.json``. A lost file allows nothing.
+
+    Args:
+        gate_dir: The gate's folder.
+        boot: Id of this start of the machine, within which the steady clock counts; empty if unknown.
+    """
+
+    def __init__(self, gate_dir: str, boot: str) -> None:
+        self._gate_dir, self._boot = gate_dir, boot
+        stored = read_object(f"{gate_dir}/{FILE}") or {}
+        self._allowed: dict[str, int] = stored.get("allowed", {})
+        self._told: dict[str, int] = stored.get("told", {})
+        self._periods: dict[str, list[Any]] = stored.get("periods", {}) if boot and stored.get("boot") == boot else {}
+
+    def allowed(self, key: str) -> int:
+        """Return the amount that a person has allowed; 0 if none."""
+        return self._allowed.get(key, 0)
+
+    def allow(self, key: str, amount: int) -> None:
+        """Store a person's allowance.
+
+        Raises:
+            OurFault: Nothing is allowed.
+        """
+        allowed = _with(self._allowed, key, amount)
+        self._store(allowed)
+        self._allowed = allowed
+
+    def forget(self, key: str) -> None:
+        """Forget the allowances and notices whose names begin with a key."""
+        kept = [
+            {name: value for name, value in one.items() if not name.startswith(key)}
+            for one in (self._allowed, self._told)
+        ]
+        if kept != [self._allowed, self._told]:
+            self._allowed, self._told = kept
+            self._try_store()
+
+    def is_news(self, key: str) -> bool:
+        """Return True the first time for a key."""
+        if key in self._told:
+            return False
+        self._told = _with(self._told, key, 1)
+        self._try_store()
+        return True
+
+    def has_jumped(self, period: str, bounds_ms: tuple[int, int], now: Now) -> bool:
+        """Return whether the wall clock has left a day or week that, by the steady clock, still lasts."""
+        start_ms, end_s = self._periods.get(period, (None, 0.0))
+        if start_ms == bounds_ms[0]:
+            return False
+        if start_ms is not None and now.steady_s < end_s - JUMP_S:
+            return True
+        self._periods[period] = [bounds_ms[0], now.steady_s + (bounds_ms[1] - now.wall_ms) / 1_000]
+        self._try_store()
+        return False
+
+    def accept_clock(self) -> None:
+        """Take the present day and week for the right ones."""
+        self._periods = {}
+        with suppress(OurFault):
+            self._store(self._allowed)
+
+    def _store(self, allowed: dict[str, int]) -> None:
+        store_brakes(
+            self._gate_dir, FILE, {"allowed": allowed, "told": self._told, "periods": self._periods, "boot": self._boot}
+        )
+
+    def _try_store(self) -> None:
+        try:
+            self._store(self._allowed)
+        except OurFault as fault:
+            _log.warning("notices of limits may be repeated after a restart: %s", fault.message)
+
+
+def _with(entries: dict[str, int], key: str, value: int) -> dict[str, int]:
+    return dict([*((name, one) for name, one in entries.items() if name != key), (key, value)][-ENTRIES_MAX:])

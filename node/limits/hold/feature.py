@@ -1,0 +1,66 @@
+"""Declaration of holds."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from mesh.base.names import NodeId
+from mesh.replica.group_keys import GroupKeys
+from mesh.replica.replica import Replica
+from node.base.features import Feature, Node
+from node.base.messages.hold import HOLD_REVISION
+from node.base.operations.operation import Operation
+from node.base.peers.purposes import PURPOSE_HOLD
+from node.base.peers.record_readers import is_cut_off, make_brake_sealer
+from node.base.supervisor import Supervisor
+from node.inbox.feature import INBOX
+from node.limits.feature import PAUSES
+from node.limits.hold.handlers import HoldHandlers
+from node.limits.hold.records import HoldRecords
+from node.limits.hold.remote import answer_request
+from node.limits.hold.service import Holds
+from node.sessions.feature import FLEET
+from node.tasks.feature import TASKS
+
+
+def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
+    context = node.get(TASKS).context
+    records = HoldRecords(node.replica, node.replica, make_brake_sealer(node.keyring, node.replica))
+    holds = Holds(
+        context,
+        records,
+        node.get(PAUSES),
+        node.journal,
+        node.home.tasks_db,
+        partial(_is_too_old, node.keyring, node.replica),
+        node.live.rights,
+    )
+    context.brakes.at_start.append(holds.wait_for_unstored)
+    context.brakes.at_offer.append(holds.wait_for_worker)
+    handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions)
+    node.warnings.append(handlers.warnings)
+    nursery.keep_running("holds", _run, node, holds)
+    return handlers
+
+
+def _is_too_old(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
+    return (heard := replica.heard.get(node)) is not None and (
+        heard.presence.revision < HOLD_REVISION or is_cut_off(keyring, replica, node)
+    )
+
+
+async def _run(node: Node, holds: Holds) -> None:
+    await node.ready.wait()  # Holds let the first task start, and later features still add conditions for that.
+    await holds.run()
+
+
+HOLDS: Feature[HoldHandlers] = Feature(
+    "holds",
+    _open,
+    operations=(
+        Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions"}),
+        Operation("hold.off", "off", agents="refused"),
+        Operation("hold.status", "status", agents="allowed"),
+    ),
+    serves={PURPOSE_HOLD: lambda node, incoming: answer_request(node.get(HOLDS).holds, incoming)},
+)

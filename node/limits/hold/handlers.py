@@ -1,0 +1,266 @@
+"""Handlers of ``hold on``, ``hold off`` and ``hold status``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from hive.redaction.redact import redact
+from mesh.base.clock import rfc3339
+from mesh.base.errors import Damaged, MeshError, Refused, Usage
+from mesh.base.names import base32, typed_project
+from mesh.base.ports import Member
+from node.base.agents.catalog import AGENTS
+from node.base.messages.hold import FLEET, MACHINE, PROJECT, REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldEnd
+from node.base.operations.call import Call
+from node.base.peers.rights import BRAKE, roles_for
+from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
+from node.limits.hold.records import plain
+from node.limits.hold.remote import count_waiting
+from node.limits.hold.service import SOURCE, Holds, hold_json
+from node.sessions.fleet.filter import FleetRow
+from node.tasks.service import Tasks
+from node.tasks.state.holds import StoredHolds
+from node.terminals.terminal import PREFIX_CHARS_MIN
+
+CONFIRM_S = 3.0
+"""Longest wait for the confirmations of live machines; the others are listed as unheard."""
+
+
+@dataclass(frozen=True, slots=True)
+class HoldHandlers:
+    """Handlers of ``hold``.
+
+    Attributes:
+        sessions: Lists the sessions of all machines.
+    """
+
+    holds: Holds
+    tasks: Tasks
+    sessions: Callable[[], list[FleetRow]]
+    proposals: NodeQuestions
+
+    async def on(self, call: Call) -> object:
+        """Set a hold, with ``sessions`` also one of each session; returns the status once the live machines have
+        confirmed it.
+        """
+        scope, target = self._scope(call)
+        if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
+            raise Refused(
+                "only a machine with the role member or viewer holds other machines",
+                reason="role",
+                hint="to hold this one: hivemesh hold on --here",
+            )
+        reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
+        if scope == SESSION and call.agent is not None:
+            await self._check_started(call, target)
+        await self.holds.add(scope or FLEET, target, reason, by_agent=call.agent is not None)
+        if call.flag("sessions"):
+            with suppress(Refused):  # There is no room for more; the result shows which sessions are paused.
+                for session in self._pausable_sessions():
+                    await self.holds.add(SESSION, session, reason, by_agent=False)
+        if scope != MACHINE:
+            await self._wait_confirmed()
+        return await self._status(call, scope, target) | ({"sessions": True} if call.flag("sessions") else {})
+
+    async def off(self, call: Call) -> object:
+        """End the holds that the options name: without any, those of the fleet and of this machine, and if there are
+        none, unless ``wide``, all. ``sessions`` adds those of all sessions.
+        """
+        scope, target = self._scope(call)
+        in_force = self.holds.context.store.holds().in_force
+        named = [one for one in in_force if ((one.scope, one.target) == (scope, target) if scope else is_wide(one))]
+        if call.flag("sessions"):
+            named += [one for one in in_force if one.scope == SESSION]
+        elif not (named or scope or call.flag("wide")):
+            named = list(in_force)
+        is_member = "member" in self.holds.context.directory.me.roles
+        if shared(named) and not is_member:
+            raise Refused(
+                "only a machine with the role member ends a hold of the fleet",
+                reason="role",
+                hint="run it on another machine of yours",
+            )
+        self.holds.check_writable()
+        ends, resume = [HoldEnd(one.id, one.round) for one in named], target if scope == SESSION else ""
+        waiting = await count_waiting(self.holds, ends, resume)
+        if ends:
+            await self.holds.end(ends)
+            await self._wait_confirmed()
+        if waiting.refused:
+            raise Refused("the hold has ended, but " * bool(ends) + waiting.refused, reason="not_named")
+        resumed = self.holds.resume(resume, self.holds.context.directory.me)[0] or waiting.resumed
+        found = await self._status(call, scope, target, waiting.tasks - waiting.freed)
+        return found | {"ended": [hold_json(one) for one in named], "starting": waiting.freed, "resumed": resumed}
+
+    async def status(self, call: Call) -> object:
+        """Return the holds and the state of each machine; with ``brief`` only the holds, without asking
+        other machines.
+        """
+        if call.flag("brief"):
+            return self._holds_json(call, self.holds.context.store.holds().in_force, 0, "")
+        return await self._status(call, *self._scope(call))
+
+    def _scope(self, call: Call) -> tuple[int, str]:
+        """Return scope and target as the options name them; the scope is 0 without any."""
+        project, session = call.optional_text("project", bytes_max=256), call.optional_text("session", bytes_max=256)
+        if call.flag("here") + call.flag("sessions") + (project is not None) + (session is not None) > 1:
+            raise Usage("give only one of --here, --project, --session and --sessions")
+        if session is not None:
+            return SESSION, self._find_session(session)
+        return (PROJECT, typed_project(project)) if project is not None else (MACHINE if call.flag("here") else 0, "")
+
+    def _pausable_sessions(self) -> list[str]:
+        """List ``AGENT:SESSION`` of the running sessions whose hooks can pause them; a delegated agent has no holds."""
+        running = (row for row in self.sessions() if row["session"] and row["status"] != "ended" and not row["task"])
+        targets = {f"{row['agent']}:{row['session']}" for row in running if row["agent"] in AGENTS}
+        return sorted(one for one in targets if one == plain(one, TARGET_BYTES_MAX))
+
+    def _find_session(self, text: str) -> str:
+        """Return ``AGENT:SESSION`` for the start of an id or a terminal's name; a paused session need not be listed any
+        more.
+        """
+        rows = [row for row in self.sessions() if row["session"]]
+        known = {f"{row['agent']}:{row['session']}" for row in rows}
+        known |= {f"{agent}:{session}" for agent, session, _, _ in self.holds.pauses.listed()}
+        found = {one for one in known if len(text) >= PREFIX_CHARS_MIN and one.partition(":")[2].startswith(text)}
+        found = found or {
+            f"{row['agent']}:{row['session']}"
+            for row in rows
+            if text in (row.get("terminal_name"), row.get("terminal"))
+        }
+        if len(found) != 1:
+            raise Usage(
+                f"{text[:40]!r} matches {'several sessions' if found else 'no session'}", hint="see hivemesh fleet"
+            )
+        if (target := found.pop()) != plain(target, TARGET_BYTES_MAX):
+            raise Usage("that session has an id that a hold cannot name")
+        return target
+
+    async def _check_started(self, call: Call, target: str) -> None:
+        """Refuse an agent a session that it did not start, and ask the user instead."""
+        assert call.agent is not None
+        session = target.partition(":")[2]
+        ids = (row.get("terminal") or row["task"] for row in self.sessions() if row["session"] == session)
+        found = (task for id_ in ids if id_ for task in self.tasks.context.store.find(str(id_)))
+        if any(self.tasks.submitted_by(task, call.agent) for task in found):
+            return
+
+        async def settle(yes: bool) -> str:
+            if yes:
+                await self.holds.add(SESSION, target, "", by_agent=False)
+            return f"to let it go on: hivemesh hold off --session {session[:8]}" if yes else ""
+
+        await self.proposals.ask_person(
+            Proposal("hold", "an agent asks to pause a session", f"hivemesh hold on --session {session}", settle)
+        )
+        hint = "your user was asked in the inbox, or can run"
+        raise Refused("an agent pauses only the sessions that it started", reason="agent_caller", hint=hint)
+
+    def _stored(self) -> StoredHolds:
+        store = self.holds.context.store
+        if store.damage is not None:
+            raise Damaged(store.damage.message, path=str(self.holds.store_path), hint=store.damage.hint)
+        return store.holds()
+
+    def _others(self) -> list[Member]:
+        return sorted(self.holds.others(), key=lambda one: one.name)
+
+    async def _wait_confirmed(self) -> None:
+        holds = self.holds
+        with trio.move_on_after(CONFIRM_S):
+            while True:
+                synced, stored = holds.synced(), holds.context.store.holds()
+                reachable = (
+                    one.node
+                    for one in self._others()
+                    if (one.linked or one.state == "live") and not holds.is_too_old(one.node)
+                )
+                if all(agrees(stored, holds.published.get(node, Published())) for node in reachable):
+                    return
+                await synced.wait()
+
+    async def _status(self, call: Call, scope: int, target: str, waiting: int | None = None) -> dict[str, object]:
+        holds, me = self.holds, self.holds.context.directory.me
+        if waiting is None:
+            waiting = (holds.waiting() if scope == MACHINE else await count_waiting(holds)).tasks
+        stored = self._stored()
+        machines = [_machine_json(me, _applying(stored.in_force, scope, target), heard=True, too_old=False)]
+        machines += [] if scope == MACHINE else [self._other_json(one, stored, scope, target) for one in self._others()]
+        paused = [
+            {"agent": agent, "session": session, "source": source}
+            for agent, session, source, _ in holds.pauses.listed()
+            if source != SOURCE
+        ]
+        found = self._holds_json(call, stored.in_force, scope, target) | {
+            "machines": machines,
+            "waiting": waiting,
+            "paused": paused,
+        }
+        found |= {"trouble": holds.trouble or None, "quota": [], "unmeasured": []}
+        for more in holds.context.brakes.status:
+            found |= more()
+        return found
+
+    def _holds_json(self, call: Call, in_force: Sequence[Hold], scope: int, target: str) -> dict[str, object]:
+        def shown(hold: Hold) -> dict[str, object]:
+            return hold_json(hold) | ({} if is_wide(hold) or call.may_read(hold.target) else {"reason": None})
+
+        first = next(map(shown, _applying(in_force, scope, target)), {})
+        return {
+            "held": bool(first),
+            **{name: first.get(name) for name in ("by", "since", "reason")},
+            "holds": [shown(one) for one in in_force],
+        }
+
+    def _other_json(self, member: Member, stored: StoredHolds, scope: int, target: str) -> dict[str, object]:
+        """Describe another machine; one that is away keeps a hold that it has confirmed, but may have set one since."""
+        theirs, too_old = self.holds.published.get(member.node, Published()), self.holds.is_too_old(member.node)
+        applying = _applying(theirs.holds, scope, target)
+        heard = not too_old and agrees(stored, theirs) and (bool(applying) or member.linked or member.state == "live")
+        return _machine_json(member, applying, heard=heard, too_old=too_old)
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return the reasons for which nothing starts, for ``status`` and ``doctor``; agents read them too."""
+        try:
+            in_force = self._stored().in_force
+        except MeshError as fault:
+            return (f"no task starts, because the holds cannot be read: {fault.message}; {fault.hint}",)
+        projects = ", ".join(sorted({one.target for one in in_force if one.scope == PROJECT}))
+        found = [f"no task of {projects} starts: it is on hold; see hivemesh hold status"] if projects else []
+        if wide := next(filter(is_wide, in_force), None):
+            found = [
+                f"no task starts: {'the fleet' if wide.scope == FLEET else 'this machine'} is on hold, "
+                f"set on {wide.by}; see hivemesh hold status"
+            ]
+        found += [f"holds cannot be stored or passed on: {self.holds.trouble}"] if self.holds.trouble else []
+        return (
+            *found,
+            *sorted({f"a task waits: {wait.detail}" for wait in self.tasks.queue.waits() if wait.reason != "hold"}),
+        )
+
+
+def _applying(holds: Sequence[Hold], scope: int, target: str) -> list[Hold]:
+    """List the holds that apply to a session, a project or else a whole machine, the widest first."""
+    found = (
+        [one for one in holds if (one.scope, one.target) == (SESSION, target)]
+        if scope == SESSION
+        else covering(holds, target)
+    )
+    return sorted(found, key=lambda one: (one.scope, one.since_ms))
+
+
+def _machine_json(member: Member, holds: Sequence[Hold], *, heard: bool, too_old: bool) -> dict[str, object]:
+    first = holds[0] if holds and heard else None
+    return {
+        "node": base32(member.node),
+        "name": member.name,
+        "state": "held" if first else "free" if heard else "unheard",
+        "since": rfc3339(first.since_ms) if first else None,
+        "own_hold": any(one.scope == MACHINE for one in holds),
+        "too_old": too_old,
+    }

@@ -1,0 +1,124 @@
+"""Declaration of the quota of the agents' logins, which holds tasks back and lets sessions go on at its reset."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.clock import read_clock
+from mesh.base.crypto import digest
+from mesh.base.errors import MeshError
+from node.base.agents.catalog import CLAUDE
+from node.base.config.live import LiveSettings
+from node.base.features import Feature, Node
+from node.base.peers.record_readers import make_brake_sealer
+from node.base.supervisor import Supervisor, run_supervised
+from node.base.wakeup import Wakeup
+from node.inbox.feature import INBOX
+from node.limits.feature import PAUSES
+from node.limits.quota.logins import Logins
+from node.limits.quota.resume import Resumer
+from node.limits.quota.sources import SessionMeter, TaskMeter
+from node.limits.quota.state_file import QuotaFile
+from node.limits.quota.tracker import QuotaSettings, QuotaTracker
+from node.sessions.feature import SAY, WATCHER
+from node.sessions.status.summary import SessionBody
+from node.tasks.agent.setup import installed
+from node.tasks.feature import TASKS
+from node.tasks.state.start_conditions import Wait
+from node.tasks.state.task import Task
+
+
+def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
+    context = node.get(TASKS).context
+    key = digest(context.mesh, node.replica.me.owner, person=b"hivemesh-logins")
+    logins = Logins(key, context.me, context.environment, partial(_folders, node.live))
+    file = QuotaFile(f"{node.home.data_dir}/quota.json")
+    tracker = QuotaTracker(
+        file,
+        logins,
+        node.replica,
+        make_brake_sealer(node.keyring, node.replica),
+        node.journal,
+        partial(_settings, node.live),
+        read_clock,
+    )
+    tracker.read_records()
+
+    def brake(task: Task) -> Wait | None:
+        why = tracker.why_wait(task.spec.agent.agent) if task.spec.agent else ""
+        return Wait("quota", why) if why else None
+
+    context.brakes.at_start.append(brake)
+    context.brakes.quota_pct = tracker.tasks_pct
+    context.brakes.status.append(
+        lambda: {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(tuple(installed(context)))}
+    )
+    tracker.listeners.append(context.brakes.look_again)
+    node.get(TASKS).queue.runner.meter = TaskMeter(context, tracker)
+    node.live.on_reload(tracker.wake)
+    node.warnings.append(tracker.warnings)
+    nursery.keep_running("the quota", tracker.run)
+    resumer = Resumer(
+        node.get(WATCHER), tracker, node.get(INBOX).questions, node.get(SAY).delivery, partial(_is_held, node)
+    )
+    nursery.start_soon(_run_sessions, node, SessionMeter(node.get(WATCHER), tracker), resumer)
+    return tracker
+
+
+def _settings(live: LiveSettings) -> QuotaSettings:
+    now = live.current
+    pause_pct = (
+        {"5h": now.limits_quota_pause_5h_percent, "7d": now.limits_quota_pause_7d_percent}
+        if now.limits_quota_brake
+        else {}
+    )
+    return QuotaSettings(pause_pct, now.limits_quota_fresh_s * 1000, now.limits_resume)
+
+
+def _folders(live: LiveSettings, agent: str) -> Sequence[Path]:
+    return live.current.sessions_claude_dir if agent == CLAUDE else live.current.sessions_codex_dir
+
+
+def _is_held(node: Node, body: SessionBody) -> bool:
+    try:
+        return bool(
+            node.get(PAUSES).damaged
+            or node.get(PAUSES).of(body.agent, body.session)
+            or node.get(TASKS).context.store.hold_on(body.project)
+        )
+    except MeshError:
+        return True
+
+
+async def _run_sessions(node: Node, meter: SessionMeter, resumer: Resumer) -> None:
+    """Read the sessions' quota and let them go on, after each change of the sessions, the brakes or the settings."""
+    due = Wakeup()
+
+    async def follow_sessions() -> None:
+        with node.get(WATCHER).changes() as changes:
+            async for _ in changes:
+                due.set()
+
+    async def follow_brakes() -> None:
+        while True:
+            await node.get(TASKS).context.brakes.changed().wait()
+            due.set()
+
+    async def look() -> None:
+        while True:
+            await meter.read()
+            await resumer.look()
+            await due.wait()
+
+    node.live.on_reload(due.set)
+    node.get(PAUSES).listeners.append(due.set)
+    async with trio.open_nursery() as nursery:
+        for run in (follow_sessions, follow_brakes, look):
+            nursery.start_soon(run_supervised, "the quota", run)
+
+
+QUOTA: Feature[QuotaTracker] = Feature("the quota", _open)

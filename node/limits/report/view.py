@@ -1,0 +1,49 @@
+"""Joins the items of all machines to the lists of ``report --json``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from mesh.base.clock import rfc3339
+from mesh.base.names import base32
+from mesh.base.ports import Member
+from node.base.agents.transcript import one_line
+from node.base.messages.report import TEXT_BYTES_MAX, ReportItem
+
+_TASK_ID = re.compile(r"[a-z2-7]{26}")
+
+
+def done_and_stopped(items: Sequence[tuple[Member, ReportItem]]) -> dict[str, list[dict[str, Any]]]:
+    """Return both lists, oldest first; a task that two machines tell of is listed once, as its requester knows it."""
+    of_requesters = {item.task for _, item in items if item.task and not item.session and not item.of_worker}
+    kept = sorted(
+        (pair for pair in items if not (pair[1].of_worker and pair[1].task in of_requesters)),
+        key=lambda pair: pair[1].at_ms,
+    )
+    return {
+        "done": [_row(machine, item) for machine, item in kept if not item.why],
+        "stopped": [_row(machine, item) | {"why": _shown(item.why)} for machine, item in kept if item.why],
+    }
+
+
+def _shown(text: str) -> str | None:
+    return one_line(text, TEXT_BYTES_MAX) or None
+
+
+def _row(machine: Member, item: ReportItem) -> dict[str, Any]:
+    command, id_ = ("job accept", item.job) if item.job else ("apply", item.task)
+    return {
+        "task": _shown(item.task),
+        "job": _shown(item.job),
+        "session": _shown(item.session),
+        "what": _shown(item.what) or "",
+        "node": base32(machine.node),
+        "name": machine.name,
+        "project": _shown(item.project),
+        "at": rfc3339(item.at_ms),
+        "files_changed": item.files_changed,
+        "cost_usd": None if item.cost_micro is None else item.cost_micro / 1_000_000,
+        "apply": f"hivemesh {command} {id_[:12]}" if item.can_apply and _TASK_ID.fullmatch(id_) else None,
+    }

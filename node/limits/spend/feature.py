@@ -1,0 +1,71 @@
+"""Declaration of the ledger of spending."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import trio
+
+from mesh.base.clock import read_clock
+from node.base.agents.pricing import PRICES
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.peers.purposes import PURPOSE_SPEND
+from node.base.peers.record_readers import make_brake_sealer
+from node.base.storage.databases import open_database
+from node.base.supervisor import Supervisor, run_supervised
+from node.limits.spend.handlers import SpendHandlers
+from node.limits.spend.ledger import FleetLedger
+from node.limits.spend.periods import Calendar
+from node.limits.spend.price_file import PriceFile
+from node.limits.spend.remote import Exchange
+from node.limits.spend.sandbox_meter import SandboxMeter
+from node.limits.spend.task_meter import TaskMeter
+from node.sessions.feature import WATCHER
+from node.tasks.feature import TASKS
+from node.terminals.feature import TERMINALS
+
+
+async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandboxes: SandboxMeter) -> None:
+    with closing(ledger.database):
+        async with trio.open_nursery() as nursery:
+            for service in (
+                ledger.run,
+                meter.run,
+                sandboxes.run,
+                exchange.run_publish,
+                exchange.run_listen,
+                exchange.run_fetch_unlinked,
+            ):
+                nursery.start_soon(run_supervised, "counting the spending", service)
+
+
+def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
+    database = open_database(node.home, "spend.db")
+    ledger = FleetLedger(database, node.get(WATCHER), PriceFile(node.home.prices_file), read_clock, Calendar())
+    exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
+    handlers = SpendHandlers(ledger, exchange, node.replica, node.get(WATCHER))
+    node.get(WATCHER).on_read.append(ledger.wake)
+    ledger.unheard = exchange.unheard
+    sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER).database)
+    tasks = TaskMeter(ledger, node.get(TASKS), node.journal)
+
+    def on_prices() -> None:
+        node.get(WATCHER).use_prices(ledger.prices.table)
+        tasks.count_again()
+
+    ledger.meters, ledger.on_prices = [sandboxes.look, tasks.look], on_prices
+    if ledger.prices.table is not PRICES:
+        on_prices()
+    node.get(TASKS).context.brakes.use_elsewhere = exchange.use_besides
+    node.warnings.append(handlers.warnings)
+    nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)
+    return handlers
+
+
+SPEND: Feature[SpendHandlers] = Feature(
+    "counting the spending",
+    _open,
+    operations=(Operation("spend", "spend", agents="allowed"),),
+    serves={PURPOSE_SPEND: "exchange.serve"},
+)

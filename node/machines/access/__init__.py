@@ -1,0 +1,1 @@
+"""Grants for outsiders, and the upkeep of the index that they ask."""

@@ -1,0 +1,107 @@
+"""Index updates by the node: when git changes the HEAD of an indexed repository, a child process catches up.
+
+The node itself only calls ``stat``. The child indexes the commit if the owner chose that branch with ``query index
+--follow``; otherwise it just records whether the index is stale.
+"""
+
+from __future__ import annotations
+
+import logging
+import subprocess
+import sys
+from pathlib import Path
+
+import trio
+
+from mesh.base.printable import one_line
+from mesh.link.ticks import next_tick
+from node.base.system.program import PACKAGES
+from query.indexing.project_files import ProjectFiles, indexed_projects
+from query.search.stale import file_states, read_stamp
+
+POLL_S = 2.0
+"""Seconds between two looks at the repositories."""
+EMPTY_POLL_S = 10.0
+"""Seconds between two looks while no project has an index."""
+RETRY_S = 300.0
+"""Seconds after which a failed update is tried again, unless HEAD changes earlier."""
+UPDATE_S_MAX = 3_600.0
+"""Seconds for one update; then its process is ended, and the old index stays in use."""
+
+_CODE = (
+    "import sys; sys.path[:] = sys.argv[3:]; from query.indexing.indexer import catch_up_main; "
+    "sys.exit(catch_up_main(*sys.argv[1:3]))"
+)
+
+log = logging.getLogger(__name__)
+
+
+class IndexUpdates:
+    """Watches the repositories of the indexes in a folder, and updates one at a time."""
+
+    def __init__(self, index_dir: Path) -> None:
+        self._index_dir = index_dir
+        self._handled: dict[str, dict[str, str]] = {}
+        self._failed: dict[str, tuple[float, str]] = {}
+
+    def warnings(self) -> list[str]:
+        """Return a sentence for each index whose last update failed."""
+        return [f"the index of {project} cannot be updated: {reason}" for project, (_, reason) in self._failed.items()]
+
+    async def run(self) -> None:
+        """Update the indexes until cancelled."""
+        while True:
+            has_indexes = await self.look()
+            await trio.sleep_until(next_tick(POLL_S if has_indexes else EMPTY_POLL_S))
+
+    async def look(self) -> bool:
+        """Catch up with every repository that has changed; returns whether there is any index."""
+        projects = indexed_projects(self._index_dir)
+        # In a thread, because a repository may be on a network disk that hangs.
+        states = await trio.to_thread.run_sync(self._states, projects, abandon_on_cancel=True) if projects else {}
+        self._failed = {project: failure for project, failure in self._failed.items() if project in states}
+        for project, state in states.items():
+            is_retry_due = project in self._failed and trio.current_time() >= self._failed[project][0]
+            if state != self._handled.get(project) or is_retry_due:
+                self._failed.pop(project, None)
+                reason = await self._catch_up(project)
+                if reason and ProjectFiles(self._index_dir, project).follow.exists():
+                    self._failed[project] = (trio.current_time() + RETRY_S, reason)
+                    log.warning("the index of %s cannot be updated: %s", project, reason)
+        self._handled = states
+        return bool(projects)
+
+    def _states(self, projects: list[str]) -> dict[str, dict[str, str]]:
+        """Return the state of the watched files of each project that is followed or has no valid stamp."""
+        states = {}
+        for project in projects:
+            stamp = read_stamp(self._index_dir, project)
+            head, follow = (
+                file_states(stamp.files if stamp else ()),
+                file_states([ProjectFiles(self._index_dir, project).follow]),
+            )
+            if stamp is None or head != stamp.files or any(follow.values()):
+                states[project] = head | follow
+        return states
+
+    async def _catch_up(self, project: str) -> str | None:
+        """Run the child process; returns why it failed."""
+        words = [
+            sys.executable,
+            "-I",
+            "-S",
+            "-c",
+            _CODE,
+            str(self._index_dir),
+            project,
+            str(PACKAGES),
+            *filter(None, sys.path),
+        ]
+        with trio.move_on_after(UPDATE_S_MAX):
+            try:
+                done = await trio.run_process(words, stdout=subprocess.DEVNULL, capture_stderr=True, check=False)
+            except OSError as error:
+                return f"no process can be started ({error.strerror})"
+            said = one_line(done.stderr.decode(errors="replace").strip().rpartition("\n")[2], 300)
+            return (said or f"the indexer ended with {done.returncode}") if done.returncode else None
+        return f"it took longer than {UPDATE_S_MAX:.0f} s"

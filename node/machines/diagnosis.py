@@ -1,0 +1,225 @@
+"""Diagnosis of a running node for ``doctor``: turns what it knows of clocks, members and warnings into checks. Pure."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Mapping, Sequence
+
+from mesh.base.errors import MeshError, Refused
+from mesh.base.ports import Member
+from mesh.link.dial import may_be_denied
+from mesh.records.certificates import LIFE_S, Certified
+from node.base.config.addresses import MESH_PORT
+from node.base.operations.checks import Check
+from node.base.system.build import compare, takes_updates
+from node.base.system.launchd import LOCAL_NETWORK_MEND
+from node.machines.peer_clocks import Lead
+from node.tasks.launcher.bwrap import Sandbox
+
+CLOCKS_APART_MS = 2 * 60 * 1000
+"""Difference between two machines' clocks from which ``doctor`` warns."""
+EXPIRY_WARN_S = 14 * 86_400
+"""Time before the end of this machine's certificate from which ``doctor`` warns; its renewal is then two weeks overdue.
+"""
+NAMED_MAX = 5
+"""Machines that one kind of check names; further ones are counted."""
+
+_WARNINGS = (
+    ("was restored from a backup; grants", "restored", ". To resume, ", ""),
+    ("duplicate identity", "clone", "; on the copy", "on the copy"),
+    (" is damaged; restart the node", "database", "; restart the node", "restart the node"),
+    (" is damaged; stop the node", "database", "; stop the node", "stop the node"),
+    (" was damaged", "lost", ". To end this warning, ", ""),
+    ("is on hold", "hold", "; see hivemesh hold status", "when it is no longer needed: hivemesh hold off"),
+    ("certificate expired at", "certificate", "; renew it", "renew it"),
+    ("the certificate of ", "certificate", "; to renew it: ", ""),
+)
+"""Warnings of ``status`` that are known troubles: a part of the text, the trouble, the words before its advice, and
+what replaces them.
+"""
+
+
+def span(ms: float) -> str:
+    """Format the size of a difference between clocks."""
+    minutes = abs(ms) / 60_000
+    return f"{minutes:.0f} min" if minutes < 90 else f"{minutes / 60:.1f} h"
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(names[:NAMED_MAX]) + (f" and {len(names) - NAMED_MAX} more" if names[NAMED_MAX:] else "")
+
+
+def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
+    """Say whose clock is wrong; the majority is taken to be right.
+
+    Args:
+        leads: The leads of the linked machines, by their names.
+        platform: This machine's ``sys.platform``.
+
+    Returns:
+        Nothing if the clocks agree.
+    """
+    off = {name: lead for name, lead in sorted(leads.items()) if abs(lead.ms) >= CLOCKS_APART_MS}
+    command = "sudo sntp -sS time.apple.com" if platform == "darwin" else "sudo timedatectl set-ntp true"
+    middle_ms = statistics.median_low(lead.ms for lead in leads.values()) if leads else 0
+    agreeing = [name for name, lead in off.items() if abs(lead.ms - middle_ms) < CLOCKS_APART_MS]
+    if len(agreeing) > (len(leads) + 1) // 2:
+        found = (
+            f"this machine's clock is {_apart(Lead(-middle_ms, all(off[name].measured for name in agreeing)))} "
+            f"{_some(agreeing)}"
+        )
+        return [Check("clock", "warn", found, command, "clock")]
+    where = "on that machine" if len(off) < len(leads) else "on the machine whose `date` is wrong"
+    found_each = [f"the clock of {name} is {_apart(lead)} this machine's" for name, lead in off.items()]
+    return [Check("clock", "warn", found, f"{where}: {command}", "clock") for found in found_each[:NAMED_MAX]]
+
+
+def _apart(lead: Lead) -> str:
+    return f"{'' if lead.measured else 'at least '}{span(lead.ms)} {'ahead of' if lead.ms > 0 else 'behind'}"
+
+
+def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check:
+    """Explain why a member cannot be reached.
+
+    Args:
+        member: A machine that is not live.
+        name: The name that commands find it by.
+        failure: The error of the last attempt to connect to it, if there was one.
+    """
+    why = (
+        failure.message
+        if failure
+        else "no attempt to connect has ended yet"
+        if member.addresses
+        else "none of its addresses is known"
+    )
+    found, connect = f"{name} is not reached: {why}", f"hivemesh connect {name} HOST:PORT"
+    if isinstance(failure, Refused):
+        mend = (
+            failure.hint
+            or "compare `date` on both machines, which may differ by 36 h at most; then there: hivemesh doctor"
+        )
+        return Check("links", "warn", found, mend, "refused")
+    if hint := denial_hint(failure):
+        return Check("links", "warn", found, hint, "local network")
+    if "did not answer" in why:
+        # The addresses are that machine's own words, of which only a number may become advice.
+        port = next(filter(str.isdecimal, (address.rpartition(":")[2] for address in member.addresses)), MESH_PORT)
+        return Check(
+            "links",
+            "warn",
+            found,
+            f"wake it, or let TCP port {port} through its firewall; if it has moved: {connect}",
+            "firewall",
+        )
+    if "connection refused" in why:
+        return Check(
+            "links", "warn", found, f"start its node, there: hivemesh up -d; if it has moved: {connect}", "unreachable"
+        )
+    gone = f"; if it is gone for good: hivemesh peers forget {name}" if member.state == "gone" else ""
+    return Check(
+        "links",
+        "warn",
+        found,
+        f"see that it runs, and name an address that leads to it: {connect}{gone}",
+        "unreachable",
+    )
+
+
+def denial_hint(*failures: MeshError | None) -> str:
+    """Return the advice for connections that macOS may have denied; empty for other failures."""
+    return f"if that machine is on, {LOCAL_NETWORK_MEND}" if any(map(may_be_denied, failures)) else ""
+
+
+def judge_versions(members: Mapping[str, Member], my_name: str, software: str) -> list[Check]:
+    """Name the live machines, given by their names, that run another version than this one."""
+    checks = []
+    for name, member in members.items():
+        relation = compare(member.version, software)
+        if member.state != "live" or relation in ("same", "unknown"):
+            continue
+        found = f"{name} runs {member.version}, this machine {software}"
+        if relation == "newer":
+            mend = (
+                f"let {name} update this machine, there: hivemesh update {my_name}"
+                if member.mine
+                else "install the newer version here"
+            )
+        elif not member.mine:
+            mend = f"ask {member.owner_name} to update it"
+        else:
+            mend = f"hivemesh update {name}" if takes_updates(member.version) else "hivemesh update --ssh USER@HOST"
+        checks.append(Check("version", "warn", found, mend, "version"))
+    return sorted(checks, key=lambda check: check.mend.startswith("ask "))[:NAMED_MAX]
+
+
+def judge_certificate(own: Certified, name: str, now_s: int) -> list[Check]:
+    """Warn if this machine's certificate ends soon; one that was meant for a short time is not renewed."""
+    if (
+        own.not_after_s is None
+        or own.not_after_s - own.not_before_s < LIFE_S
+        or not 0 <= own.not_after_s - now_s < EXPIRY_WARN_S
+    ):
+        return []
+    found = (
+        f"this machine's certificate ends in {(own.not_after_s - now_s) / 86_400:.0f} days, "
+        "and no admin machine has renewed it"
+    )
+    return [
+        Check(
+            "certificate",
+            "warn",
+            found,
+            f"start an admin machine, which renews it once they are linked; at once, there: hivemesh mesh renew {name}",
+            "certificate",
+        )
+    ]
+
+
+def unprotected(found: Sandbox, setting: str, runs: str) -> str:
+    """Say what becomes of tasks where bubblewrap is installed but may not run; empty elsewhere, and if no sandbox is
+    wanted.
+
+    Args:
+        found: The result of the probe.
+        setting: Setting ``tasks.sandbox``.
+        runs: Setting ``runs``.
+    """
+    if not found.is_blocked or "off" in (setting, runs):
+        return ""
+    return (
+        f"tasks are {'refused' if setting == 'require' else 'not isolated'}: "
+        f"bubblewrap is installed but cannot make a sandbox ({found.reason})"
+    )
+
+
+def judge_sandbox(found: Sandbox, setting: str, runs: str, working: str) -> Check:
+    """Make a check of the probe's result; ``working`` describes a sandbox without a fault, the rest is as for
+    :func:`unprotected`.
+    """
+    if not found.works:
+        return Check("sandbox", "warn", unprotected(found, setting, runs) or found.reason, found.mend, "sandbox")
+    if found.mend and found.is_used(setting):
+        return Check("sandbox", "warn", found.reason, found.mend)
+    return Check("sandbox", "ok", working if found.mend else found.reason or working)
+
+
+def judge_warning(text: str) -> Check:
+    """Make a check of a warning of ``status``; that of a known trouble is split into what was found and how
+    to fix it.
+    """
+    for part, trouble, separator, start in _WARNINGS:
+        found, has_advice, advice = text.partition(separator)
+        if part in text and has_advice:
+            after = "; this warning ends a day later" if trouble == "clone" else ""
+            return Check("warning", "warn", found, start + advice + after, trouble)
+    if text.startswith("there is no HTTP interface: "):
+        return Check(
+            "warning",
+            "warn",
+            text,
+            "stop that program, or: hivemesh config set api.listen 127.0.0.1:PORT; then: "
+            "hivemesh down && hivemesh up -d",
+            "http",
+        )
+    return Check("warning", "warn", text)

@@ -1,0 +1,1 @@
+"""The checks of ``doctor`` that need the node, and the watch over its protections."""

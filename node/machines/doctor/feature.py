@@ -1,0 +1,53 @@
+"""Declarations of ``doctor``, and of the watch over the node's protections."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from mesh.base.clock import read_clock
+from node.base.features import Feature, Node
+from node.base.operations.call import Call
+from node.base.operations.operation import Operation
+from node.base.operations.server import OperationHandler
+from node.base.peers.purposes import PURPOSE_CLOCK
+from node.base.supervisor import Supervisor
+from node.base.system.build import software
+from node.machines.doctor.handlers import DoctorHandler, sandbox_warnings
+from node.machines.doctor.watch_protections import ProtectionWatch
+from node.machines.feature import MACHINES
+from node.machines.peer_clocks import tell_clock
+from node.sessions.feature import FLEET, WATCHER
+
+
+def _open(node: Node, nursery: Supervisor) -> DoctorHandler:
+    node.warnings.append(partial(sandbox_warnings, node))
+    return DoctorHandler(node, node.get(MACHINES), software())
+
+
+DOCTOR: Feature[DoctorHandler] = Feature(
+    "doctor",
+    _open,
+    operations=(Operation("doctor", "doctor", agents="allowed"),),
+    serves={PURPOSE_CLOCK: lambda _, incoming: tell_clock(read_clock, incoming)},
+)
+
+
+def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
+    """Look regularly, and for each ``status``, ``doctor`` and ``fleet``."""
+    watch = ProtectionWatch(
+        node.home, lambda: node.live.current, node.get(WATCHER).listed, "rules" in node.live.overridden
+    )
+
+    async def after_look(handler: OperationHandler, call: Call) -> object:
+        await watch.refresh()
+        return await handler(call)
+
+    node.wrap("status", after_look)
+    node.wrap("doctor", after_look)
+    node.warnings.append(watch.warnings)
+    node.get(FLEET).warnings = watch.refresh
+    nursery.keep_running(PROTECTIONS.name, watch.run)
+    return watch
+
+
+PROTECTIONS: Feature[ProtectionWatch] = Feature("the check of protections", _open_protections)

@@ -1,0 +1,159 @@
+"""Handler of ``doctor``: the checks that only a running node can do."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any
+
+from mesh.base.ports import Member
+from node.base.features import Node
+from node.base.operations.call import Call
+from node.base.operations.checks import Check
+from node.base.peers.machine_names import title
+from node.machines.diagnosis import (
+    NAMED_MAX,
+    judge_absence,
+    judge_certificate,
+    judge_clocks,
+    judge_sandbox,
+    judge_versions,
+    judge_warning,
+    unprotected,
+)
+from node.machines.handlers import MachineHandlers
+from node.machines.peer_clocks import measure_leads
+from node.sessions.feature import WATCHER
+from node.tasks.feature import TASKS
+
+_OF_HOOKS = ("no rule holds in ", "rules may not hold in ")
+"""Starts of the warnings for which the command has rows of its own."""
+
+
+def sandbox_warnings(node: Node) -> list[str]:
+    """Return the warning of ``up`` and ``status`` about a bubblewrap that may not run, if there is one."""
+    context = node.get(TASKS).context
+    text = unprotected(context.probe.found, context.settings.sandbox, context.settings.runs)
+    return [f"{text}; to fix: {context.probe.found.mend}"] if text else []
+
+
+@dataclass(frozen=True, slots=True)
+class DoctorHandler:
+    """Handler of ``doctor``.
+
+    Attributes:
+        software: The version that this node runs, as other machines see it.
+    """
+
+    node: Node
+    machines: MachineHandlers
+    software: str
+
+    async def doctor(self, call: Call) -> object:
+        """Return the checks."""
+        sandbox = await self.node.get(TASKS).refresh_sandbox()
+        status: Any = await self.machines.status(call)
+        settings = self.node.get(TASKS).context.settings
+        checks = [self._discovery(), *await self._members(), self._sessions()]
+        checks.append(
+            judge_sandbox(
+                sandbox,
+                settings.sandbox,
+                settings.runs,
+                "the setting tasks.sandbox is off" if settings.sandbox == "off" else status["sandbox"],
+            )
+        )
+        for agent, why_not in status["agents"].items():
+            why, _, mend = why_not.partition("; ")
+            checks.append(
+                Check("work", "warn", why, mend, "login")
+                if why
+                else Check("work", "ok", f"other machines can delegate to {agent} here")
+            )
+        checks += [*self._admins(), *self._root()]
+        said = ("discovery is off", *_OF_HOOKS, *sandbox_warnings(self.node))
+        checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
+        return [check._asdict() for check in checks]
+
+    def _discovery(self) -> Check:
+        if self.machines.discovery is None:
+            return Check("discovery", "ok", "off: disabled by the settings")
+        word, reason = self.machines.discovery.state
+        if word == "on" or reason == "starting":
+            return Check("discovery", "ok", reason or "on")
+        mend = (
+            "let UDP port 5353 through the firewall, or connect to members by address: hivemesh connect NODE HOST:PORT"
+        )
+        return Check("discovery", "warn", f"off: {reason}", mend, "multicast")
+
+    async def _members(self) -> list[Check]:
+        """Check links, clocks and versions. Other people's machines come and go, so they are missed only if nobody is
+        reached.
+        """
+        machines, replica = self.machines, self.machines.replica
+        leads = await measure_leads(machines.overlay, replica, machines.read_clock)
+        others = [member for member in replica.members() if member.is_in and not machines.forgotten.hides(member)]
+        alike = Counter(member.name for member in (replica.me, *replica.members()))
+
+        def name_of(member: Member) -> str:
+            return title(member) if alike[member.name] > 1 else member.name
+
+        named = {name_of(member): member for member in others}
+        away = [
+            member
+            for member in others
+            if member.state in ("stale", "gone") and (member.mine or not machines.overlay.links)
+        ]
+        live = sum(member.state == "live" for member in others)
+        checks = [Check("links", "ok", f"{live} of {len(others)} other machines")]
+        if replica.me.is_in:
+            checks += [
+                judge_absence(one, name_of(one), machines.overlay.dial_failure(one.node)) for one in away[:NAMED_MAX]
+            ]
+        checks += judge_clocks(
+            {name: leads[one.node] for name, one in named.items() if one.node in leads}, sys.platform
+        )
+        checks += judge_versions(named, name_of(replica.me), self.software)
+        if (own := replica.members_now.certificates.get(replica.me.node)) is not None and replica.me.is_in:
+            checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_ms // 1000)
+        return checks
+
+    def _sessions(self) -> Check:
+        watcher = self.node.get(WATCHER)
+        if not watcher.trouble:
+            return Check("sessions", "ok", f"{len(watcher.listed())} listed")
+        mend = (
+            "check the disk and the permissions of the directories"
+            if watcher.disk_trouble
+            else "the other sessions are not affected; node.log has the error"
+        )
+        return Check("sessions", "warn", watcher.trouble, mend)
+
+    def _admins(self) -> list[Check]:
+        """Check that another machine of the owner is an admin too, in case this one is lost."""
+        replica = self.machines.replica
+        own = [member for member in replica.members() if member.mine and member.is_in]
+        if "admin" not in replica.me.roles:
+            return []
+        if not own:
+            found = (
+                "this is your only machine; if it is lost, no other one of yours can invite, approve, expel and renew"
+            )
+            return [Check("admins", "ok", found, "when a second one has joined: hivemesh mesh promote NODE")]
+        if names := [member.name for member in own if "admin" in member.roles]:
+            return [Check("admins", "ok", f"{', '.join(names)} can also invite, approve, expel and renew")]
+        found = "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
+        return [Check("admins", "warn", found, f"hivemesh mesh promote {own[0].name}")]
+
+    def _root(self) -> list[Check]:
+        """Replace the command's warning about the root key by advice while there is no other machine that a thief could
+        expel.
+        """
+        if (
+            any(member.is_in for member in self.machines.replica.members())
+            or not (self.node.home.identity_dir / "root.key").exists()
+        ):
+            return []
+        found = "the key that overrules all admins is here; a thief of this machine could take over the mesh"
+        return [Check("root", "ok", found, "after `mesh promote`, move it to paper: hivemesh mesh root export")]

@@ -1,0 +1,134 @@
+"""Keeps watch over the protections of a running node: mends its hooks, and has the warnings for ``up``, ``status`` and
+``fleet``.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import trio
+
+from mesh.base.errors import MeshError
+from mesh.link.ticks import next_tick
+from node.base.config.lost_settings import lost_warnings, remember_settings
+from node.base.config.settings import Settings
+from node.base.home.paths import Home
+from node.base.system.processes import start_time
+from node.base.wakeup import Wakeup
+from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
+from node.hooks.plugins.content import TITLES
+from node.hooks.plugins.install import Plugin
+from node.hooks.plugins.verify import Problem
+from node.hooks.protocol import CODEX
+from node.machines.doctor.protections import (
+    plugins_here,
+    repository_warnings,
+    rule_warnings,
+    sentence,
+    unhooked_warnings,
+)
+from node.sessions.status.summary import SessionState
+from node.tasks.agent.setup import find_executable
+from query.indexing.ignore_warnings import stored_warnings
+
+POLL_S = 10.0
+"""Seconds between two looks; a command has the node look at once."""
+WAIT_S = 3.0
+"""Seconds that the start or a command waits for a look, on a disk that hangs; then it has the warnings of the look
+before.
+"""
+
+log = logging.getLogger(__name__)
+
+
+class ProtectionWatch:
+    """Looks at hooks, rules, settings and ignore files, in a thread.
+
+    Args:
+        settings: Returns the settings in force.
+        sessions: Lists the sessions of this machine.
+        is_overridden: The rules were given for this run, so those of the file are not meant to hold.
+    """
+
+    def __init__(
+        self,
+        home: Home,
+        settings: Callable[[], Settings],
+        sessions: Callable[[], Sequence[SessionState]],
+        is_overridden: bool = False,
+    ) -> None:
+        self._home, self._settings, self._sessions, self._is_overridden = home, settings, sessions, is_overridden
+        self._found: list[str] = []
+        self._wanted, self._done = Wakeup(), trio.Event()
+        self._running_at_mend: dict[str, set[int | None]] = {}
+        self._trust: dict[str, tuple[object, Problem | None]] = {}
+
+    def warnings(self) -> list[str]:
+        """Return the warnings of the last look."""
+        return self._found
+
+    async def refresh(self) -> list[str]:
+        """Wait for a look that begins after this call, and return its warnings."""
+        self._wanted.set()
+        with trio.move_on_after(WAIT_S):
+            await self._done.wait()
+        return self._found
+
+    async def run(self) -> None:
+        """Look until cancelled."""
+        while True:
+            with trio.move_on_at(next_tick(POLL_S)):
+                await self._wanted.wait()
+            done, self._done = self._done, trio.Event()
+            running = [state for state in self._sessions() if state.alive]
+            self._found = await trio.to_thread.run_sync(self.look, self._settings(), running, abandon_on_cancel=True)
+            done.set()
+
+    def look(self, settings: Settings, running: Sequence[SessionState]) -> list[str]:
+        """Mend what can be mended, and return the warnings about the rest; blocks."""
+        home, plugins = self._home, plugins_here(self._home, settings)
+        remember_settings(home, hook_is_older=False)
+        return [
+            *(sentence(problem) for plugin in plugins if (problem := self._check(plugin, settings, running))),
+            *self._outdated_sessions(running),
+            *unhooked_warnings(home, settings.rules, plugins),
+            *lost_warnings(home),
+            *rule_warnings(home, settings.rules, is_overridden=self._is_overridden),
+            *repository_warnings(state.cwd for state in running if state.cwd),
+            *stored_warnings(home.index_dir),
+        ]
+
+    def _check(self, plugin: Plugin, settings: Settings, running: Sequence[SessionState]) -> Problem | None:
+        with suppress(MeshError):  # The hooks stay as they are, and the check below says how that is.
+            if mend(plugin, time.time_ns() // 1_000_000):
+                log.warning("the hooks in %s reached nothing, and were written again", plugin.folder)
+                self._running_at_mend[plugin.agent] = {state.pid for state in running}
+        problem = check_reach(plugin)
+        if problem or plugin.agent != CODEX or not plugin.is_installed():
+            return problem
+        with suppress(MeshError):
+            version, (asked, problem) = trust_version(plugin), self._trust.get(plugin.receipt.folder, (None, None))
+            if version != asked:
+                problem = ask_trust(
+                    plugin,
+                    os.environ,
+                    find_executable(settings.programs[CODEX], os.environ) or settings.programs[CODEX],
+                )
+                self._trust[plugin.receipt.folder] = version, problem
+        return problem and unless_heard(plugin, problem)
+
+    def _outdated_sessions(self, running: Sequence[SessionState]) -> list[str]:
+        """Warn of sessions that began before their hooks were mended; an agent reads hooks only at its start."""
+        found = []
+        for agent, pids in self._running_at_mend.items():
+            own = [state.pid for state in running if state.body.agent == agent and state.pid]
+            if count := sum(pid in pids or 0 < start_time(pid) < start_time(os.getpid()) for pid in own):
+                found.append(
+                    f"the hooks of {TITLES[agent]} were mended, but no rule holds in sessions that ran before "
+                    f"({count}); to fix: restart them"
+                )
+        return found

@@ -1,0 +1,79 @@
+"""Declarations of ``status``, ``peers``, ``config``, ``down`` and ``events``."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from mesh.base.clock import read_clock
+from mesh.replica.forgotten import ForgottenMachines
+from node import VERSION
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.machines.events import EventHandlers
+from node.machines.handlers import MachineHandlers
+from node.machines.mesh import MESH
+from node.machines.node_handlers import NodeHandlers
+from node.tasks.feature import TASKS
+
+
+def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
+    mesh, database = node.get(MESH), node.databases["mesh.db"]
+    forgotten = ForgottenMachines(database, node.replica)
+    nursery.keep_running(MACHINES.name, forgotten.run)
+    return MachineHandlers(
+        node.identity,
+        node.replica,
+        node.overlay,
+        database,
+        mesh.discovery,
+        mesh.handshakes.knows_tag,
+        mesh.boot,
+        mesh.started,
+        VERSION,
+        mesh.reach.addresses,
+        mesh.reach.listening,
+        lambda: tuple(text for source in node.warnings for text in source()),
+        node.live.runs,
+        node.get(TASKS).worker_json,
+        read_clock,
+        forgotten,
+        node.live.rights,
+    )
+
+
+MACHINES: Feature[MachineHandlers] = Feature(
+    "the upkeep of members",
+    _open,
+    operations=(
+        Operation("status", "status", agents="unchecked"),
+        Operation("peers", "peers", agents="unchecked"),
+        Operation("peers.forget", "peers_forget", agents="refused"),
+        Operation("mesh.show", "mesh_show", agents="allowed"),
+        Operation("mesh.identity", "mesh_identity", agents="allowed"),
+        Operation("mesh.root.apply", "root_apply", agents="refused"),
+        Operation("discover", "discover", agents="allowed"),
+        Operation("connect", "connect", agents="refused"),
+    ),
+)
+
+
+def _open_node_commands(node: Node, nursery: Supervisor) -> NodeHandlers:
+    reload, count_jobs = partial(node.live.reload, node.overlay.speak), node.get(TASKS).context.store.count_jobs
+    return NodeHandlers(node.home, node.get(MACHINES), reload, node.end, node.live.overridden, partial(count_jobs, -1))
+
+
+NODE_COMMANDS: Feature[NodeHandlers] = Feature(
+    "settings",
+    _open_node_commands,
+    operations=(
+        Operation("config.set", "config_set", agents="refused"),
+        Operation("config.reload", "config_reload", agents="refused"),
+        Operation("down", "down", agents="refused"),
+    ),
+)
+EVENTS: Feature[EventHandlers] = Feature(
+    "events",
+    lambda node, _: EventHandlers(node.journal, node.replica),
+    operations=(Operation("events", "events", agents="allowed"),),
+)

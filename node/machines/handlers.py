@@ -1,0 +1,372 @@
+"""Handlers of ``status``, ``peers``, ``mesh``, ``discover`` and ``connect``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from mesh.base.clock import Now, rfc3339
+from mesh.base.db import Database
+from mesh.base.errors import Refused, Unreachable
+from mesh.base.names import NodeId, base32, fingerprint_text
+from mesh.base.ports import Member
+from mesh.base.quantities import parse_duration_s
+from mesh.discovery.announcements import Sighting
+from mesh.link.dial import MAY_BE_DENIED
+from mesh.overlay.overlay import Overlay
+from mesh.records.certificates import RENEW_GRACE_S
+from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
+from mesh.replica import store
+from mesh.replica.directory import is_over
+from mesh.replica.forgotten import ForgottenMachines
+from mesh.replica.keystore import Identity
+from mesh.replica.replica import Replica
+from node.base.config.addresses import MESH_PORT, Endpoint, parse_endpoint
+from node.base.operations.call import Call
+from node.base.peers.machine_names import GONE, find_gone, find_other, namesakes, title
+from node.base.peers.rights import RightSettings, explain
+from node.machines.diagnosis import denial_hint
+from node.machines.offline_root import apply_records
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
+
+DISCOVER_S_MAX = 30
+"""Longest search of `discover`; a longer request is shortened to it."""
+CLOCK_WARN_MS = 10 * 60 * 1000
+"""If this machine's newest record is further ahead of its clock than this, `status` and `doctor` warn."""
+
+
+@dataclass(frozen=True, slots=True)
+class MachineHandlers:
+    """Handlers of the commands for machines.
+
+    Attributes:
+        knows_tag: Returns whether an announced tag belongs to this mesh.
+        advertised: Returns this machine's announced addresses, ``host:port``.
+        listening: Addresses on which this machine listens.
+        runs: Returns the setting ``runs`` in effect.
+        place: Returns the fields of ``status`` about the sandbox, agents and sleep.
+        rights: Returns the settings that give rights.
+        api: Receives the addresses of the HTTP interface.
+    """
+
+    identity: Identity
+    replica: Replica
+    overlay: Overlay
+    database: Database
+    discovery: Discovery | None
+    knows_tag: Callable[[str | None], bool]
+    boot: bytes
+    started: Now
+    version: str
+    advertised: Callable[[], tuple[str, ...]]
+    listening: tuple[str, ...]
+    settings_warnings: Callable[[], tuple[str, ...]]
+    runs: Callable[[], str]
+    place: Callable[[], dict[str, object]]
+    read_clock: Callable[[], Now]
+    forgotten: ForgottenMachines
+    rights: Callable[[], RightSettings]
+    api: list[str] = field(default_factory=list)
+
+    # Reading ---------------------------------------------------------------------------------------------------
+
+    async def status(self, call: Call) -> object:
+        """Return the state of the running node."""
+        me, now = self.replica.me, self.read_clock()
+        return {
+            "node": {
+                "id": base32(me.node),
+                "name": me.name,
+                "fingerprint": fingerprint_text(me.public_key),
+                "owner": me.owner_name,
+                "version": self.version,
+                "boot": self.boot.hex(),
+                "uptime_s": int(now.steady_s - self.started.steady_s),
+            },
+            "mesh": {
+                "id": base32(self.identity.mesh),
+                "members": 1 + sum(m.is_in for m in self.replica.members()),
+                "roles": sorted(me.roles),
+            },
+            "listen": list(self.listening),
+            "advertise": list(self.advertised()),
+            "api": next(iter(self.api), None),
+            "discovery": self._discovery_state(),
+            "links": self._links(now),
+            "runs": self.runs(),
+            **self.place(),
+            "warnings": self.warnings(),
+        }
+
+    def _discovery_state(self) -> dict[str, object]:
+        if self.discovery is None:
+            return {"on": False, "reason": "disabled by the settings"}
+        word, reason = self.discovery.state
+        return {"on": word == "on", "reason": reason or None}
+
+    def _links(self, now: Now) -> list[dict[str, object]]:
+        rows: list[dict[str, object]] = []
+        for node, held in self.overlay.links.items():
+            member = self.replica.member(node)
+            rows.append(
+                {
+                    "node": base32(node),
+                    "name": member.name if member else None,
+                    "kind": "direct" if held.is_direct else "circuit",
+                    "via": ", ".join(self._name_of(relay) for relay in held.via) or None,
+                    "address": held.address,
+                    "rtt_ms": _rounded(held.link.rtt_ms),
+                    "since": rfc3339(held.since.wall_ms),
+                }
+            )
+        return rows
+
+    def _name_of(self, node: NodeId) -> str:
+        member = self.replica.member(node)
+        return base32(node) if member is None else member.name
+
+    def warnings(self) -> list[str]:
+        """Return the warnings of ``status``."""
+        found = [*self.settings_warnings(), *self._standing()]
+        if self.discovery is not None and self.discovery.state[0] != "on" and self.discovery.state[1] != "starting":
+            found.append(f"discovery is off: {self.discovery.state[1]}")
+        found += self._clock_warnings()
+        for alike in namesakes([self.replica.me, *self.replica.members()]).values():
+            found.append("machines with the same name: " + ", ".join(title(m) for m in alike))
+        found += self.overlay.duplicates.warnings(self._title)
+        for node in self.replica.equivocations.authors:
+            found.append(
+                f"{self._title(node)} signed two contradicting records: "
+                "its home was restored or copied, or it is hostile. To remove it: hivemesh expel NODE"
+            )
+        for node in self.replica.members_now.frozen - self.replica.members_now.contested:
+            frozen = self.replica.member(node)
+            found.append(f"two certificates name different owners of {title(frozen) if frozen else node.hex()}")
+        return found
+
+    def _clock_warnings(self) -> list[str]:
+        """Warn if this machine's records are ahead of its clock. Only linked machines can show which of the two is
+        wrong.
+        """
+        ahead_ms = self.replica.clock_ahead_ms
+        if ahead_ms <= CLOCK_WARN_MS:
+            return []
+        hours = f"{ahead_ms / 3_600_000:.1f} h"
+        held = (
+            f"other machines hold back its records for up to {hours}; wait, or end that now: hivemesh mesh rotate-key"
+        )
+        if self.overlay.links and abs(self.replica.clock_difference_ms) < CLOCK_WARN_MS:
+            return [f"this machine's clock was ahead and is right again, but {held}"]
+        return [f"this machine's clock went back by {hours}. If the clock is wrong, set it. If it is right, {held}"]
+
+    def _title(self, node: NodeId) -> str:
+        member = self.replica.member(node)
+        return title(member) if member else base32(node)[:8]
+
+    def _standing(self) -> list[str]:
+        """Return warnings about this machine's own membership, and on an admin machine about expired certificates."""
+        me = self.replica.me
+        if me.state == "expelled":
+            members = self.replica.members_now
+            expulsion = members.expulsions.get(members.certificates[me.node].lineage)
+            who = None if expulsion is None else self.replica.member(expulsion.author)
+            by = f" by {title(who)}" if who is not None else ""
+            return [f"this machine was expelled from its mesh{by}; it can join again with a new invite"]
+        if me.state == "expired":
+            if is_over(self.replica.members_now.certificates[me.node], self.read_clock().wall_ms // 1000):
+                return [
+                    f"this machine's temporary membership ended at {self._expiry(me)}; "
+                    "to join again with a new invite: hivemesh join --leave-current -"
+                ]
+            return [
+                f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, there: "
+                f"hivemesh mesh renew {me.name}"
+            ]
+        if "admin" not in me.roles:
+            return []
+        now_s = self.read_clock().wall_ms // 1000
+        ended = (m for m in self.replica.members() if m.state == "expired" and self._ended_s(m) + RENEW_GRACE_S < now_s)
+        return [
+            f"the certificate of {title(m)} expired at {self._expiry(m)}; to renew it: hivemesh mesh renew {m.name}"
+            for m in ended
+        ]
+
+    def _ended_s(self, member: Member) -> int:
+        return self.replica.members_now.certificates[member.node].not_after_s or 0
+
+    async def peers(self, call: Call) -> object:
+        """List the other machines; with ``members``, none that has left. Events say if this machine is no member any
+        more, or if macOS may keep it from them.
+        """
+        now = self.read_clock()
+        if self.replica.me.state != "live":
+            for warning in self._standing():
+                await call.event({"kind": "warning", "text": warning})
+        listed = self._listed()
+        hints = [
+            (member, denial_hint(self.overlay.dial_failure(member.node)))
+            for member in listed
+            if member.state in ("stale", "gone")
+        ]
+        if denied := next(((member, hint) for member, hint in hints if hint), None):
+            await call.event(
+                {"kind": "warning", "text": f"{denied[0].name} is not reached: {MAY_BE_DENIED}; {denied[1]}"}
+            )
+        me, settings = self.replica.me, self.rights()
+        return [
+            self._peer(member, now) | _rights_json(me, member, settings, in_full=call.flag("rights"))
+            for member in listed
+            if member.is_in or not call.flag("members")
+        ]
+
+    def _listed(self) -> list[Member]:
+        """List the other machines without forgotten ones."""
+        return [member for member in self.replica.members() if not self.forgotten.hides(member)]
+
+    async def peers_forget(self, call: Call) -> object:
+        """Remove gone and expelled machines, named ones or all, from the lists of all machines of this owner."""
+        listed = self._listed()
+        names = call.texts("nodes", count_max=64, bytes_max=256)
+        found = (
+            [member for member in listed if member.state in GONE]
+            if call.flag("gone")
+            else [find_gone(name, listed) for name in names]
+        )
+        await self.forgotten.forget(found)
+        return [{"node": base32(member.node), "name": member.name, "state": member.state} for member in found]
+
+    def _peer(self, member: Member, now: Now) -> dict[str, object]:
+        held = self.overlay.links.get(member.node)
+        seen_s = None if member.last_seen_ms is None else max(0, (now.wall_ms - member.last_seen_ms) // 1000)
+        return {
+            "node": base32(member.node),
+            "name": member.name,
+            "fingerprint": fingerprint_text(member.public_key),
+            "owner": member.owner_name,
+            "mine": member.mine,
+            "roles": sorted(member.roles),
+            "state": member.state,
+            "link": None if held is None else "direct" if held.is_direct else "circuit",
+            "rtt_ms": _rounded(held.link.rtt_ms) if held else None,
+            "last_seen_s": seen_s,
+            "addresses": list(member.addresses),
+            "version": member.version,
+        }
+
+    async def mesh_show(self, call: Call) -> object:
+        """Return the mesh and its members, as far as this machine knows them."""
+        me = self.replica.me
+        rows = [
+            {
+                "node": base32(m.node),
+                "name": m.name,
+                "owner": m.owner_name,
+                "mine": m.mine,
+                "roles": sorted(m.roles),
+                "state": m.state,
+                "expires_at": self._expiry(m),
+            }
+            for m in (me, *self._listed())
+        ]
+        return {"id": base32(self.identity.mesh), "created_at": rfc3339(self._created_ms()), "members": rows}
+
+    def _created_ms(self) -> int:
+        return self.replica.members_now.genesis.created_s * 1000
+
+    def _expiry(self, member: Member) -> str | None:
+        certified = self.replica.members_now.certificates.get(member.node)
+        end_s = None if certified is None else certified.not_after_s
+        return rfc3339(None if end_s is None else end_s * 1000)
+
+    async def mesh_identity(self, call: Call) -> object:
+        """Return this machine's identity, whose fingerprint people compare."""
+        me = self.replica.me
+        return {
+            "node": base32(me.node),
+            "name": me.name,
+            "fingerprint": fingerprint_text(me.public_key),
+            "owner": me.owner_name,
+            "mesh": base32(self.identity.mesh),
+            "roles": sorted(me.roles),
+            "holds_owner_key": self.identity.owner is not None,
+        }
+
+    async def root_apply(self, call: Call) -> object:
+        """Apply a file that the root key has signed."""
+        members = self.replica.members_now
+        records = read_file_untrusted(call.text("file", bytes_max=FILE_BYTES_MAX), self.identity.mesh, members.root)
+        return await apply_records(self.replica, records)
+
+    # The network -----------------------------------------------------------------------------------------------
+
+    async def discover(self, call: Call) -> object:
+        """List the nodes that announce themselves on the LAN."""
+        if self.discovery is None:
+            raise Refused(
+                "discovery is off on this machine",
+                reason="off",
+                hint="start the node without --no-discovery and with the setting discovery true",
+            )
+        timeout_s = parse_duration_s(call.optional_text("timeout", bytes_max=16) or "3s")
+        sightings = await self.discovery.browse(float(min(timeout_s, DISCOVER_S_MAX)))
+        rows: list[dict[str, object]] = []
+        # A node that crashed did not withdraw its announcement. Only the newest one for its addresses is listed.
+        newest: dict[object, Sighting] = {}
+        for sighting in sightings:
+            newest.setdefault(sighting.addresses or sighting.instance, sighting)
+        for sighting in newest.values():
+            addresses = [str(Endpoint(host, port)) for host, port in sighting.addresses]
+            rows.append(
+                {
+                    "instance": sighting.instance,
+                    "addresses": [a.rpartition(":")[0].strip("[]") for a in addresses],
+                    "port": sighting.addresses[0][1] if sighting.addresses else None,
+                    "known": self._known(addresses, sighting.tag),
+                }
+            )
+        return rows
+
+    def _known(self, addresses: list[str], tag: str | None) -> str | None:
+        for node, held in self.overlay.links.items():
+            member = self.replica.member(node)
+            if member is not None and (held.address in addresses or set(member.addresses) & set(addresses)):
+                return member.name
+        for member in self.replica.members():
+            if set(addresses) & {*member.addresses, *store.addresses(self.database.reader, member.node)}:
+                return member.name
+        return "member" if self.knows_tag(tag) else None
+
+    async def connect(self, call: Call) -> object:
+        """Connect to a member at a given address."""
+        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        endpoint = parse_endpoint(call.text("address", bytes_max=256), port=MESH_PORT)
+        try:
+            link = await self.overlay.connect([str(endpoint)], member.node)
+        except Unreachable as error:
+            raise Unreachable(
+                f"{title(member)} was not reached: {error.message}",
+                hint=denial_hint(error) or "check the address, and that hivemesh runs there",
+            ) from None
+        return {
+            "node": base32(link.peer),
+            "name": member.name,
+            "address": str(endpoint),
+            "rtt_ms": _rounded(link.rtt_ms),
+        }
+
+
+def _rights_json(me: Member, member: Member, settings: RightSettings, *, in_full: bool) -> dict[str, object]:
+    answers = explain(me, member, settings)
+    found: dict[str, object] = {"may": [right for right, answer in answers.items() if answer.word == "yes"]}
+    return found | (
+        {"rights": [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]}
+        if in_full
+        else {}
+    )
+
+
+def _rounded(rtt_ms: float | None) -> float | None:
+    return None if rtt_ms is None else round(rtt_ms, 2)

@@ -1,0 +1,1 @@
+"""Inviting, joining, pairing, promoting and expelling machines, and their keys."""

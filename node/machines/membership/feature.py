@@ -1,0 +1,159 @@
+"""Declarations of the commands that change the members of the mesh, or this machine's key."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+from mesh.base.clock import read_clock
+from mesh.join.pipe import JoinPipe
+from mesh.link.dial import open_join
+from mesh.replica.join_credentials import decide_move
+from mesh.replica.promotion import PURPOSE as PROMOTION_PURPOSE
+from mesh.replica.promotion import OwnerKeyReceiver
+from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
+from mesh.replica.rotate_key import KeyRotation
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.machines.access.feature import ACCESS
+from node.machines.membership.change_mesh import MeshMove
+from node.machines.membership.invites import InviteHandlers
+from node.machines.membership.key_rotation import KeyRotationHandlers
+from node.machines.membership.members import MemberHandlers
+from node.machines.membership.pair import PairHandlers
+from node.machines.membership.promote import PromoteHandlers
+from node.machines.mesh import MESH
+from node.tasks.feature import TASKS
+from node.tasks.handlers import busy
+
+
+async def _dial_join(address: str, converse: Callable[[JoinPipe], Awaitable[None]]) -> None:
+    async with open_join(address) as pipe:
+        await converse(pipe)
+
+
+def _change_mesh(node: Node) -> MeshMove:
+    return MeshMove(
+        node.identity, node.replica, node.keyring, node.overlay, partial(decide_move, Path(node.home.data_dir))
+    )
+
+
+def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
+    mesh = node.get(MESH)
+    node.warnings.append(mesh.issuer.warnings)
+    return InviteHandlers(
+        node.identity.mesh,
+        node.replica,
+        mesh.issuer,
+        mesh.discovery,
+        mesh.reach.addresses,
+        busy(node.get(TASKS)),
+        read_clock,
+        _dial_join,
+        _change_mesh(node).move,
+        mesh.reopen.set,
+        node.get(ACCESS).try_publish,
+    )
+
+
+INVITES: Feature[InviteHandlers] = Feature(
+    "invites",
+    _open_invites,
+    operations=(
+        Operation("invite", "invite", agents="refused"),
+        Operation("invite.state", "invite_state", agents="allowed"),
+        Operation("invite.answer", "invite_answer", agents="refused", command="invite --approve"),
+        Operation("invite.list", "invite_list", agents="allowed"),
+        Operation("invite.revoke", "invite_revoke", agents="refused"),
+        Operation("join", "join", agents="refused"),
+        Operation("join.open", "join_open", agents="refused", command="join"),
+    ),
+)
+PAIRING: Feature[PairHandlers] = Feature(
+    "pairing",
+    lambda node, _: PairHandlers(node.get(INVITES)),
+    operations=(Operation("pair", "pair", agents="refused"),),
+)
+
+
+def _open_members(node: Node, nursery: Supervisor) -> MemberHandlers:
+    tasks = node.get(TASKS)
+    handlers = MemberHandlers(
+        node.identity,
+        node.replica,
+        node.keyring,
+        node.overlay,
+        node.databases["mesh.db"],
+        tasks,
+        read_clock,
+        busy(tasks),
+        _change_mesh(node).move,
+        node.get(MESH).reopen.set,
+    )
+    nursery.keep_running(MEMBERS.name, handlers.run_fleet_epochs)
+    nursery.keep_running(MEMBERS.name, handlers.run_renewals)
+    return handlers
+
+
+MEMBERS: Feature[MemberHandlers] = Feature(
+    "the upkeep of members",
+    _open_members,
+    operations=(
+        Operation("expel.plan", "expel_plan", agents="allowed"),
+        Operation("expel", "expel", agents="refused"),
+        Operation("mesh.renew", "renew", agents="refused"),
+        Operation("leave", "leave", agents="refused"),
+    ),
+)
+
+
+def _open_rotation(node: Node, nursery: Supervisor) -> KeyRotationHandlers:
+    folder, identity, replica, overlay = Path(node.home.data_dir), node.identity, node.replica, node.overlay
+    rotation = KeyRotation(folder, node.databases["mesh.db"], identity, replica, read_clock, secrets.token_bytes)
+    nursery.keep_running(
+        "key rotation", rotation.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1))
+    )
+    handlers = KeyRotationHandlers(
+        folder, identity, replica, overlay, rotation, busy(node.get(TASKS)), node.get(MESH).reopen.set
+    )
+    node.warnings.append(handlers.warnings)
+    return handlers
+
+
+KEY_ROTATION: Feature[KeyRotationHandlers] = Feature(
+    "key rotation",
+    _open_rotation,
+    operations=(
+        Operation("mesh.rotate.plan", "rotate_plan", agents="allowed"),
+        Operation("mesh.rotate", "rotate", agents="refused", command="mesh rotate-key"),
+        Operation("mesh.approve.plan", "approve_plan", agents="allowed"),
+        Operation("mesh.approve", "approve", agents="refused"),
+    ),
+)
+
+
+def _open_promotion(node: Node, nursery: Supervisor) -> PromoteHandlers:
+    folder, database, identity, replica = (
+        Path(node.home.data_dir),
+        node.databases["mesh.db"],
+        node.identity,
+        node.replica,
+    )
+    receiver = OwnerKeyReceiver(folder, database, identity, replica, node.addressed)
+    nursery.keep_running(
+        "promotion", receiver.run, node.overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1))
+    )
+    return PromoteHandlers(folder, database, identity, replica, node.channels, node.addressed)
+
+
+PROMOTION: Feature[PromoteHandlers] = Feature(
+    "promotion",
+    _open_promotion,
+    operations=(
+        Operation("mesh.promote.plan", "plan", agents="allowed"),
+        Operation("mesh.promote", "promote", agents="refused"),
+    ),
+)

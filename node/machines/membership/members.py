@@ -1,0 +1,313 @@
+"""Handlers of ``mesh renew``, ``expel`` and ``leave``, and the automatic renewal of certificates."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.clock import Now, rfc3339
+from mesh.base.codec import encode
+from mesh.base.db import Database
+from mesh.base.errors import MeshError, Refused
+from mesh.base.names import base32, fingerprint_text
+from mesh.base.ports import Member
+from mesh.link.ticks import next_tick
+from mesh.overlay.overlay import Overlay
+from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, mesh_id, renewal
+from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
+from mesh.replica import store
+from mesh.replica.group_keys import GroupKeys
+from mesh.replica.join_credentials import JoinCredentials, founding
+from mesh.replica.keystore import Identity
+from mesh.replica.promotion import members_to_certify
+from mesh.replica.replica import Replica
+from node.base.operations.call import AfterReply, Call
+from node.base.peers.machine_names import find_machine, find_other, title
+from node.tasks.service import Tasks
+
+FRESH_MS = 24 * 3_600_000
+"""A machine that was let in more recently than this is by default expelled too, because an intruder may have invited
+it.
+"""
+
+EPOCH_WAIT_S = 2.0
+"""Wait for the new group key that can follow an expulsion, before this machine creates one itself."""
+RENEW_LOOK_S = 5.0
+"""Seconds between two checks by an admin machine for certificates to renew."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Issued:
+    """Certificate that a machine to be expelled has issued for another machine."""
+
+    certified: Certified
+    seen_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class MemberHandlers:
+    """Handlers of membership.
+
+    Attributes:
+        busy: Counts the unfinished tasks that this machine requested or runs.
+        move: Stores a new identity, which is used after ``reopen``, and returns how many machines were notified.
+        reopen: Restarts the parts of the node within the process.
+    """
+
+    identity: Identity
+    replica: Replica
+    keyring: GroupKeys
+    overlay: Overlay
+    database: Database
+    tasks: Tasks
+    read_clock: Callable[[], Now]
+    busy: Callable[[], int]
+    move: Callable[[JoinCredentials], Awaitable[int]]
+    reopen: Callable[[], None]
+
+    # Expelling -------------------------------------------------------------------------------------------------
+
+    async def expel_plan(self, call: Call) -> object:
+        """Return what an expulsion would do; changes nothing."""
+        member = self._victim(call)
+        return self._plan(member, self._kept(member, call))
+
+    async def expel(self, call: Call) -> object:
+        """Expel a machine for good, with every key it had."""
+        member = self._victim(call)
+        kept = self._kept(member, call)
+        plan = self._plan(member, kept)
+        lineage = self._certified(member).lineage
+        body = Expulsion(lineage, tuple(issued.certified.fingerprint for issued in kept))
+        await self.keyring.publish_with_new_keys([(EXPULSION, lineage, encode(body))], gate=True, fleet=member.mine)
+        # Not checked before: an admin that another admin expelled can still expel that one.
+        if (
+            self.replica.me.state == "expelled"
+            and (after := self.replica.member(member.node)) is not None
+            and after.is_in
+        ):
+            raise Refused(
+                f"this machine was expelled, so it cannot expel {title(member)}",
+                reason="expelled",
+                hint="run `expel` on an admin machine",
+            )
+        log.warning("%s was expelled from the mesh", title(member))
+        return plan
+
+    # Leaving ---------------------------------------------------------------------------------------------------
+
+    async def leave(self, call: Call) -> object:
+        """Leave the mesh: this machine gets a new key and a mesh of its own, and the other members never accept the old
+        key again.
+        """
+        me = self.replica.me
+        others = [m for m in self.replica.members() if m.is_in]
+        doubts = [f"{busy} tasks or jobs are unfinished"] if (busy := self.busy()) else []
+        if "admin" in me.roles and others:
+            doubts.append("without another admin machine, nobody can invite or expel machines any more")
+        if doubts and not call.flag("yes"):
+            raise Refused(
+                f"{me.name} did not leave the mesh: {'; '.join(doubts)}",
+                reason="needs_yes",
+                hint="to leave anyway: hivemesh leave --yes",
+            )
+        goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=self.read_clock())
+        told = await self.move(goods)
+        return AfterReply(
+            {"left": base32(self.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}, self.reopen
+        )
+
+    # Renewing --------------------------------------------------------------------------------------------------
+
+    async def run_renewals(self) -> None:
+        """Renew the certificates of machines this admin is linked to when they are due, until cancelled."""
+        while True:
+            for certified in self._due() if self.replica.may(Role.ADMIN) else ():
+                try:
+                    await self._renew(certified)
+                except MeshError as fault:
+                    log.error("a certificate was not renewed: %s", fault.message)
+            await trio.sleep_until(next_tick(RENEW_LOOK_S))
+
+    def _due(self) -> list[Certified]:
+        """List the certificates to issue again now: of linked machines, and after a promotion of all members of that
+        time.
+        """
+        now_s = self.replica.now_ms() // 1000
+        due = [self.replica.members_now.renewable(node, now_s) for node in self.overlay.links]
+        return [
+            *members_to_certify(self.database, self.replica),
+            *(certified for certified in due if certified is not None),
+        ]
+
+    async def renew(self, call: Call) -> object:
+        """Renew a machine's certificate, even if it expired long ago."""
+        if not self.replica.may(Role.ADMIN):
+            raise Refused(
+                "only an admin machine can renew a certificate",
+                reason="role",
+                hint="run the command on an admin machine (`mesh show` lists them)",
+            )
+        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        certified = self._certified(member)
+        if not self.replica.members_now.may_renew(certified):
+            raise Refused(
+                f"an admin machine cannot renew the certificate of {title(member)}",
+                reason="root",
+                hint="only the root key certifies admin machines: hivemesh mesh root sign",
+            )
+        await self._renew(certified)
+        end_s = self._certified(member).not_after_s
+        return {
+            "node": base32(member.node),
+            "name": member.name,
+            "expires_at": rfc3339(None if end_s is None else end_s * 1000),
+        }
+
+    async def _renew(self, certified: Certified) -> None:
+        now_s = self.replica.now_ms() // 1000
+        wire = renewal(certified.wire, self.identity.node, self.identity.mesh, serial=os.urandom(8), now_s=now_s)
+        await self.replica.publish(CERTIFICATE, certified.node, wire)
+        log.info("the certificate of %s was renewed", certified.name)
+
+    async def run_fleet_epochs(self) -> None:
+        """Create a new group key after another person's admin machine expelled a machine of this owner, until
+        cancelled.
+
+        The machine with the owner key does this. If the owner's own admin machine expels, the expulsion includes a new
+        key.
+        """
+        if not self.replica.may(Role.MEMBER):
+            return
+        changes = self.replica.changes({EXPULSION})
+        while True:
+            epochs = self.replica.members_now.fleet_epochs(self.replica.me.owner)
+            if (
+                self.identity.owner is not None
+                and self.replica.me.state != "expelled"
+                and self._mine_expelled() > len(epochs)
+            ):
+                try:
+                    await self.keyring.publish_with_new_keys([], gate=False, fleet=True)
+                except MeshError as fault:
+                    log.error("a new group key could not be created: %s", fault.message)
+            await changes.receive()
+            await trio.sleep(EPOCH_WAIT_S)
+
+    def _mine_expelled(self) -> int:
+        """Count the expelled machines of this owner."""
+        return sum(member.mine and member.state == "expelled" for member in self.replica.members())
+
+    def _victim(self, call: Call) -> Member:
+        if not self.replica.may(Role.ADMIN):
+            raise Refused(
+                "only an admin machine can expel",
+                reason="role",
+                hint="run `expel` on an admin machine (`mesh show` lists them)",
+            )
+        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        if self._certified(member).lineage == self._certified(self.replica.me).lineage:
+            raise Refused("this is an earlier key of this machine", reason="self")
+        return member
+
+    def _certified(self, member: Member) -> Certified:
+        return self.replica.members_now.certificates[member.node]
+
+    def _issued(self, member: Member) -> list[Issued]:
+        """List the valid certificates that a machine has issued with any of its keys, as far as this machine knows
+        them.
+        """
+        members = self.replica.members_now
+        lineage = self._certified(member).lineage
+        found: list[Issued] = []
+        for record, seen_ms in store.records_of(self.database.reader, CERTIFICATE, self.read_clock().wall_ms):
+            author = members.certificates.get(record.author)
+            certified = next((c for c in members.certificates.values() if c.wire == record.body), None)
+            if (
+                author is not None
+                and author.lineage == lineage
+                and certified is not None
+                and certified.lineage != lineage
+            ):
+                found.append(Issued(certified, seen_ms))
+        return [issued for issued in found if not members.is_out(issued.certified)]
+
+    def _kept(self, member: Member, call: Call) -> list[Issued]:
+        """Choose which of the machines that the expelled one let in remain members."""
+        issued = self._issued(member)
+        words = call.texts("keep", count_max=KEEP_MAX, bytes_max=8192)
+        if words == ["none"]:
+            return []
+        if words:
+            chosen = {find_machine(word, self.replica.members()).node for word in words}
+            kept = [one for one in issued if one.certified.node in chosen]
+            if len(kept) < len(chosen):
+                raise Refused(
+                    f"a machine in --keep was not let in by {title(member)}",
+                    reason="keep",
+                    hint="leave it out: it stays a member anyway",
+                )
+        else:
+            fresh_ms = self.read_clock().wall_ms - FRESH_MS
+            kept = [one for one in issued if one.seen_ms <= fresh_ms]
+        if len(kept) > KEEP_MAX:
+            raise Refused(
+                f"{title(member)} let in {len(kept)} machines, but at most {KEEP_MAX} of them can stay",
+                reason="limit",
+                hint="name those to keep with --keep, and invite the others again",
+            )
+        return kept
+
+    def _plan(self, member: Member, kept: list[Issued]) -> dict[str, object]:
+        keeping = {issued.certified.node for issued in kept}
+        lineage = self._certified(member).lineage
+        keys = [c for c in self.replica.members_now.certificates.values() if c.lineage == lineage]
+        return {
+            "node": base32(member.node),
+            "name": member.name,
+            "fingerprint": fingerprint_text(member.public_key),
+            "owner": member.owner_name,
+            "mine": member.mine,
+            "keys": [fingerprint_text(certified.public_key) for certified in keys],
+            "issued": [
+                {
+                    "node": base32(issued.certified.node),
+                    "name": issued.certified.name,
+                    "first_seen": rfc3339(issued.seen_ms),
+                    "kept": issued.certified.node in keeping,
+                }
+                for issued in self._issued(member)
+            ],
+            "tasks": [
+                base32(task.key.task)
+                for task in self.tasks.listed()
+                if not task.final and member.node in (task.key.requester, task.worker)
+            ],
+            "checklist": _checklist(
+                member, any(issued.certified.node not in keeping for issued in self._issued(member))
+            ),
+        }
+
+
+def _checklist(member: Member, others: bool) -> list[str]:
+    """List what the user should do after an expulsion; ``others``: machines that it had let in were expelled too."""
+    again = "invite the other expelled machines again if they are yours: hivemesh invite"
+    final = [
+        f"{member.name} is an admin machine and can expel this one too; only the root key prevents that: "
+        f"hivemesh mesh root sign expel {member.name} --out FILE; hivemesh mesh root apply FILE"
+    ]
+    return [
+        *(final if "admin" in member.roles else []),
+        *([again] if others else []),
+        f"replace every API key, token and password that was on {member.name}: its disk keeps them",
+        f"no other machine answers the outsiders whose grants are on {member.name}; create new grants: "
+        "hivemesh access grant PROJECT",
+        f"all tasks between {member.name} and your machines have ended; check them: hivemesh tasks",
+        f"machines that are offline now keep accepting {member.name} until they connect to another member",
+    ]

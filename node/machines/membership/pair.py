@@ -1,0 +1,375 @@
+"""Handler of ``pair``: connects two machines on one LAN, with a user at each of them.
+
+Nothing is sent before the user has chosen the other machine by its name. Nothing is granted before the digits of each
+machine were typed on the other one. A machine never shows the digits that must be typed on it.
+"""
+
+from __future__ import annotations
+
+import os
+import unicodedata
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+import trio
+
+from mesh.base.errors import MeshError, Refused, Unreachable
+from mesh.base.names import base32, clean_name, fingerprint_text, name_key, suffix
+from mesh.discovery.announcements import Sighting, is_instance
+from mesh.join.client import JoinUnfinished, join_over
+from mesh.join.pair_session import DIGITS_S, PairSessions
+from mesh.join.pipe import JoinPipe, next_message
+from mesh.join.sas import ROLES, Introduction, KeyAgreement, is_issuer
+from mesh.records.kinds import role_names
+from node.base.config.addresses import Endpoint
+from node.base.operations.call import AfterReply, Call
+from node.machines.membership.invites import InviteHandlers
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
+
+LOOK_S = 120.0
+"""Time for which a machine announces its name for pairing and searches for the other machine."""
+BROWSE_S = 1.5
+AGAIN_S = 1.0
+"""Pause before the chosen machine is asked again, if its user has not chosen this one yet."""
+SHOWN_MAX = 8
+"""Machines listed to choose from; if there are more, a note is printed once."""
+LINK_TTL_S = 120
+"""Validity of the invite that pairing creates; it is closed when the pairing ends."""
+_ONCE_MORE = "run `pair` on both machines, and choose the other machine on each"
+
+
+@dataclass(frozen=True, slots=True)
+class NearbyMachine:
+    """A machine that announces itself for pairing; none of this is authenticated.
+
+    Attributes:
+        instance: Name of its mDNS service instance.
+        name: Name of the machine.
+        addresses: ``host:port``, nearest first.
+    """
+
+    instance: str
+    name: str
+    addresses: tuple[str, ...]
+
+
+class NearbyMachines:
+    """The machines to choose from, numbered in the order in which they were found.
+
+    Args:
+        call: The running call, which gets an event for each machine.
+        names: Names that a stranger could use to deceive the user, each with a warning.
+    """
+
+    def __init__(self, call: Call, names: Mapping[str, str]) -> None:
+        self._call = call
+        self._names = names
+        self._candidates: dict[str, NearbyMachine] = {}
+        self._full = False
+
+    async def offer(self, sighting: Sighting) -> None:
+        """Add a machine to the list, or update the addresses of a listed one."""
+        if sighting.pairing is None or not is_instance(sighting.instance):
+            return
+        addresses = tuple(str(Endpoint(host, port)) for host, port in sighting.addresses)
+        known = self._candidates.get(sighting.instance)
+        if known is None and len(self._candidates) >= SHOWN_MAX:
+            if not self._full:
+                self._full = True
+                await self._call.event(
+                    {
+                        "kind": "note",
+                        "text": f"more than {SHOWN_MAX} machines are pairing on this LAN; only {SHOWN_MAX} are listed",
+                    }
+                )
+            return
+        name = known.name if known else sighting.pairing
+        self._candidates[sighting.instance] = NearbyMachine(sighting.instance, name, addresses)
+        if known is None:
+            await self._call.event(self._found(len(self._candidates), self._candidates[sighting.instance]))
+
+    def _found(self, number: int, candidate: NearbyMachine) -> dict[str, object]:
+        return {
+            "kind": "found",
+            "number": number,
+            "name": candidate.name,
+            "addresses": list(candidate.addresses),
+            "warning": self._warning(candidate.name),
+        }
+
+    def _warning(self, name: str) -> str | None:
+        if not name.isascii() and any(
+            "LATIN" not in unicodedata.name(c, "") for c in name if c.isalpha() and not c.isascii()
+        ):
+            return "its name has letters that look like other letters"
+        return self._names.get(name_key(name))
+
+    def chosen(self, word: str) -> NearbyMachine | None:
+        """Return the machine with a typed number; None if the number is not in the list."""
+        listed = list(self._candidates.values())
+        return (
+            listed[int(word) - 1]
+            if word.isascii() and word.isdigit() and len(word) < 4 and 0 < int(word) <= len(listed)
+            else None
+        )
+
+    def __bool__(self) -> bool:
+        return bool(self._candidates)
+
+
+@dataclass(frozen=True, slots=True)
+class _PairRun:
+    """State of one call of ``pair``.
+
+    Attributes:
+        mine: This machine's introduction to the other one.
+        until_s: End of the search, by trio's clock.
+        hide: Stops announcing this machine for pairing.
+    """
+
+    call: Call
+    mine: Introduction
+    until_s: float
+    hide: Callable[[], None]
+
+
+@dataclass(frozen=True, slots=True)
+class PairHandlers:
+    """Handler of ``pair``.
+
+    Attributes:
+        letting_in: Handlers of ``invite`` and ``join``, whose functions pairing uses.
+    """
+
+    letting_in: InviteHandlers
+
+    async def pair(self, call: Call) -> object:
+        """Find the other machine, authenticate it by the typed digits, and invite it or join its mesh."""
+        discovery = self._discovery()
+        mine = self._introduction()
+        with self._meeting.run(), ExitStack() as shown:
+            run = _PairRun(call, mine, trio.current_time() + LOOK_S, shown.close)
+            shown.enter_context(discovery.showing(mine.name))
+            await call.event({"kind": "looking", "name": mine.name, "seconds": int(LOOK_S)})
+            chosen = await self._choose(run, discovery)
+            await call.event({"kind": "waiting", "name": chosen.name})
+            here, there = discovery.instance.encode(), chosen.instance.encode()
+            if here < there:
+                return await self._dial(run, chosen, (here, there))
+            return await self._await(run, chosen, (there, here))
+
+    @property
+    def _meeting(self) -> PairSessions:
+        return self.letting_in.pairing.meeting
+
+    def _discovery(self) -> Discovery:
+        if self.letting_in.discovery is None:
+            raise Refused(
+                "discovery is off on this machine, so it cannot find others",
+                reason="no_discovery",
+                hint="use `hivemesh invite`, or turn discovery on: hivemesh config set discovery true",
+            )
+        return self.letting_in.discovery
+
+    def _introduction(self) -> Introduction:
+        """Return this machine's introduction.
+
+        Raises:
+            Refused: This machine can neither invite another one nor join another mesh.
+        """
+        obstacles = self.letting_in.obstacles()
+        mine = self.letting_in.pairing.standing(alone=not obstacles)
+        if obstacles and not mine.able:
+            raise Refused(
+                "this machine cannot invite others, and cannot join another mesh, because it is in a mesh with "
+                f"{obstacles}",
+                reason="role",
+                hint=(
+                    "run `pair` on an admin machine (`mesh show` lists them); "
+                    "or, to join another mesh, run `leave` first"
+                ),
+            )
+        return mine
+
+    # Choosing --------------------------------------------------------------------------------------------------
+
+    async def _choose(self, run: _PairRun, discovery: Discovery) -> NearbyMachine:
+        """List the machines that are pairing, until the user has chosen one."""
+        choice = NearbyMachines(run.call, self._names(run.mine))
+        chosen: list[NearbyMachine] = []
+        with trio.move_on_at(run.until_s):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_look, discovery, choice)
+                while not chosen:
+                    found = choice.chosen(await _read_answer(run.call, "choose"))
+                    if found is None:
+                        await run.call.event({"kind": "again", "reason": "number"})
+                    else:
+                        chosen.append(found)
+                nursery.cancel_scope.cancel()
+        if chosen:
+            return chosen[0]
+        if choice:
+            raise Refused("no machine was chosen within two minutes", reason="timeout", hint=_ONCE_MORE)
+        state, reason = discovery.state
+        detail = f" (discovery is off here: {reason})" if state == "off" else ""
+        raise Unreachable(
+            f"no other machine that runs `pair` was found on this LAN within two minutes{detail}",
+            hint="run `pair` on both machines at the same time; across networks: hivemesh invite",
+        )
+
+    def _names(self, mine: Introduction) -> dict[str, str]:
+        """Return the names that a stranger could use to deceive the user, each with a warning."""
+        taken = {
+            name_key(m.name): f"{m.name}~{suffix(m.node)} in your mesh has the same name"
+            for m in self.letting_in.replica.members()
+            if m.is_in
+        }
+        return taken | {name_key(mine.name): "it has the same name as this machine"}
+
+    # Pairing ---------------------------------------------------------------------------------------------------
+
+    async def _dial(self, run: _PairRun, chosen: NearbyMachine, instances: tuple[bytes, bytes]) -> object:
+        """Connect to the chosen machine repeatedly, until its user has chosen this one."""
+        done: list[object] = []
+        silence = ""
+        while trio.current_time() < run.until_s:
+            for address in chosen.addresses:
+
+                async def converse(pipe: JoinPipe, address: str = address) -> None:
+                    met = await self._meeting.start(pipe, run.mine, instances)
+                    done.append(await self._go_on(run, pipe, met, (address,)))
+
+                try:
+                    await self.letting_in.dial_join(address, converse)
+                except MeshError as error:
+                    if self._meeting.revealed:
+                        raise
+                    silence = "" if isinstance(error, Refused) else error.message
+                    continue
+                return done[0]
+            await trio.sleep(AGAIN_S)
+        raise _not_chosen(chosen, silence)
+
+    async def _await(self, run: _PairRun, chosen: NearbyMachine, instances: tuple[bytes, bytes]) -> object:
+        """Wait until the chosen machine connects."""
+        with self._meeting.waiting(instances) as waiting:
+            with trio.move_on_at(run.until_s):
+                await waiting.arrived.wait()
+            if waiting.pipe is None:
+                raise _not_chosen(chosen)
+            met = await self._meeting.answer(waiting, run.mine)
+            return await self._go_on(run, waiting.pipe, met, ())
+
+    async def _go_on(self, run: _PairRun, pipe: JoinPipe, met: KeyAgreement, addresses: tuple[str, ...]) -> object:
+        """Compare the typed digits, then invite the other machine or join its mesh."""
+        run.hide()
+        call, mine = run.call, run.mine
+        issues = is_issuer(mine, met.peer)
+        await call.event(_digits(met, mine if issues else met.peer, issues=issues))
+
+        async def read_typed(why: str) -> str:
+            if why:
+                await call.event({"kind": "again", "reason": why})
+            return await _read_answer(call, "digits")
+
+        async def on_right() -> None:
+            await call.event({"kind": "right", "name": clean_name(met.peer.name)})
+
+        await self._meeting.agree(pipe, met, read_typed, on_right)
+        if issues:
+            return await self._let_in(pipe, met)
+        return await self._move_in(pipe, met, addresses)
+
+    async def _let_in(self, pipe: JoinPipe, met: KeyAgreement) -> object:
+        """Create an invite for the other machine, and serve its join on the same connection."""
+        pairing, me = self.letting_in.pairing, self.letting_in.replica.me
+        link, body = await pairing.mint(
+            for_person=None, roles=ROLES, uses=1, ttl_s=LINK_TTL_S, addresses=self.letting_in.advertised()
+        )
+        failure: MeshError | None = None
+        try:
+            await pipe.send(met.seal_link(link))
+            await pairing.serve(pipe)
+        except MeshError as error:
+            failure = error
+        finally:
+            with trio.CancelScope(shield=True):
+                joined = await pairing.close(body.invite)
+        if failure is not None and joined is not None:
+            raise JoinUnfinished(
+                f"{joined.name} disconnected during the join: it is a member, but may not know it",
+                hint=(
+                    "check on that machine, there: hivemesh peers; if it has not joined, pair it again, "
+                    "and expel the entry that was never live"
+                ),
+            )
+        if failure is not None or joined is None:
+            raise failure or Unreachable("the other machine did not join")
+        return {
+            "role": "issuer",
+            "mesh": base32(body.mesh),
+            "node": base32(joined.node),
+            "name": joined.name,
+            "via": me.name,
+            "owner": joined.owner_name,
+            "roles": sorted(role_names(joined.roles)),
+        }
+
+    async def _move_in(self, pipe: JoinPipe, met: KeyAgreement, addresses: tuple[str, ...]) -> object:
+        """Receive the invite, check that it is from the shown machine, and join on the same connection."""
+        letting_in = self.letting_in
+        invite = met.link_untrusted(await next_message(pipe))
+        letting_in.check_may_leave(invite.mesh, leave=False)
+        credentials, joined, _ = await join_over(
+            pipe, invite, letting_in.replica.me.name, letting_in.read_clock, os.urandom
+        )
+        found = await letting_in.settle(credentials, joined, addresses or invite.addresses)
+        return AfterReply({"role": "joiner", **found}, letting_in.reopen)
+
+
+async def _look(discovery: Discovery, choice: NearbyMachines) -> None:
+    """Search the LAN until cancelled."""
+    while True:
+        for sighting in reversed(await discovery.browse(BROWSE_S)):
+            if sighting.instance != discovery.instance:
+                await choice.offer(sighting)
+
+
+async def _read_answer(call: Call, question: str) -> str:
+    """Wait for the user's answer to a question; answers to other questions are ignored.
+
+    Raises:
+        Refused: The input has ended.
+    """
+    while True:
+        word, _, answer = (await call.signals.receive()).partition(" ")
+        if word == "end":
+            raise Refused("the pairing was stopped on this machine", reason="given_up", hint=_ONCE_MORE)
+        if word == question:
+            return answer
+
+
+def _digits(met: KeyAgreement, issuer: Introduction, *, issues: bool) -> dict[str, object]:
+    return {
+        "kind": "digits",
+        "digits": met.shown,
+        "name": clean_name(met.peer.name),
+        "role": "issuer" if issues else "joiner",
+        "via": clean_name(issuer.name),
+        "owner": clean_name(issuer.owner_name, fallback="somebody"),
+        "roles": sorted(role_names(ROLES)),
+        "fingerprint": fingerprint_text(issuer.public_key),
+        "mesh": base32(issuer.mesh),
+        "seconds": int(DIGITS_S),
+    }
+
+
+def _not_chosen(chosen: NearbyMachine, silence: str = "") -> Unreachable:
+    """Return the error for a chosen machine that did not respond, with the network error if there was one."""
+    why = silence or "this machine was not chosen there"
+    return Unreachable(f"{chosen.name} did not pair within two minutes: {why}", hint=_ONCE_MORE)

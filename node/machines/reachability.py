@@ -1,0 +1,121 @@
+"""Addresses at which other machines can reach this node: those it listens on, and those it announces."""
+
+from __future__ import annotations
+
+import ipaddress
+import logging
+from collections.abc import Callable, Sequence
+
+import trio
+
+from mesh.base.errors import Usage
+from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addresses
+from mesh.link.ticks import next_tick
+from node.base.config.addresses import Endpoint
+
+LOOK_S = 5.0
+"""Seconds between two checks of this machine's network addresses."""
+STATED_MAX = 4
+"""Addresses that this machine announces; further ones, ranked lower, are left out."""
+STATED_BYTES_MAX = 80
+"""Bytes of an announced address; the node does not start if the setting ``advertise`` has a longer one."""
+
+_log = logging.getLogger(__name__)
+
+
+class Reachability:
+    """Addresses that a node listens on and announces.
+
+    Args:
+        bound: Addresses the node listens on; ``0.0.0.0`` and ``::`` stand for all interfaces.
+        advertise: Addresses from the settings to announce instead of the machine's own; may be empty.
+        look: Function that reads this machine's network addresses.
+
+    Raises:
+        Usage: An address to announce is too long.
+    """
+
+    def __init__(
+        self,
+        bound: Sequence[Endpoint],
+        advertise: Sequence[Endpoint],
+        look: Callable[[], list[LocalAddress]] = read_addresses,
+    ) -> None:
+        for endpoint in advertise:
+            if len(str(endpoint).encode()) > STATED_BYTES_MAX:
+                raise Usage(
+                    f"the address {str(endpoint)[:40]}... is too long to be announced: "
+                    f"at most {STATED_BYTES_MAX} bytes",
+                    hint="advertise a shorter name, or the IP address",
+                )
+        self.bound = tuple(dict.fromkeys(bound))
+        self._advertise = tuple(advertise)
+        self._look = look
+        try:
+            self._own = choose_announced(look())
+        except OSError as error:
+            _log.warning("this machine's addresses cannot be read: %s", error)
+            self._own = choose_announced([])
+
+    @property
+    def port(self) -> int:
+        """Port used on all interfaces, if there is one; else that of the first address."""
+        return next((endpoint.port for endpoint in self.bound if _is_any(endpoint.host)), self.bound[0].port)
+
+    @property
+    def listening(self) -> tuple[str, ...]:
+        """Addresses the node listens on, as text."""
+        return tuple(str(endpoint) for endpoint in self.bound)
+
+    @property
+    def loopback(self) -> bool:
+        """True if the node can be reached only from this machine."""
+        return all(_is_loopback(endpoint.host) for endpoint in self.bound)
+
+    @property
+    def fixed(self) -> list[str] | None:
+        """Addresses that are announced whatever the machine's own addresses are; None if they depend on those."""
+        if self._advertise:
+            return [str(endpoint) for endpoint in self._advertise]
+        if any(_is_any(endpoint.host) for endpoint in self.bound):
+            return None
+        return [str(endpoint) for endpoint in self.bound]
+
+    @property
+    def host_names(self) -> tuple[str, ...]:
+        """Names that are allowed in the Host header of HTTP requests, in lower case."""
+        return tuple(endpoint.host.lower() for endpoint in self._advertise)
+
+    def addresses(self) -> tuple[str, ...]:
+        """Return the addresses to announce, best first; at most STATED_MAX."""
+        fixed = self.fixed
+        if fixed is not None:
+            return tuple(fixed[:STATED_MAX])
+        return tuple(str(Endpoint(host, self.port)) for host in self._own)[:STATED_MAX]
+
+    async def run_look(self, changed: Callable[[], None]) -> None:
+        """Watch this machine's network addresses until cancelled.
+
+        Args:
+            changed: Called after each change.
+        """
+        while True:
+            await trio.sleep_until(next_tick(LOOK_S))
+            try:
+                own = choose_announced(await trio.to_thread.run_sync(self._look))
+            except OSError:  # As when no file can be opened for a moment; the known addresses stay.
+                continue
+            if own != self._own:
+                self._own = own
+                changed()
+
+
+def _is_any(host: str) -> bool:
+    return host in ("", "0.0.0.0", "::")
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

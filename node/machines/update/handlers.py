@@ -1,0 +1,71 @@
+"""Handler of ``update``."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Directory, Member
+from node.base.messages.update import WHEEL_BYTES_MAX
+from node.base.operations.call import Call
+from node.base.peers.machine_names import find_machine
+from node.machines.update.sender import Release, Sender
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateHandler:
+    """Handler of ``update``; the command sends the wheel as data."""
+
+    directory: Directory
+    sender: Sender
+
+    async def update(self, call: Call) -> object:
+        """Update machines one after the other, so that the others keep the mesh together; an event follows each."""
+        from node.machines.update.package import read_wheel_untrusted
+
+        wheel = bytearray()
+        while piece := await call.data():
+            wheel += piece
+            if len(wheel) > WHEEL_BYTES_MAX:
+                raise Usage(f"the program is larger than {WHEEL_BYTES_MAX >> 20} MiB")
+        members = self._choose(call)
+        package = await trio.to_thread.run_sync(read_wheel_untrusted, bytes(wheel))
+        release, rows = Release(package.version, package.build, bytes(wheel)), []
+        if members:
+            await call.event({"kind": "offer", "version": package.label, "sha256": package.digest})
+        for member in members:
+            on_start = partial(call.event, {"kind": "started", "name": member.name})
+            state, detail = await self.sender.update(member, release, older=call.flag("older"), on_start=on_start)
+            row = {
+                "node": base32(member.node),
+                "name": member.name,
+                "from": member.version and member.version.removeprefix("hivemesh "),
+                "state": state,
+            }
+            rows.append(
+                row
+                | {"item": detail if state == "asked" else None, "reason": None if state == "asked" else detail or None}
+            )
+            await call.event({"kind": "machine", **rows[-1]})
+        return {"version": package.label, "sha256": package.digest, "machines": rows}
+
+    def _choose(self, call: Call) -> list[Member]:
+        me, others = self.directory.me, [member for member in self.directory.members() if member.is_in]
+        if call.flag("all"):
+            return sorted(
+                (member for member in others if member.mine and member.state not in ("gone", "expired")),
+                key=lambda member: member.name,
+            )
+        named = [find_machine(name, [me, *others]) for name in call.texts("nodes", count_max=256, bytes_max=16_384)]
+        for member in named:
+            if member.node == me.node:
+                raise Usage(f"{me.name} is this machine, whose version the others get", hint="hivemesh update --all")
+            if not member.mine:
+                raise Refused(
+                    f"{member.name} is a machine of {member.owner_name}; only its owner can update it", reason="policy"
+                )
+        return list({member.node: member for member in named}.values())

@@ -1,0 +1,119 @@
+"""The machine that offers its version: sends it to one machine, and waits for the report of the end."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.errors import MeshError, Unreachable
+from mesh.base.names import NodeId
+from mesh.base.ports import Channels, Directory, Member
+from node.base.journal.journal import Journal
+from node.base.messages.update import UpdateOffer, UpdateReply, UpdateReport
+from node.base.peers.asking import why_missing
+from node.base.peers.on_demand import is_reachable
+from node.base.system.build import compare, label, takes_updates
+from node.machines.update.attempt import ENDS, short_reason
+from node.machines.update.remote import send_offer
+
+LINK_S = 10.0
+"""Seconds to wait for a link to a machine that was heard of lately; then it is away."""
+RESTART_S = 60.0
+"""Seconds to wait for a machine whose installation was just updated for another home; then it is away."""
+END_S = 900.0
+"""Seconds to wait for a report; one that comes later is in the journal."""
+SILENT_S = 240.0
+"""Seconds that a machine may be without a link during its update; then the wait ends."""
+WARNED_S = 7 * 86_400
+_POLL_S = 0.2
+_TOO_OLD = ("too_old", "its version cannot be updated over the link")
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """The version that is offered."""
+
+    version: str
+    build: str
+    wheel: bytes
+
+
+class Sender:
+    """Makes offers, and keeps each machine's latest report."""
+
+    def __init__(self, directory: Directory, channels: Channels, journal: Journal) -> None:
+        self._directory = directory
+        self._channels = channels
+        self._journal = journal
+        self._reports: dict[NodeId, tuple[UpdateReport, float]] = {}
+
+    async def note(self, member: Member, report: UpdateReport) -> None:
+        """Record a report; it is in the journal when this returns."""
+        if report.state not in ENDS or self._reports.get(member.node, (None,))[0] == report:
+            return
+        fields = {"machine": member.name, "state": report.state, "to": report.version, "reason": report.reason or None}
+        await self._journal.commit("update.done" if report.state == "updated" else "update.failed", **fields)
+        self._reports[member.node] = report, trio.current_time()
+
+    def warnings(self) -> list[str]:
+        """Name the machines on which an update did not work, until they have that version or a week has passed."""
+        return [
+            f"the update of {member.name} {'failed' if report.state == 'failed' else 'was taken back'}: "
+            f"{short_reason(report.reason)}"
+            for node, (report, at_s) in self._reports.items()
+            if report.state in ("taken_back", "failed") and trio.current_time() < at_s + WARNED_S
+            if (member := self._directory.member(node)) is not None
+            and member.is_in
+            and compare(member.version, report.version) not in ("same", "newer")
+        ]
+
+    async def update(
+        self, member: Member, release: Release, *, older: bool, on_start: Callable[[], Awaitable[None]]
+    ) -> tuple[str, str]:
+        """Offer a version to a machine, and wait for the end unless a person there has to answer.
+
+        Returns:
+            The state, as in ``update --json``, and the reason or the id of the inbox item.
+
+        If cancelled: an update that has started goes on.
+        """
+        if not takes_updates(member.version):
+            return _TOO_OLD
+        offer = UpdateOffer(secrets.token_bytes(16), release.version, release.build, len(release.wheel), older)
+        try:
+            reply = await self._offer(member, offer, release.wheel)
+        except MeshError as error:
+            why = why_missing(error)
+            return _TOO_OLD if why == "too_old" else ("refused" if why == "refused" else "away", error.message)
+        if reply.state != "started":
+            return reply.state if reply.state in ("same", "asked") else "refused", reply.detail
+        self._journal.record("update.started", machine=member.name, to=label(release.version, release.build))
+        await on_start()
+        return await self._wait_report(member.node, offer.offer)
+
+    async def _offer(self, member: Member, offer: UpdateOffer, wheel: bytes) -> UpdateReply:
+        """Send an offer, and again while the machine may be about to link or restarts."""
+        began_s, patience_s = trio.current_time(), LINK_S if member.state == "live" else 0
+        while True:
+            try:
+                if (reply := await send_offer(self._channels, member.node, offer, wheel)).state != "restarting":
+                    return reply
+                patience_s = RESTART_S
+                raise Unreachable("it is restarting")
+            except Unreachable as error:
+                if why_missing(error) in ("too_old", "refused") or trio.current_time() >= began_s + patience_s:
+                    raise
+            await trio.sleep(5 * _POLL_S)
+
+    async def _wait_report(self, node: NodeId, offer: bytes) -> tuple[str, str]:
+        began_s = heard_s = trio.current_time()
+        while (now_s := trio.current_time()) < min(began_s + END_S, heard_s + SILENT_S):
+            if node in self._reports and (report := self._reports[node][0]).offer == offer:
+                return report.state, report.reason
+            if (member := self._directory.member(node)) is not None and is_reachable(member):
+                heard_s = now_s
+            await trio.sleep(_POLL_S)
+        return "unknown", "it has not reported the end yet; `hivemesh status` there shows it"

@@ -1,0 +1,1 @@
+"""Regular care of a home, and moving or deleting it."""

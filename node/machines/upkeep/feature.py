@@ -1,0 +1,19 @@
+"""Declaration of the regular care of databases and memory."""
+
+from __future__ import annotations
+
+from node.base.features import Feature, Node
+from node.base.supervisor import Supervisor
+from node.base.system.heap import run_releases
+from node.limits.spend.feature import SPEND
+from node.machines.upkeep.databases import Upkeep
+
+
+def _open(node: Node, nursery: Supervisor) -> None:
+    upkeep = Upkeep(node.home, [*node.databases.values(), node.get(SPEND).ledger.database])
+    node.warnings.append(upkeep.warnings)
+    nursery.keep_running("upkeep", upkeep.run)
+    nursery.keep_running("upkeep", run_releases)
+
+
+UPKEEP: Feature[None] = Feature("upkeep", _open)

@@ -1,0 +1,178 @@
+"""Moves what exists nowhere else out of a home before ``init --purge`` deletes it, in a form that needs no HiveMesh."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.errors import OurFault
+from node.base.git.bare import copy_objects
+from node.base.home.paths import Home
+from node.base.system.open_at import open_file, open_folder, open_inner, read_file
+from node.hooks.undo.store import list_copies
+from node.tasks.state.task import FOLDER_PATTERN
+from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
+
+README = """\
+`hivemesh init --purge` moved these out of HiveMesh's home, because they may exist nowhere else.
+
+{listed}
+
+A task's `tree` is a git work tree, and a task may have changed the settings in its `repo`.
+`files` has set-aside files as they were. To read a bundle, in the repository that it came from:
+
+    git fetch FILE.bundle 'refs/*:refs/rescued/*'
+
+A `.pack` has the versions that were only staged; `manifest.json` names their objects under "staged":
+
+    git unpack-objects < 0.pack && git show OBJECT
+"""
+_ALTERNATES_BYTES_MAX = 8_192
+
+
+@dataclass(frozen=True, slots=True)
+class OnlyCopy:
+    """A file or folder of a home whose content may exist nowhere else.
+
+    Attributes:
+        name: Its name in the folder to which it moves.
+        about: What it is, for a person.
+    """
+
+    path: Path
+    name: str
+    about: str
+
+
+def work_trees(home: Home) -> list[Path]:
+    """List the git work trees that the node has made and that exist."""
+    links = Path(home.data_dir, "checkouts").glob("tree-*")
+    return sorted(path for link in links if link.is_symlink() and (path := link.readlink()).is_dir())
+
+
+def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
+    """List the only copies at and below the paths that a purge deletes. No database is asked, since it may
+    be damaged.
+    """
+    data = Path(home.data_dir)
+    tasks = [
+        folder for folder in deleted if re.fullmatch(FOLDER_PATTERN, folder.name) and folder.parent != home.tasks_dir
+    ]
+    tasks += [folder for folder in sorted(home.tasks_dir.glob("*")) if re.fullmatch(FOLDER_PATTERN, folder.name)]
+    found = [
+        OnlyCopy(folder, f"task-{folder.name}", "the work of a terminal or task")
+        for folder in tasks
+        if has_work(folder) or has_files(folder, "artifacts")
+    ]
+    found += [
+        OnlyCopy(path, f"work-tree-{number}-{path.name}", "a work tree")
+        for number, path in enumerate(work_trees(home), 1)
+    ]
+    found += [
+        OnlyCopy(top, f"job-{top.parent.name}", "jobs that another machine gave, under refs/hivemesh/job")
+        for top in sorted(data.glob("jobs/*/*"))
+        if (top / ".git").is_dir()
+    ]
+    found += [
+        OnlyCopy(path, path.name, "a session's changes for a job")
+        for path in sorted(Path(home.handoffs_dir).glob("*.patch"))
+    ]
+    found += [
+        OnlyCopy(Path(copy.folder), f"undo-{copy.id}", f"set aside from {copy.path} before: {copy.what}")
+        for copy in list_copies(str(home.undo_dir))
+    ]
+    return [one for one in found if any(one.path.is_relative_to(path) and not path.is_symlink() for path in deleted)]
+
+
+def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
+    """Move only copies into a new private folder beside the home, and return it; None if there are none.
+
+    Raises:
+        OurFault: One cannot be moved, so the home must stay.
+    """
+    if not copies:
+        return None
+    data = Path(home.data_dir)
+    place = data.parent
+    try:
+        place = Path(
+            tempfile.mkdtemp(
+                prefix=f"{data.name}-rescued-{time.strftime('%Y%m%d')}-",
+                dir=data.parent if os.access(data.parent, os.W_OK) else Path.home(),
+            )
+        )
+        (place / "README.txt").write_bytes(
+            os.fsencode(README.format(listed="\n".join(f"{one.name}: {one.about}" for one in copies)))
+        )
+        for one in copies:
+            if one.name.startswith("task-"):
+                _move_task(home, one.path, place / one.name)
+            else:
+                shutil.move(one.path, place / one.name)
+            if one.name.startswith("undo-"):
+                _bundle_refs(place / one.name)
+    except OSError as error:
+        message = (
+            f"work that exists nowhere else cannot be moved to {place}, so the home stays: {error.strerror or error}"
+        )
+        raise OurFault(message, hint="check the disk and the permissions, then repeat this command") from None
+    return place
+
+
+def _move_task(home: Home, folder: Path, target: Path) -> None:
+    bundle_result(folder)
+    target.mkdir(mode=0o700)
+    for name in parts_with_work(folder):
+        shutil.move(folder / name, target / name)
+    if has_files(target, "tree"):
+        with suppress(OSError):  # The files are safe; a task may have broken its repository.
+            _detach(home, target)
+
+
+def _detach(home: Home, target: Path) -> None:
+    """Give a task's repository the objects that it read from a mirror in the home, and let its tree find it at the new
+    place.
+    """
+    with ExitStack() as stack:
+
+        def opened(handle: int) -> int:
+            stack.callback(os.close, handle)
+            return handle
+
+        def write(at: int, name: str, text: bytes) -> None:
+            with suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=at)
+            os.write(opened(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_EXCL)), text)
+
+        at = opened(open_folder(target.parent.resolve() / target.name))
+        info = opened(open_inner(opened(open_inner(opened(open_inner(at, "repo")), "objects")), "info"))
+        # The task may have written any path there, so only one of the node's mirrors is followed.
+        named = read_file(info, "alternates", _ALTERNATES_BYTES_MAX).split(b"\n")
+        for objects in home.repos_dir.glob("*/*.git/objects"):
+            if {os.fsencode(objects), os.fsencode(objects.resolve())}.intersection(named):
+                copy_objects(objects.parent, target / "history")
+                write(info, "alternates", b"../../history/objects\n")
+        write(opened(open_inner(at, "tree")), ".git", b"gitdir: ../repo\n")
+
+
+def _bundle_refs(copy: Path) -> None:
+    """Turn the packs of set-aside branches and stashes into bundles."""
+    with suppress(ValueError, KeyError, TypeError, FileNotFoundError):  # A damaged description; the packs stay.
+        for number, part in enumerate(json.loads((copy / "manifest.json").read_bytes())["repositories"]):
+            refs = {
+                name if name.startswith("refs/") else f"refs/stashes/{place}": commit
+                for place, (name, commit, _) in enumerate(part["refs"])
+            }
+            if refs:
+                with (copy / f"{number}.pack").open("rb") as pack, (copy / f"{number}.bundle").open("wb") as bundle:
+                    bundle.write(bundle_start(refs))
+                    shutil.copyfileobj(pack, bundle)
+                (copy / f"{number}.pack").unlink()

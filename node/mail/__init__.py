@@ -1,1 +1,0 @@
-"""Durable messages between the agent sessions of one owner, on any of their machines."""

@@ -1,1 +1,0 @@
-"""Interrupts: messages that the gate obeys."""

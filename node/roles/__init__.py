@@ -1,1 +1,0 @@
-"""Roles: the names by which sessions are addressed."""

@@ -1,0 +1,119 @@
+"""Finds the project of an agent that calls the node, which is the only one whose texts it may read.
+
+The project is that of the agent's session, task or process. The folder of the calling command does not count, because
+the agent chooses it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from node.base.operations.call import Call
+from node.base.operations.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
+from node.base.operations.operation import Operation
+from node.hooks.event import ID_CHARS_MAX
+from node.sessions.status.summary import NO_PROJECT, SessionBody
+from node.sessions.transcripts.store import Key
+from node.sessions.transcripts.workspace import read_place
+from node.sessions.watcher import Watcher
+
+
+def project_of_sessions(sessions: Sequence[SessionBody], stated: str, *, shared: bool) -> str | None:
+    """Return the project of a call from a process with these sessions; None if it may be one of several.
+
+    Codex runs the commands of many sessions from one ``shared`` process, which may have sessions that are not known
+    yet. The session that a caller states is believed only while it is in a turn, and none of another project is.
+    """
+    projects = {body.project for body in sessions}
+    if shared or len(projects) > 1:
+        busy = [body for body in sessions if body.status not in ("your_turn", "limited")]
+        projects = (
+            {body.project for body in busy}
+            if any(stated in (body.session, *(sub.id for sub in body.subagents)) for body in busy)
+            else set()
+        )
+    return projects.pop() if len(projects) == 1 and NO_PROJECT not in projects else None
+
+
+def sessions_of(watcher: Watcher, agent: CallingAgent) -> list[Key]:
+    """List the sessions whose rules and limits hold for a caller; all of a Codex server, unless it names one that is in
+    a turn.
+    """
+    own = [
+        one
+        for one in watcher.running()
+        if one.pid == (agent.server or agent.process.pid) or (not agent.server and one.key[1] == agent.session)
+    ]
+    named = [one for one in own if agent.server and one.in_turn and agent.session in (one.key[1], *one.threads)]
+    return [one.key for one in named or own]
+
+
+@dataclass(slots=True)
+class Callers:
+    """Applies the caller check with this machine's sessions and tasks.
+
+    Attributes:
+        task_project: Returns the project of a task that runs here; None for another person's. Tasks set it.
+        on_presence: Called when a person calls an operation that shows their presence.
+    """
+
+    watcher: Watcher
+    guard: CallerGuard
+    operations: Mapping[str, Operation]
+    task_project: Callable[[str], str | None] = field(init=False)
+    on_presence: Callable[[], None] = lambda: None
+    _first_projects: dict[Key, str] = field(default_factory=dict)
+
+    def admit(self, call: Call) -> CallingAgent | None:
+        """Check a call, and return its agent with the project; None for a person.
+
+        Raises:
+            Refused: The operation is not for agents.
+        """
+        # A name that is not declared has no handler; the HTTP interface uses one to learn who calls.
+        operation = self.operations.get(call.operation) or Operation(call.operation, "", agents="allowed")
+        agent = self.guard.admit(operation, call.args, call.caller.pid, self._processes)
+        if agent is None:
+            if operation.shows_presence:
+                self.on_presence()
+        elif not agent.session and isinstance(thread := call.args.get("codex_thread"), str):
+            # Codex tells its MCP servers the session with each call, and not by a variable.
+            agent = replace(agent, session=thread[:ID_CHARS_MAX])
+        return agent and replace(agent, project=self._project(agent))
+
+    async def run(self) -> None:
+        """Remember the first project of each running session, until cancelled; an agent can rename its own in git's
+        settings.
+        """
+        with self.watcher.changes() as changes:
+            async for _ in changes:
+                bodies = (
+                    state.body for state in self.watcher.listed() if state.alive and state.body.project != NO_PROJECT
+                )
+                self._first_projects = {(body.agent, body.session): self._first_project(body) for body in bodies}
+
+    def first_project(self, key: Key) -> str | None:
+        """Return the project in which a running session was first seen."""
+        return self._first_projects.get(key)
+
+    def _first_project(self, body: SessionBody) -> str:
+        return self._first_projects.get((body.agent, body.session), body.project)
+
+    def _processes(self) -> list[ProcessKey]:
+        return [process.key for pid in self.watcher.pids() for process in read_chain(pid, depth_max=1)]
+
+    def _project(self, agent: CallingAgent) -> str | None:
+        pids = agent.process.pid, agent.server
+        sessions = [
+            replace(state.body, project=self._first_project(state.body))
+            for state in self.watcher.listed()
+            if state.alive
+            and (found := self.watcher.process_of(state.body.agent, state.body.session))
+            and found.pid in pids
+        ]
+        if sessions or agent.server:
+            return project_of_sessions(sessions, agent.session, shared=bool(agent.server))
+        if agent.folder:
+            return read_place(agent.folder).project
+        return self.task_project(agent.task) if agent.task else None

@@ -1,0 +1,163 @@
+"""Declarations of the features around sessions: their watcher, the check of callers, and their commands."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+
+from hive.redaction.redact import redact
+from mesh.base.clock import read_clock
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.hooks.feature import HOOKS
+from node.sessions.callers import Callers
+from node.sessions.conversations import Conversations
+from node.sessions.delivery.service import Delivery, start_delivery
+from node.sessions.fleet.handlers import FleetHandlers
+from node.sessions.fleet.last_look import LastLook
+from node.sessions.handlers import SessionHandlers
+from node.sessions.publishing.publisher import SessionPublisher
+from node.sessions.say.handlers import SayHandlers, open_say
+from node.sessions.service import run_sessions
+from node.sessions.share.client import ShareClient
+from node.sessions.share.handlers import ShareHandlers
+from node.sessions.share.projects import Projects
+from node.sessions.share.table import ShareTable
+from node.sessions.watcher import Watcher
+
+
+def _open_watcher(node: Node, nursery: Supervisor) -> Watcher:
+    settings = node.live.current
+    return Watcher(
+        node.databases["sessions.db"],
+        settings.sessions_claude_dir,
+        settings.sessions_codex_dir,
+        settings.sessions_listed_h,
+        redact,
+        read_clock,
+        settings.sessions_gemini_dir,
+        settings.sessions_opencode_dir,
+    )
+
+
+WATCHER: Feature[Watcher] = Feature("sessions", _open_watcher)
+
+
+def _open_callers(node: Node, nursery: Supervisor) -> Callers:
+    callers = Callers(node.get(WATCHER), node.guard, node.operations)
+    nursery.keep_running("sessions", callers.run)
+    return callers
+
+
+CALLERS: Feature[Callers] = Feature("sessions", _open_callers)
+
+
+def _open_share_table(node: Node, nursery: Supervisor) -> ShareTable:
+    table = ShareTable(node.databases["mesh.db"], node.replica, node.sealer, node.is_restored)
+    node.on_resume.append(table.suspend)
+    return table
+
+
+SHARE_TABLE: Feature[ShareTable] = Feature("shares", _open_share_table)
+
+
+DELIVERY: Feature[Delivery] = Feature(
+    "delivery to sessions", lambda node, _: start_delivery(node.home, node.live, node.get(WATCHER), node.get(HOOKS))
+)
+
+
+def _open_say(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[SayHandlers]:
+    return open_say(
+        node.home,
+        node.live,
+        node.replica,
+        node.channels,
+        node.get(WATCHER),
+        node.get(HOOKS),
+        node.journal,
+        node.get(DELIVERY),
+    )
+
+
+SAY: Feature[SayHandlers] = Feature(
+    "messages to sessions",
+    _open_say,
+    operations=(
+        Operation("session.say", "_say", agents="refused", command="say to a session", shows_presence=True),
+        Operation("session.say.list", "_list", agents="refused", command="say list"),
+        Operation("session.say.drop", "_drop", agents="refused", command="say drop"),
+    ),
+)
+
+
+def _open_fleet(node: Node, nursery: Supervisor) -> FleetHandlers:
+    watcher, replica, sealer = node.get(WATCHER), node.replica, node.sealer
+    last_look = LastLook(node.databases["mesh.db"], replica, sealer)
+    shared = ShareClient(replica, node.channels, node.get(SHARE_TABLE).sharing_people)
+    nursery.start_soon(run_sessions, watcher, node.get(HOOKS), node.journal, node.home, read_clock)
+    nursery.keep_running("sessions", last_look.run, watcher.list_since)
+    nursery.keep_running("sessions", SessionPublisher(replica, watcher, sealer, read_clock, watcher.of_tasks).run)
+    return FleetHandlers(
+        replica, watcher, sealer, read_clock, last_look, shared, watcher.of_tasks, lambda: node.live.current.rules
+    )
+
+
+FLEET: Feature[FleetHandlers] = Feature(
+    "sessions",
+    _open_fleet,
+    operations=(Operation("fleet", "fleet", agents="allowed"), Operation("fleet.looked", "looked", agents="refused")),
+)
+
+
+def _open_shares(node: Node, nursery: Supervisor) -> ShareHandlers:
+    table, fleet = node.get(SHARE_TABLE), node.get(FLEET)
+    projects = Projects(node.home, node.live, node.get(WATCHER), table)
+    handlers = ShareHandlers(
+        node.replica,
+        node.overlay,
+        table,
+        fleet.shared,
+        fleet.rows,
+        fleet.listed_here,
+        node.journal,
+        projects,
+        node.get(CALLERS).task_project,
+    )
+    node.warnings += [handlers.warnings, projects.warnings]
+    nursery.keep_running("sessions", handlers.run)
+    return handlers
+
+
+SHARES: Feature[ShareHandlers] = Feature(
+    "shares",
+    _open_shares,
+    operations=(
+        Operation("share", "share", agents="refused"),
+        Operation("unshare", "unshare", agents="refused"),
+        Operation("share.list", "list_shares", agents="allowed"),
+        Operation("query.ask", "ask", agents="allowed"),
+        Operation("project.assign", "projects.assign", agents="refused"),
+    ),
+)
+
+
+def _open_details(node: Node, nursery: Supervisor) -> SessionHandlers:
+    watcher = node.get(WATCHER)
+    conversations = Conversations(watcher.database, watcher, redact)
+    handlers = SessionHandlers(node.get(FLEET), conversations, node.channels, node.get(SAY).delivery)
+    node.get(HOOKS).observe(conversations.hook_rows.observe)
+    nursery.keep_running("sessions", handlers.run)
+    return handlers
+
+
+SESSION_DETAILS: Feature[SessionHandlers] = Feature(
+    "sessions",
+    _open_details,
+    operations=(
+        Operation("session.show", "show", agents="allowed"),
+        Operation("session.recent", "recent", agents="allowed"),
+        Operation("session.turns", "turns", agents="allowed"),
+        Operation("session.changes", "changes", agents="allowed"),
+        Operation("session.wait", "wait", agents="allowed"),
+    ),
+)

@@ -1,0 +1,1 @@
+"""The list of the sessions of all machines: ``fleet``."""

@@ -1,0 +1,318 @@
+"""Handlers of ``session show``, and of ``wait`` for a session, on whichever of the user's machines it runs."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import reduce
+from typing import TypeVar
+
+import trio
+
+from mesh.base.clock import parse_rfc3339_ms, rfc3339
+from mesh.base.codec import Struct
+from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Channels, Member
+from mesh.base.printable import one_line
+from mesh.records.kinds import SESSION
+from node.base.agents.transcript import encodable
+from node.base.messages.sessions import (
+    DIFF_REVISION,
+    NAME_BYTES_MAX,
+    PARTS_MAX,
+    AskDiff,
+    AskRecent,
+    AskState,
+    AskTurns,
+    DiffPart,
+    PresentState,
+    Recent,
+    RecentEvent,
+    SessionRequest,
+    TurnPart,
+)
+from node.base.operations.call import Call
+from node.base.operations.terminal_names import terminal_row
+from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.peers.purposes import PURPOSE_SESSION
+from node.base.peers.serving import serve
+from node.sessions.conversations import Conversations
+from node.sessions.fleet.filter import FleetRow
+from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
+from node.sessions.remote import ask_machine, request_handler
+from node.sessions.say.delivery import SayDelivery
+from node.sessions.show.detail import NoSuchSession
+from node.sessions.show.turns import turns_json
+from node.sessions.status.health_checks import total_score
+from node.sessions.status.summary import SessionBody, body_untrusted, encode_body, fleet_row
+
+MISSING_S = 5.0
+"""Seconds after which a session that its machine no longer lists counts as ended; a starting node lists none."""
+TAKE_UP_MS = 30_000
+"""Time that a session has to begin the turn for a delivered message; then ``wait`` takes it for idle."""
+DIFFS_MAX = 2
+"""Diffs of work trees that are read at the same time, each of up to 64 MiB; further ones wait."""
+_ENDED = {"status": "ended", "waiting_for": None, "doing": None}
+_BUSY = ("working", "unknown")
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """The session that a caller named.
+
+    Attributes:
+        row: Its row of ``fleet``; None for an old session of this machine, which is no longer listed.
+    """
+
+    agent: str
+    session: str
+    project: str | None
+    machine: Member
+    row: FleetRow | None
+
+
+def _health(row: FleetRow | None) -> dict[str, object]:
+    """Return the checks of a session that are on, and their sum; a share includes neither."""
+    findings = (row or {}).get("findings", [])
+    return {
+        "health": findings,
+        "health_score": None if row is None or "shared_by" in row else total_score(one["score"] for one in findings),
+    }
+
+
+@dataclass(slots=True)
+class SessionHandlers:
+    """Handlers of the commands for one session.
+
+    Attributes:
+        channels: Opens channels to the user's other machines.
+        messages: Delivers the messages of ``say`` to this machine's sessions.
+        read_diff: Reads the changes in the work tree of an agent's session on this machine.
+    """
+
+    fleet: FleetHandlers
+    conversations: Conversations
+    channels: Channels
+    messages: SayDelivery
+    read_diff: Callable[[str, str], Awaitable[Sequence[DiffPart]]] = field(init=False)
+    _diffs: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(DIFFS_MAX))
+
+    async def run(self) -> None:
+        """Answer the requests of the user's other machines, until cancelled."""
+        await serve(self.channels, self.fleet.replica, PURPOSE_SESSION, request_handler(self._answer))
+
+    async def show(self, call: Call) -> object:
+        """Describe a session: this machine's in full, another machine's as it was published, another person's as it is
+        shared.
+        """
+        if self.fleet.on_look is not None:
+            await self.fleet.on_look(False)
+        if (row := terminal_row(self._rows(), call.text("session", bytes_max=256))) and row["session"] is None:
+            call.check_read(row["project"], "this terminal")
+            return {"session": None, "agent": row["agent"], "state": row, "recent": None, **_health(row)}
+        try:
+            target = self._readable(call)
+        except NoSuchSession:
+            if (row := await self._shared_row(call)) is None:
+                raise
+            return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None, **_health(row)}
+        found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
+        return {**found, "session": target.session, "agent": target.agent, "state": target.row, **_health(target.row)}
+
+    async def recent(self, call: Call) -> object:
+        """Return the latest events of a session, one line each."""
+        target = self._readable(call)
+        answers = await self._ask(target, AskRecent(target.agent, target.session), Recent)
+        return [
+            {"at": rfc3339(event.at_ms), "kind": event.kind, "text": event.text}
+            for answer in answers[:1]
+            for event in answer.events
+        ]
+
+    async def turns(self, call: Call) -> object:
+        """Return the last turns of a session, or of one of its sub-agents."""
+        try:
+            target = self._readable(call)
+        except NoSuchSession:
+            if (row := await self._shared_row(call)) is None:
+                raise
+            raise Refused(
+                f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared"
+            ) from None
+        if target.row and target.row["task"]:
+            raise Usage(
+                "the turns of a delegated agent are the output of its task",
+                hint=f"hivemesh logs {target.row['task'][:12]}",
+            )
+        subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
+        count = call.optional_integer("count", low=1, high=PARTS_MAX) or PARTS_MAX
+        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count), TurnPart)
+        if subagent and not parts:
+            hint = f"their ids are in: hivemesh session show {target.session} --turns"
+            raise Usage(
+                f"no sub-agent of this session, or several, have turns and an id that starts with {subagent[:40]!r}",
+                hint=hint,
+            )
+        return turns_json(parts)
+
+    async def changes(self, call: Call) -> object:
+        """Return the uncommitted changes in a session's work tree."""
+        target = self._readable(call)
+        heard = self.fleet.replica.heard.get(target.machine.node)
+        if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
+            raise Refused(
+                f"{target.machine.name} runs a version that does not send a work tree's changes",
+                reason="version",
+                hint="update hivemesh there",
+            )
+        parts = await self._ask(target, AskDiff(target.agent, target.session), DiffPart)
+        texts = {kind: [part.text for part in parts if part.kind == kind] for kind in ("text", "note", "cut", "error")}
+        if texts["error"]:
+            raise Usage(f"{target.machine.name} shows no changes: {one_line(texts['error'][0], 200)}")
+        return {"diff": "".join(texts["text"]), "cut": bool(texts["cut"]), "notes": texts["note"]}
+
+    async def wait(self, call: Call) -> object:
+        """Wait until a session is idle, needs somebody or has ended, and return its row."""
+        target, told = self._find(call), ""
+        if target.row is None:
+            return {"session": target.session, "agent": target.agent, "health": [], "last_words": None, **_ENDED}
+        last, missing_s = target.row, math.inf
+        with self.fleet.replica.changes({SESSION, MEMBER_CHANGED}) as changes:
+            while True:
+                row, obstacle = await self._present_row(target)
+                missing_s = math.inf if row or obstacle else min(missing_s, trio.current_time())
+                if trio.current_time() - missing_s >= MISSING_S:
+                    row = last | _ENDED
+                if row and not obstacle and row["status"] not in _BUSY:
+                    return row_for(call, row)
+                last = row or last
+                if obstacle and obstacle != told:
+                    await call.event({"kind": "note", "text": f"{obstacle}; still waiting"})
+                told = obstacle
+                await trio.sleep(WATCH_S_MIN)
+                with trio.move_on_after(WATCH_S_MAX):
+                    await changes.receive()
+
+    async def _present_row(self, target: _Target) -> tuple[FleetRow | None, str]:
+        """Return a session's row, or None if it is no longer listed, and the reason to go on waiting in spite of it.
+
+        A record that shows an idle session may be older than the prompt that was just sent, so its machine is asked.
+        """
+        key = base32(target.machine.node), target.agent, target.session
+        row = next((row for row in self.fleet.rows() if (row["node"], row["agent"], row["session"]) == key), None)
+        if row and (row["status"] == "ended" if row["stale"] else row["status"] in _BUSY):
+            return row, "its status is unknown" if row["status"] == "unknown" else ""
+        try:
+            states = await self._ask(target, AskState(target.agent, target.session), PresentState)
+        except Unreachable as fault:
+            return row, fault.message
+        except Refused as refused:
+            if refused.reason != "version":
+                raise
+            return row, ""
+        if not states:
+            return None, ""
+        row = fleet_row(
+            body_untrusted(states[0].body),
+            node=key[0],
+            node_name=target.machine.name,
+            heard_ms=0,
+            stale=False,
+            now_ms=0,
+        )
+        return row, "it has not taken up your message yet" if states[0].message_pending and row[
+            "status"
+        ] == "your_turn" else ""
+
+    async def _shared_row(self, call: Call) -> FleetRow | None:
+        """Find a session that another person shares. Its id is their choice, so it never competes with the
+        user's own.
+        """
+        prefix = call.text("session")
+        rows = [row for row in (await self.fleet.shared.sessions())[0] if prefix and row["session"].startswith(prefix)]
+        rows = [row for row in rows if row["session"] == prefix] or rows
+        if rows:
+            call.check_read(None, "another person's session")
+        if len({row["session"] for row in rows}) > 1:
+            raise Usage(
+                f"several shared sessions have an id that starts with {prefix[:40]!r}",
+                hint="give more characters of the id",
+            )
+        return min(rows, key=lambda row: row["status"] == "ended", default=None)
+
+    def _rows(self) -> list[FleetRow]:
+        """Return the sessions and terminals of the owner's machines, with all fields of ``fleet``."""
+        return reduce(lambda rows, extend: extend(rows), self.fleet.extensions, self.fleet.rows())
+
+    def _readable(self, call: Call) -> _Target:
+        target = self._find(call)
+        call.check_read(target.project, "this session")
+        return target
+
+    def _find(self, call: Call) -> _Target:
+        """Find a session by its terminal or the start of its id. Of several machines that have it, the one where it
+        runs is taken, else this one.
+        """
+        me, rows, text = self.fleet.replica.me, self._rows(), encodable(call.text("session", bytes_max=128))
+        # The text is a whole id, and must not find a terminal that was named like it, or a longer id.
+        is_exact = call.flag("exact")
+        if not is_exact and (named := terminal_row(rows, text)):
+            if named["session"] is None:
+                raise Usage(
+                    f"no agent runs in the terminal {named['terminal_name']}",
+                    hint=f"to see it: hivemesh screen {named['terminal'][:8]}",
+                )
+            text = named["session"]
+        session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
+        if is_exact and session != text:
+            raise Usage("this session no longer exists")
+        same = (row for row in rows if row["session"] == session)
+        row = min(
+            same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None
+        )
+        if row is None:
+            assert stored is not None, "a session that was found is listed or stored"
+            return _Target(stored.agent, session, self.conversations.stored_project(stored.agent, session), me, None)
+        machine = next(member for member in (me, *self.fleet.replica.members()) if base32(member.node) == row["node"])
+        return _Target(row["agent"], session, row["project"], machine, row)
+
+    def _is_here(self, target: _Target) -> bool:
+        return target.machine.node == self.fleet.replica.me.node
+
+    async def _ask(self, target: _Target, request: SessionRequest, expected: type[T]) -> list[T]:
+        if self._is_here(target):
+            return [message for message in await self._answer(request) if isinstance(message, expected)]
+        member = self.fleet.replica.member(target.machine.node)
+        if member is None or not member.is_in:
+            raise Usage(f"{target.machine.name}, which has this session, is no longer in the mesh")
+        return await ask_machine(self.channels, member, request, expected)
+
+    async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
+        key = request.agent, request.session
+        if isinstance(request, AskDiff):
+            async with self._diffs:
+                return await self.read_diff(*key)
+        if isinstance(request, AskTurns):
+            return await self.conversations.last_parts(*key, request.subagent, request.count)
+        if isinstance(request, AskRecent):
+            events = await self.conversations.recent_events(*key)
+            return [
+                Recent(
+                    tuple(
+                        RecentEvent(parse_rfc3339_ms(event["at"] or ""), event["kind"], event["text"])
+                        for event in events
+                    )
+                )
+            ]
+        bodies = [state.body for state in self.fleet.listed_here() if (state.body.agent, state.body.session) == key]
+        return [PresentState(encode_body(body), self._has_message(body)) for body in bodies]
+
+    def _has_message(self, body: SessionBody) -> bool:
+        """Return whether a message of ``say`` waits for a session, or was just delivered and its status is older."""
+        delivered_ms = self.messages.delivered_ms(body.agent, body.session) or 0
+        is_fresh = self.fleet.read_clock().wall_ms - delivered_ms < TAKE_UP_MS
+        return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)

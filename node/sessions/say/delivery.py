@@ -1,0 +1,295 @@
+"""The sender of ``say``: accepts messages for this machine's sessions, and chooses when each is handed over.
+
+Both agents can hold a wake-up back, so a message counts as delivered only when its turn begins.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Protocol
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.names import NodeId, base32
+from node.base.agents.transcript import encodable
+from node.base.messages.say import TEXT_BYTES_MAX
+from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
+from node.hooks.event import HookEvent, HookReply
+from node.hooks.marks import Marks
+from node.hooks.protocol import CLAUDE, CODEX, USER_PROMPT
+from node.hooks.server import Hooks
+from node.sessions.delivery.service import HOOK_START_S, RETRY_S, SESSIONS_MAX, Delivery, Key, SenderRank
+from node.sessions.say.queue import Entry, MessageQueue
+from node.sessions.say.store import Message
+from node.sessions.status.summary import SessionState
+
+KEPT_MS = 24 * 3_600_000
+"""Age of a waiting message; then it is dropped."""
+OUTCOME_S = 12.0
+"""Seconds that a sender waits for the delivery to an idle session; then it is told how far the message has come."""
+_BUSY = {
+    "working": "the session is working; it gets the message at the end of its turn",
+    "stuck": "the session seems stuck; it gets the message at the end of its turn",
+    "needs_you": "the session waits for an answer in `hivemesh inbox`; it gets the message at the end of its turn",
+}
+_HELD_BACK = {
+    CLAUDE: (
+        "no turn has begun yet; after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a "
+        "prompt there"
+    ),
+    CODEX: (
+        "no turn has begun yet; Codex reads its queue every 10 seconds, but after an interruption only when its next "
+        "turn ends"
+    ),
+}
+_LABEL = "(hivemesh say):"
+
+_log = logging.getLogger(__name__)
+_NAME = "messages to sessions"
+
+
+class Sessions(Protocol):
+    """This machine's sessions."""
+
+    def listed(self) -> list[SessionState]:
+        """Return them."""
+
+    def changes(self) -> trio.MemoryReceiveChannel[None]:
+        """Subscribe to their changes."""
+
+
+def check_text(text: str) -> None:
+    """Check the text of a message.
+
+    Raises:
+        Usage: It is empty, too long or not Unicode.
+    """
+    if not text.strip():
+        raise Usage("the message is empty")
+    if encodable(text) != text or "\0" in text:
+        raise Usage("the message is not valid UTF-8 text")
+    if len(text.encode()) > TEXT_BYTES_MAX:
+        raise Usage(
+            f"the message is longer than {TEXT_BYTES_MAX} bytes",
+            hint="write it to a file, and ask the agent to read that",
+        )
+
+
+def labelled(entries: list[Entry]) -> str:
+    """Join messages, each after a line with its source; so none begins with a slash either."""
+    sources = (
+        f"your user on {one.message.sender_name}" if one.message.sender else "a rule of your user" for one in entries
+    )
+    return "\n\n".join(
+        f"Message from {source} {_LABEL}\n{one.message.text}" for source, one in zip(sources, entries, strict=True)
+    )
+
+
+@dataclass(slots=True)
+class _Handover:
+    """The last messages that a session got."""
+
+    at_ms: int
+    entries: list[Entry]
+
+
+@dataclass(slots=True)
+class SayDelivery:
+    """Accepts messages and hands them to the sessions.
+
+    Attributes:
+        refusal: Returns the error for a machine that may not speak to sessions here, else None.
+        marks: A session is marked while a message waits, since its Stop hook otherwise does not wait for a busy node.
+    """
+
+    messages: MessageQueue
+    sessions: Sessions
+    clock: Callable[[], Now]
+    refusal: Callable[[NodeId], Refused | None]
+    delivery: Delivery
+    marks: Marks
+    _marked: set[Key] = field(default_factory=set)
+    _waking: set[Key] = field(default_factory=set)
+    _last: dict[Key, _Handover] = field(default_factory=dict)
+
+    def pending(self, agent: str, session: str) -> bool:
+        """Tell whether a message waits for a session, or is being handed over."""
+        return bool(self.messages.waiting((agent, session)))
+
+    def delivered_ms(self, agent: str, session: str) -> int | None:
+        """Return the time of the last delivery to a session since the node started."""
+        last = self._last.get((agent, session))
+        return None if last is None else last.at_ms
+
+    async def queue(
+        self, agent: str, session: str, text: str, *, by: str = "rule", sender: NodeId | None = None
+    ) -> Entry:
+        """Queue a message of a machine's user or, without a sender, of a rule; returns once it is on disk.
+
+        Raises:
+            Refused: The sender lacks the right, the session cannot get messages, or too many wait.
+            Usage: The text is invalid.
+            StorageFull, Damaged, OurFault: It was not queued.
+        """
+        if sender is not None and (refused := self.refusal(sender)):
+            raise refused
+        check_text(text)
+        state = self._state((agent, session))
+        if state is None or state.body.status == "ended":
+            raise Refused("this session has ended", reason="ended")
+        if agent not in (CLAUDE, CODEX):
+            raise Refused("only sessions of Claude Code and Codex take messages", reason="agent")
+        if not (self.delivery.can_wake((agent, session)) or self.delivery.has_hooks() or state.source == "hook"):
+            raise Refused(
+                "Claude Code takes messages through hooks, and its machine has none; type there: hivemesh init",
+                reason="no_hooks",
+            )
+        name = base32(secrets.token_bytes(5))
+        return await self.messages.add(
+            Message(name, agent, session, state.body.project, text, sender, by, self.clock().wall_ms)
+        )
+
+    async def wait_outcome(self, entry: Entry) -> None:
+        """Wait until a message is delivered, unless that is not about to happen."""
+        key, began_s = entry.message.key, trio.current_time()
+        with trio.CancelScope() as scope:
+            while (under_way := entry.taken or entry.state == "handed") or (
+                entry.state == "queued" and not entry.reason and self._may_wake(key)
+            ):
+                scope.deadline = began_s + (OUTCOME_S if under_way else HOOK_START_S)
+                await self.messages.changed.wait()
+        await self.flush()
+
+    def explain(self, entry: Entry) -> str:
+        """Say why a message is in its state."""
+        key = entry.message.key
+        if entry.state != "queued":
+            return _HELD_BACK[key[0]] if entry.state == "handed" else entry.reason
+        if entry.taken:
+            return "it is being handed to the session"
+        if self.delivery.is_paused(key):
+            return "the session is paused; it gets the message when it is resumed"
+        if busy := _BUSY.get(self._status(key)):
+            return busy
+        if not self.delivery.can_wake(key):
+            return (
+                "no hook waits in this session; it gets the message at the end of its next turn, "
+                "if it began after `hivemesh init`"
+            )
+        return entry.reason or "the session gets the message when it is known to be idle"
+
+    def _state(self, key: Key) -> SessionState | None:
+        return next((state for state in self.sessions.listed() if (state.body.agent, state.body.session) == key), None)
+
+    def _status(self, key: Key) -> str:
+        state = self._state(key)
+        return "unknown" if state is None else state.body.status
+
+    def _may_wake(self, key: Key) -> bool:
+        return self._status(key) in ("your_turn", "limited") and not self.delivery.is_paused(key)
+
+    def _drop_void(self) -> None:
+        """Drop the messages that must no longer be delivered."""
+        for entry in self.messages.waiting():
+            message = entry.message
+            if entry.taken:
+                continue
+            if self._status(message.key) == "ended":
+                self.messages.settle(entry, "dropped", "the session ended")
+            elif self.clock().wall_ms - message.at_ms > KEPT_MS:
+                self.messages.settle(entry, "dropped", f"it waited for {KEPT_MS // 3_600_000} hours")
+            elif message.sender is not None and self.refusal(message.sender):
+                self.messages.settle(entry, "dropped", f"{message.sender_name} may no longer speak to sessions here")
+
+    def _finish(self, entries: list[Entry], state: str, reason: str = "") -> None:
+        if state != "queued":
+            key = entries[0].message.key
+            self._last.pop(key, None)
+            self._last[key] = _Handover(self.clock().wall_ms, entries)
+            if len(self._last) > SESSIONS_MAX:
+                del self._last[next(iter(self._last))]
+        for entry in entries:
+            self.messages.settle(entry, state, reason)
+
+    def observe(self, event: HookEvent) -> None:
+        """Confirm a wake-up when a turn begins with it."""
+        last = self._last.get((event.agent, event.session))
+        if last and event.name == USER_PROMPT:
+            for entry in last.entries:
+                if entry.state == "handed" and _LABEL in event.text:
+                    self.messages.settle(entry, "delivered")
+
+    def offer(self, event: HookEvent, continued: int) -> HookReply | None:
+        """Give a session its messages at the end of a turn."""
+        self._drop_void()
+        if not (entries := self.messages.take((event.agent, event.session))):
+            return None
+        return HookReply(
+            text=labelled(entries), on_taken=lambda taken: self._finish(entries, "delivered" if taken else "queued")
+        )
+
+    async def _wake(self, key: Key, entries: list[Entry]) -> None:
+        try:
+            await self.delivery.wake(key, labelled(entries), partial(self._finish, entries))
+        except* Exception as group:
+            self._finish(entries, "queued", f"{explain('waking a session', group).message}; the node tries again")
+            await trio.sleep(RETRY_S)
+        self._waking.remove(key)
+        self.messages.notify()
+
+    async def flush(self) -> None:
+        """Delete ended messages from the disk; after an error the next change tries again."""
+        try:
+            await self.messages.flush()
+        except MeshError as error:
+            _log.warning("a message that no longer waits could not be deleted: %s", error.message)
+
+    async def run(self) -> None:
+        """Wake idle sessions and delete ended messages, until cancelled."""
+        async with open_supervisor(_NAME) as nursery:
+            nursery.keep_running(_NAME, self._run_watching)
+            await run_supervised(_NAME, self._run_waking, nursery)
+
+    async def _run_waking(self, nursery: Supervisor) -> None:
+        while True:
+            changed = self.messages.changed.next()
+            self._drop_void()
+            keys = {entry.message.key for entry in self.messages.waiting()}
+            for key in keys ^ self._marked:
+                self.marks.set("say", *key, marked=key in keys)
+            self._marked = keys
+            for key in keys - self._waking:
+                if self.delivery.can_wake(key) and self._may_wake(key) and (entries := self.messages.take(key)):
+                    self._waking.add(key)
+                    nursery.start_soon(self._wake, key, entries)
+            await self.flush()
+            with trio.move_on_after(RETRY_S if self.messages.waiting() else float("inf")):
+                await changed.wait()
+
+    async def _run_watching(self) -> None:
+        with self.sessions.changes() as changes:
+            async for _ in changes:  # The end of a pause is such a change too.
+                if self.messages.waiting():
+                    self.messages.notify()
+
+
+@asynccontextmanager
+async def open_say_delivery(say: SayDelivery, hooks: Hooks) -> AsyncIterator[SayDelivery]:
+    """Deliver messages while the block runs."""
+    hooks.observe(say.observe)
+    say.delivery.senders.add(say, SenderRank.SAY)
+    say.delivery.on_idle_hook.append(say.messages.notify)
+    async with open_supervisor(_NAME) as nursery:
+        nursery.start_soon(say.run)
+        yield say
+    # Hooks are served until the node has closed; a message given to one after the flush would come again at the start.
+    say.delivery.senders.remove(say)
+    with trio.CancelScope(shield=True):
+        await say.flush()

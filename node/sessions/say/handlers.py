@@ -1,0 +1,207 @@
+"""Handlers of ``say`` to sessions, for this machine's commands and for the owner's other machines."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from dataclasses import asdict, dataclass
+from typing import Any
+
+import trio
+
+from hive.redaction.redact import redact
+from mesh.base.clock import read_clock, rfc3339
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
+from node.base.agents.transcript import encodable, fit
+from node.base.config.live import LiveSettings
+from node.base.home.paths import Home
+from node.base.journal.journal import Journal
+from node.base.messages import say as wire
+from node.base.operations.call import Call
+from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.peers.asking import ask_all, check_reachable, open_channel, remote_error, too_old, why_missing
+from node.base.peers.machine_names import find_machine
+from node.base.peers.on_demand import link_s
+from node.base.peers.purposes import PURPOSE_SAY
+from node.base.peers.rights import SPEAK, may
+from node.base.peers.serving import serve
+from node.base.storage.databases import open_database
+from node.base.supervisor import open_supervisor
+from node.hooks.server import Hooks
+from node.sessions.delivery.service import Delivery
+from node.sessions.say.delivery import OUTCOME_S, SayDelivery, check_text, open_say_delivery
+from node.sessions.say.queue import Entry, MessageQueue
+from node.sessions.watcher import Watcher
+
+REPLY_S = OUTCOME_S + 10.0
+"""Seconds that another machine has to reply; then it counts as unreachable."""
+
+Request = wire.Say | wire.ListQueued | wire.DropQueued
+
+
+@dataclass(frozen=True, slots=True)
+class SayHandlers:
+    """Handlers of ``say SESSION``, ``say list`` and ``say drop``."""
+
+    delivery: SayDelivery
+    directory: Directory
+    channels: Channels
+
+    async def _say(self, call: Call) -> object:
+        text = call.text("text", bytes_max=3 * PROMPT_BYTES_MAX)
+        check_text(text)
+        member = find_machine(call.text("node", bytes_max=256), self._machines())
+        request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text)
+        return (await self._ask(member, request))[0]
+
+    async def _list(self, call: Call) -> object:
+        messages, unheard = await self._gather(encodable(call.optional_text("session", bytes_max=64) or ""))
+        return {"messages": messages, "unheard": unheard}
+
+    async def _drop(self, call: Call) -> object:
+        prefix = _name(call, "message", 64).lower()
+        messages, unheard = await self._gather("")
+        found = [row for row in messages if row["message"].startswith(prefix)]
+        if not found and unheard:
+            raise Unreachable(f"no message {prefix!r} was found, but {', '.join(unheard)} did not answer")
+        if len(found) != 1:
+            why = (
+                f"{prefix!r} matches several messages"
+                if found
+                else f"no message {prefix!r} waits; it may have been delivered"
+            )
+            raise Usage(why, hint="hivemesh say list")
+        return (
+            await self._ask(find_machine(found[0]["node"], self._machines()), wire.DropQueued(found[0]["message"]))
+        )[0]
+
+    def _machines(self) -> list[Member]:
+        return [self.directory.me, *(member for member in self.directory.members() if member.mine and member.is_in)]
+
+    async def _gather(self, session: str) -> tuple[list[dict[str, Any]], list[str]]:
+        """Collect the waiting messages of all own machines, and the names of those that did not answer."""
+        me, *others = self._machines()
+        request = wire.ListQueued(session)
+        own = await self._ask(me, request)
+        answers = await ask_all((one for one in others if one.state != "stale"), lambda one: self._ask(one, request))
+        unheard = [*answers.unheard, *(one for one in others if one.state == "stale")]
+        rows = [*own, *(row for _, found in answers.got for row in found)]
+        return sorted(rows, key=lambda row: row["at"]), sorted(member.name for member in unheard)
+
+    async def _ask(self, member: Member, request: Request) -> list[dict[str, Any]]:
+        here = member.node == self.directory.me.node
+        reply = await (self._carry_out(member, request) if here else self._ask_other(member, request))
+        rows = [
+            asdict(one) | {"reason": one.reason or None, "node": base32(member.node), "name": member.name}
+            for one in reply.messages
+        ]
+        return [{"at": rfc3339(row.pop("at_ms")), **row} for row in rows]
+
+    async def _ask_other(self, member: Member, request: Request) -> wire.MessageStates:
+        check_reachable(member)
+        data = None
+        with trio.move_on_after(REPLY_S + link_s(member)):
+            async with open_channel(
+                self.channels, member.node, PURPOSE_SAY, wire.SAY_MESSAGES.encode(request)
+            ) as channel:
+                try:
+                    data = await channel.receive()
+                except Unreachable as closed:
+                    if why_missing(closed) == "too_old":
+                        raise too_old(member.name, "without messages to sessions", "update it") from None
+                    if why_missing(closed) == "refused":
+                        raise Refused(closed.message, reason="role") from None
+        if data is None:
+            raise Unreachable(
+                f"{member.name} did not answer, and may or may not have done it",
+                hint="look before you repeat it: hivemesh say list",
+            )
+        reply = wire.SAY_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if isinstance(reply, wire.SayRefused):
+            raise remote_error(reply.reason, reply.message)
+        if not isinstance(reply, wire.MessageStates) or not (reply.messages or isinstance(request, wire.ListQueued)):
+            raise PeerFault(f"{member.name} sent an invalid reply")
+        return reply
+
+    async def _carry_out(self, sender: Member, request: Request) -> wire.MessageStates:
+        delivery = self.delivery
+        if isinstance(request, wire.Say):
+            entries = [
+                await delivery.queue(request.agent, request.session, request.text, by=sender.name, sender=sender.node)
+            ]
+            await delivery.wait_outcome(entries[0])
+        elif isinstance(request, wire.ListQueued):
+            entries = [
+                entry for entry in delivery.messages.waiting() if entry.message.session.startswith(request.session)
+            ]
+        elif refused := delivery.refusal(sender.node):
+            raise refused
+        else:
+            entries = [await delivery.messages.drop(request.message, f"dropped from {sender.name}")]
+        return wire.MessageStates(tuple(map(self._state, entries)))
+
+    def _state(self, entry: Entry) -> wire.MessageState:
+        one = entry.message
+        text, reason = (
+            fit(redact(one.text), wire.PREVIEW_BYTES_MAX),
+            fit(self.delivery.explain(entry), wire.REASON_BYTES_MAX),
+        )
+        return wire.MessageState(
+            one.id, one.agent, one.session, one.project, text, fit(one.sender_name, 64), one.at_ms, entry.state, reason
+        )
+
+    async def serve(self, one: Incoming) -> None:
+        """Answer the request of another machine."""
+        await one.channel.send(wire.SAY_MESSAGES.encode(await self._reply_to(one)))
+
+    async def _reply_to(self, one: Incoming) -> wire.MessageStates | wire.SayRefused:
+        sender = self.directory.member(one.channel.peer)
+        request = wire.SAY_MESSAGES.decode_untrusted(one.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if sender is None or not isinstance(request, Request):
+            raise PeerFault("this is no request of a member")
+        try:
+            return await self._carry_out(sender, request)
+        except MeshError as error:
+            return wire.SayRefused(
+                error.reason if isinstance(error, Refused) else error.kind, fit(error.message, wire.REASON_BYTES_MAX)
+            )
+
+
+def _name(call: Call, argument: str, bytes_max: int) -> str:
+    if not (text := encodable(call.text(argument, bytes_max=bytes_max))):
+        raise Usage(f"the {argument} is missing")
+    return text
+
+
+@asynccontextmanager
+async def open_say(
+    home: Home,
+    live: LiveSettings,
+    directory: Directory,
+    channels: Channels,
+    watcher: Watcher,
+    hooks: Hooks,
+    journal: Journal,
+    to_sessions: Delivery,
+) -> AsyncIterator[SayHandlers]:
+    """Open the queue of messages, deliver them, and serve other machines.
+
+    Raises:
+        Damaged, OurFault: The database cannot be opened.
+    """
+
+    def refusal(sender: NodeId) -> Refused | None:
+        return (
+            None
+            if sender == directory.me.node
+            else may(SPEAK, directory.me, directory.member(sender), live.rights()).refusal
+        )
+
+    with closing(open_database(home, "say.db")) as database:
+        delivery = SayDelivery(MessageQueue(database, journal), watcher, read_clock, refusal, to_sessions, hooks.marks)
+        async with open_say_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
+            handlers = SayHandlers(delivery, directory, channels)
+            nursery.keep_running("messages to sessions", serve, channels, directory, PURPOSE_SAY, handlers.serve)
+            yield handlers

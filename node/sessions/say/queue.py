@@ -1,0 +1,132 @@
+"""Durable queue of the messages for this machine's sessions.
+
+A message is on disk before it is acknowledged, and is deleted after the agent has it. So none is lost, and one can
+arrive twice only if the node is killed between these two.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from mesh.base.db import Database
+from mesh.base.errors import Refused
+from node.base.journal.journal import Journal
+from node.base.messages.say import QUEUED_MAX, TEXT_BYTES_MAX
+from node.base.wakeup import Wakeup
+from node.sessions.delivery.service import Key
+from node.sessions.say import store
+from node.sessions.say.store import Message
+
+SESSION_QUEUED_MAX = 10
+"""Messages that wait for one session; a further one is refused."""
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """A message in the queue.
+
+    Attributes:
+        state: As in :class:`node.base.messages.say.MessageState`.
+        reason: Cause of its drop, or of the failure of its last delivery.
+        taken: It is being delivered or dropped, so nothing else may take it.
+    """
+
+    message: Message
+    state: str = "queued"
+    reason: str = ""
+    taken: bool = False
+
+
+class MessageQueue:
+    """The queue; its methods that write raise ``StorageFull``, ``Damaged`` or ``OurFault``.
+
+    Attributes:
+        changed: Set at each change.
+    """
+
+    def __init__(self, database: Database, journal: Journal) -> None:
+        self._database = database
+        self._journal = journal
+        self._entries = [Entry(message) for message in store.read_all(database.reader)]
+        self._adding = trio.Lock()
+        self.changed = Wakeup()
+
+    def notify(self) -> None:
+        """Wake all that wait for a change."""
+        self.changed.set()
+
+    def waiting(self, key: Key | None = None) -> list[Entry]:
+        """List the messages that wait, for one session or for all, oldest first."""
+        return [entry for entry in self._entries if entry.state == "queued" and key in (None, entry.message.key)]
+
+    async def add(self, message: Message) -> Entry:
+        """Add a message; returns once it is on disk.
+
+        Raises:
+            Refused: Too many wait.
+        """
+        async with self._adding:
+            for key, most, where in (
+                (message.key, SESSION_QUEUED_MAX, "for this session"),
+                (None, QUEUED_MAX, "on its machine"),
+            ):
+                if len(self.waiting(key)) >= most:
+                    raise Refused(f"{most} messages already wait {where}; see `hivemesh say list`", reason="limit")
+            with trio.CancelScope(shield=True):
+                await self._database.write(partial(store.insert, message))
+            entry = Entry(message)
+            self._entries.append(entry)
+            self.settle(entry, "queued")
+            self._record(entry)
+        return entry
+
+    def take(self, key: Key) -> list[Entry]:
+        """Take a session's oldest messages for one delivery; none while another delivery is under way, which keeps the
+        order.
+        """
+        waiting, room = self.waiting(key), TEXT_BYTES_MAX
+        if any(entry.taken for entry in waiting):
+            return []
+        for entry in waiting:
+            room -= len(entry.message.text.encode())
+            entry.taken = room >= 0
+        return [entry for entry in waiting if entry.taken]
+
+    def settle(self, entry: Entry, state: str, reason: str = "") -> None:
+        """End a message, or put it back with ``queued``; :meth:`flush` makes an end durable."""
+        entry.state, entry.reason, entry.taken = state, reason, False
+        if state != "queued":
+            self._record(entry)
+        self.notify()
+
+    async def drop(self, message: str, reason: str) -> Entry:
+        """Delete a waiting message by its id; returns once that is on disk.
+
+        Raises:
+            Refused: It no longer waits.
+        """
+        entry = next((entry for entry in self.waiting() if entry.message.id == message and not entry.taken), None)
+        if entry is None:
+            raise Refused("too late: this message no longer waits", reason="too_late")
+        entry.taken, outcome = True, ("queued", entry.reason)
+        try:
+            with trio.CancelScope(shield=True):
+                await self._database.write(partial(store.delete, entry.message))
+            outcome = ("dropped", reason)
+        finally:
+            self.settle(entry, *outcome)
+        return entry
+
+    async def flush(self) -> None:
+        """Delete the messages that have ended."""
+        for entry in [entry for entry in self._entries if entry.state != "queued"]:
+            await self._database.write(partial(store.delete, entry.message))
+            self._entries = [other for other in self._entries if other is not entry]
+
+    def _record(self, entry: Entry) -> None:
+        one = entry.message
+        fields = {"agent": one.agent, "session": one.session, "project": one.project, "by": one.sender_name}
+        self._journal.record(f"say.{entry.state}", message=one.id, reason=entry.reason or None, **fields)

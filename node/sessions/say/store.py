@@ -1,0 +1,56 @@
+"""Schema and statements of ``say.db``: the messages that wait for sessions of this machine."""
+
+from __future__ import annotations
+
+from dataclasses import astuple, dataclass
+
+from mesh.base.db import Connection
+from mesh.base.names import NodeId
+
+SCHEMA = (
+    """
+    CREATE TABLE queued(
+        place INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, agent TEXT NOT NULL, session TEXT NOT NULL, project TEXT NOT NULL,
+        text TEXT NOT NULL, sender BLOB, sender_name TEXT NOT NULL, at_ms INTEGER NOT NULL
+    ) STRICT;
+    """,  # noqa: E501
+)
+_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms"
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message for a session.
+
+    Attributes:
+        sender: Machine on which the user typed it; None for a rule of this machine.
+    """
+
+    id: str
+    agent: str
+    session: str
+    project: str
+    text: str
+    sender: NodeId | None
+    sender_name: str
+    at_ms: int
+
+    @property
+    def key(self) -> tuple[str, str]:
+        """Agent and id of its session."""
+        return self.agent, self.session
+
+
+def insert(message: Message, connection: Connection) -> None:
+    """Add a message at the end."""
+    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
+
+
+def delete(message: Message, connection: Connection) -> None:
+    """Delete a message."""
+    connection.execute("DELETE FROM queued WHERE id = ?", (message.id,))
+
+
+def read_all(connection: Connection) -> list[Message]:
+    """Read all messages, oldest first."""
+    return [Message(*row) for row in connection.execute(f"SELECT {_COLUMNS} FROM queued ORDER BY place")]

@@ -1,0 +1,144 @@
+"""Declarations of the task system and of its commands."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+
+from mesh.base.clock import read_clock
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Directory
+from node.base.features import Feature, Node
+from node.base.journal.journal import Journal
+from node.base.operations.operation import Operation
+from node.base.supervisor import Supervisor
+from node.base.system.account import user_name
+from node.inbox.feature import INBOX
+from node.sessions.feature import CALLERS, WATCHER
+from node.tasks.handlers import TaskHandlers
+from node.tasks.requester.notifier import Notifier
+from node.tasks.result_handlers import EditGate
+from node.tasks.service import Tasks, open_tasks
+from node.tasks.state.task import Task
+
+SUBMITTING = {
+    "allow": "--allow",
+    "env": "--env",
+    "yes": "--yes",
+    "may_share": "--yes",
+    "may_send": "--yes",
+    "may_set_up": "--yes",
+    "may_install": "--ask-setup",
+    "must_not_install": "--ask-setup",
+    "ask_setup": "--ask-setup",
+}
+"""Arguments with which a submitted task gains rights, and which only a person may pass."""
+
+
+def _record_state(journal: Journal, directory: Directory, task: Task, state: str) -> None:
+    """Add the row for a state that a task has entered; its command or prompt stays in the task store."""
+
+    def name(node: NodeId) -> str:
+        member = directory.member(node)
+        return base32(node) if member is None else member.name
+
+    end = {"exit_code": task.exit_code, "reason": task.reason or None} if task.final and state == task.state else {}
+    journal.record(
+        f"task.{state}",
+        task=task.text_id,
+        project=task.spec.project or None,
+        attempt=task.key.attempt,
+        side=task.key.side,
+        requester=name(task.key.requester),
+        worker=name(task.worker),
+        **end,
+    )
+
+
+NOTIFIER: Feature[Notifier] = Feature(
+    "notifications", lambda node, _: Notifier(node.live.notify, os.environ, node.replica)
+)
+"""Desktop notifications for tasks that end while no command follows them."""
+
+
+def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]:
+    return open_tasks(
+        read_settings=node.live.run_settings,
+        database=node.databases["tasks.db"],
+        journal=node.journal,
+        channels=node.channels,
+        directory=node.replica,
+        records=node.replica,
+        signing_key=node.identity.node,
+        mesh=node.identity.mesh,
+        inbox=node.get(INBOX).core,
+        add_line=node.live.add_line,
+        folder=node.home.tasks_dir,
+        repositories=node.home.repos_dir,
+        environment=os.environ,
+        user=user_name(),
+        clock=read_clock,
+        entropy=secrets.token_bytes,
+        ended=node.get(NOTIFIER).notify,
+        entered=partial(_record_state, node.journal, node.replica),
+    )
+
+
+TASKS: Feature[Tasks] = Feature("tasks", _open)
+
+
+def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
+    tasks, watcher, notifier = node.get(TASKS), node.get(WATCHER), node.get(NOTIFIER)
+    watcher.of_tasks, node.get(CALLERS).task_project = tasks.agent_sessions, tasks.project_of
+    node.warnings.append(tasks.context.warnings)
+    nursery.keep_running("notifications", notifier.run)
+    return TaskHandlers(
+        node.replica, tasks, notifier, watcher.listed, EditGate(node.home.gate_dir, watcher, node.journal)
+    )
+
+
+TASK_COMMANDS: Feature[TaskHandlers] = Feature(
+    "tasks",
+    _open_commands,
+    operations=(
+        Operation("run", "run", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("run_with_input", "run_with_input", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("run_with_tty", "run_with_tty", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("input", "input", agents="allowed"),
+        Operation("delegate", "delegate", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("say", "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("retry", "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("cancel", "cancel", agents="allowed", shows_presence=True),
+        Operation("tasks", "list_tasks", agents="allowed"),
+        Operation("task", "task", agents="allowed"),
+        Operation("logs", "logs", agents="allowed"),
+        Operation("wait", "wait", agents="allowed"),
+        Operation("diff", "diff", agents="allowed"),
+        Operation(
+            "apply",
+            "apply",
+            agents="allowed",
+            person_only={"yes_executes": "--yes-executes", "ignore_claims": "--ignore-claims"},
+            shows_presence=True,
+        ),
+    ),
+)
+
+
+def _announce_clusters(node: Node, nursery: Supervisor) -> None:
+    if named := node.get(TASKS).context.clusters.named:
+        node.overlay.announce_clusters(tuple(named))
+
+
+CLUSTERS: Feature[object] = Feature(
+    "clusters",
+    "node.tasks.cluster_handlers:ClusterHandlers",
+    operations=(
+        Operation("cluster.add", "add", agents="refused"),
+        Operation("cluster.list", "list", agents="allowed"),
+        Operation("cluster.remove", "remove", agents="refused"),
+    ),
+    prepare=_announce_clusters,
+)

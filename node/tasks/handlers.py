@@ -1,0 +1,471 @@
+"""Handlers of the commands for tasks."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.ports import Member
+from mesh.base.quantities import parse_duration_s
+from mesh.records.kinds import WAITING
+from mesh.replica.replica import Replica
+from node.base.git.untracked import ReportedFiles
+from node.base.messages.agents import AgentSpec
+from node.base.messages.inbox import QUESTION
+from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
+from node.base.messages.terminals import CELLS_MAX
+from node.base.operations.call import Call
+from node.base.peers.machine_names import find_other, title
+from node.sessions.status.summary import SessionState
+from node.sessions.transcripts.workspace import read_place
+from node.tasks.requester.auto_setup import AutoSetupChoice
+from node.tasks.requester.notifier import Notifier
+from node.tasks.requester.placement import REQUIREMENTS_MAX
+from node.tasks.requester.resume import FollowUp
+from node.tasks.requester.submit import RunRequest
+from node.tasks.result_handlers import EditGate, apply_change, show_change
+from node.tasks.service import Tasks, may_read_task
+from node.tasks.state.agent_spec import AgentRequest, checked_agent_request, last_agent
+from node.tasks.state.output_reader import Frame, Gap
+from node.tasks.state.task import REQUESTED, Key, Task
+
+ARGV_MAX = 4096
+"""Arguments of a command; more are a usage error."""
+ARGV_BYTES_MAX = 256 * 1024
+"""Bytes of a command's arguments, or of a prompt; more are a usage error."""
+UNTRACKED_SHOWN_MAX = 60
+"""Untracked files that `run` lists when it sends them; the others are counted."""
+STREAMS = {1: "stdout", 2: "stderr"}
+REPLY_S = 2.0
+"""Longest wait of ``run --detach`` on a terminal for the reply of the worker, which may need approval."""
+PROGRESS_S = 0.5
+SILENCE_LOOK_S = 2.0
+SILENCE_S = 10
+"""Seconds for which a worker must be unreachable before the caller is notified."""
+ANY = "any"
+"""NODE that lets the node choose one of the owner's machines."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskHandlers:
+    """Handlers of the commands for tasks.
+
+    Attributes:
+        sessions: Returns this machine's agent sessions.
+        gate: Checks the files that an agent applies; without it agents apply nothing.
+        named: Untracked files that were already reported to the user.
+    """
+
+    replica: Replica
+    tasks: Tasks
+    notices: Notifier
+    sessions: Callable[[], Iterable[SessionState]] = tuple
+    gate: EditGate | None = None
+    named: ReportedFiles = field(default_factory=ReportedFiles)
+
+    async def run(self, call: Call) -> object:
+        """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
+        return await self._begin(call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None)
+
+    async def run_with_input(self, call: Call) -> object:
+        """Run a command whose input the caller sends with ``input``; otherwise like ``run``. An older node does not
+        know this operation.
+        """
+        return await self._begin(
+            call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None, takes_input=True
+        )
+
+    async def run_with_tty(self, call: Call) -> object:
+        """Run a command on a pseudo-terminal; otherwise like ``run_with_input``."""
+        argv = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+        return await self._begin(call, argv, None, takes_input=True, tty=tty_of(call))
+
+    async def input(self, call: Call) -> object:
+        """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
+        again from the last event on.
+        """
+        # An agent may send input only to its own tasks, which is stricter than the rule for reading.
+        task, offset = self.tasks.task(call.text("task", bytes_max=128)), call.integer("offset", low=0, high=OFFSET_MAX)
+
+        async def report(taken: int, over: bool) -> None:
+            await call.event({"kind": "input", "offset": taken, "over": over})
+
+        async def on_tty(state: TtyState) -> None:
+            await call.event({"kind": "tty", "at_ms": state.at_ms, "drops": state.drops, "reason": state.reason})
+
+        return await self.tasks.send_input(task.key, offset, call.data, report, call.agent, on_tty)
+
+    async def delegate(self, call: Call) -> object:
+        """Run a coding agent on another machine; returns the finished task, or with ``detach`` the new one."""
+        cwd = call.optional_text("cwd", bytes_max=8192)
+        agent = call.optional_text("agent", bytes_max=64) or ""
+        if not agent:
+            project = read_place(cwd).project or ""
+            agent, why = last_agent(project, self.used_agents())
+            await call.event({"kind": "note", "text": f"agent: {agent} ({why}); to use another, add --agent"})
+        agent_request = AgentRequest(
+            call.text("prompt", bytes_max=ARGV_BYTES_MAX),
+            agent,
+            call.optional_text("model") or "",
+            call.optional_text("effort") or "",
+            call.optional_text("budget_usd") or "",
+            call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX),
+        )
+        return await self._begin(call, [], checked_agent_request(agent_request))
+
+    async def say(self, call: Call) -> object:
+        """Continue the conversation of a finished agent as a new task; returns it when it is finished, or with
+        ``detach`` at once.
+        """
+        self._check_member()
+        rules = call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+        task = await self.tasks.say(
+            self._task(call), FollowUp(call.text("text", bytes_max=ARGV_BYTES_MAX), _lent(call), rules, call.agent)
+        )
+        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        return self.tasks.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
+
+    async def _begin(
+        self,
+        call: Call,
+        argv: list[str],
+        agent: AgentSpec | None,
+        *,
+        takes_input: bool = False,
+        tty: TtySpec | None = None,
+    ) -> object:
+        timeout = call.optional_text("timeout", bytes_max=16)
+        cwd = call.optional_text("cwd", bytes_max=8192)
+        name = call.text("node", bytes_max=256)
+        gateway = None if call.args.get("where") else self.tasks.context.clusters.gateway_of(name, self.replica)
+        member = gateway or await self._machine(
+            call, cwd if call.flag("tree") else None, timeout, agent, takes_input=takes_input
+        )
+        may_send = call.flag("yes") or call.flag("may_send")
+        if call.flag("tree") and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
+            _refuse_strangers_tree(member, Path(cwd))
+        wanted = RunRequest(
+            member.node,
+            argv,
+            cwd=None if cwd is None else Path(cwd),
+            tree=call.flag("tree"),
+            ref=call.optional_text("ref", bytes_max=1024) or "",
+            setup=not call.flag("no_setup"),
+            setup_yes=call.flag("yes") or call.flag("may_set_up"),
+            timeout_s=None if timeout is None else parse_duration_s(timeout),
+            yes=may_send,
+            detach=call.flag("detach"),
+            env=_lent(call),
+            takes_input=takes_input,
+            agent=agent,
+            artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+            calling_agent=call.agent,
+            tty=tty,
+            cluster=name if gateway else "",
+            auto_setup=auto_setup_choice(call),
+        )
+        begun = await self.tasks.start(wanted)
+        if begun.untracked:
+            new = self.named.report_new(member.node, begun.task.spec.repository, begun.untracked)
+            await call.event(
+                {
+                    "kind": "untracked",
+                    "files": [{"path": one.path, "bytes": one.size_bytes} for one in new[:UNTRACKED_SHOWN_MAX]],
+                    "more": max(0, len(new) - UNTRACKED_SHOWN_MAX),
+                    "count": len(begun.untracked),
+                    "bytes": sum(one.size_bytes for one in begun.untracked),
+                }
+            )
+        for note in begun.notes:
+            await call.event({"kind": "note", "text": note})
+        await call.event({"kind": "task", "task": self.tasks.json(begun.task)})
+        if call.flag("detach"):
+            if call.flag("live"):
+                await self._tell_approval(call, begun.task.key)
+            return self.tasks.json(begun.task)
+        return await self._follow(call, begun.task.key, 0)
+
+    async def _machine(
+        self, call: Call, cwd: str | None, timeout: str | None, agent: AgentSpec | None, *, takes_input: bool
+    ) -> Member:
+        """Find the machine by its name; for ``any`` choose one, and send a note with the reasons."""
+        self._check_member()
+        text = call.text("node", bytes_max=256)
+        where = call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)
+        if text.strip().lower() != ANY:
+            if where:
+                raise Usage("--where needs `any` as the machine", hint="hivemesh run any --where ... -- CMD")
+            return find_other(text, self.replica.me, self.replica.members(), prefer_live=True)
+        place, seconds = None if cwd is None else Path(cwd), None if timeout is None else parse_duration_s(timeout)
+        name, by_agent = agent.agent if agent else "", call.agent is not None
+        choice = await self.tasks.pick(place, seconds, where, name, takes_input=takes_input, by_agent=by_agent)
+        others = f"; not {', '.join(choice.others)}" if choice.others else ""
+        await call.event({"kind": "note", "text": f"chose {choice.why}{others}"})
+        member = self.replica.member(choice.node)
+        assert member is not None, "only members are chosen"
+        return member
+
+    def _check_member(self) -> None:
+        """Refuse new tasks on an expelled machine, because no other machine would ever accept them."""
+        if self.replica.me.state == "expelled":
+            raise Refused(
+                "this machine was expelled from its mesh, so no other machine accepts its tasks",
+                reason="expelled",
+                hint="to join again with a new invite: hivemesh join -",
+            )
+
+    def used_agents(self) -> Iterator[tuple[int, str, str]]:
+        """List the time, project and agent of this machine's sessions and of the agent tasks that it requested."""
+        for session in self.sessions():
+            yield session.body.last_active_ms, session.body.project, session.body.agent
+        for task in self.tasks.listed(all_=True):
+            if task.spec.agent is not None and task.key.side == REQUESTED:
+                yield task.created_ms, task.spec.project, task.spec.agent.agent
+
+    async def _follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> object:
+        """Send events about a task until it is finished; the caller can cancel the task with a signal."""
+        with self.notices.watching(key):
+            return await self._follow_watched(call, key, offset, output=output)
+
+    async def _follow_watched(self, call: Call, key: Key, offset: int, *, output: bool) -> object:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._take_signals, call, key)
+            nursery.start_soon(self._tell_states, call, key)
+            nursery.start_soon(self._tell_silence, call, key)
+            nursery.start_soon(self._tell_questions, call, key)
+            if call.flag("live"):
+                nursery.start_soon(self._tell_progress, call, key)
+            if output:
+                await self._tell_output(call, key, offset, wait=True)
+            task = await self.tasks.wait_final(key)
+            self.notices.mark_seen(key)
+            nursery.cancel_scope.cancel()
+        return self.tasks.json(task)
+
+    async def _tell_approval(self, call: Call, key: Key) -> None:
+        """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there or
+        a brake keeps it waiting.
+        """
+        with trio.move_on_after(REPLY_S):
+            async with aclosing(self.tasks.watch(key)) as states:
+                async for task in states:
+                    if task.state == "asking":
+                        await call.event({"kind": "state", "state": task.state})
+                    elif task.detail and not task.final:
+                        await call.event(
+                            {"kind": "state", "state": task.state, "reason": task.reason, "detail": task.detail}
+                        )
+                    if task.state not in ("queued", "offered") or task.detail:
+                        return
+
+    async def _take_signals(self, call: Call, key: Key) -> None:
+        async for word in call.signals:
+            if word == "cancel":
+                await self.tasks.cancel(key)
+
+    async def _tell_states(self, call: Call, key: Key) -> None:
+        async with aclosing(self.tasks.watch(key)) as states:
+            async for task in states:
+                member = self.replica.member(task.worker)
+                linked = member is not None and member.linked
+                shown = self.tasks.json(task)
+                event = {
+                    "kind": "state",
+                    "state": task.state,
+                    "reason": task.reason,
+                    "detail": task.detail,
+                    "linked": linked,
+                    "ahead": shown["ahead"],
+                }
+                await call.event(event | ({"waiting": self.tasks.waiting_on(task.worker)} if shown["ahead"] else {}))
+
+    async def _tell_silence(self, call: Call, key: Key) -> None:
+        """Send an event when the worker becomes unreachable, and when it is reachable again."""
+        silent = False
+        while True:
+            await trio.sleep(SILENCE_LOOK_S)
+            unheard_s = self.tasks.progress(key)["unheard_s"]
+            assert unheard_s is None or isinstance(unheard_s, int)
+            if (unheard_s or 0) >= SILENCE_S and not silent:
+                silent = True
+                await call.event({"kind": "silence", "unheard_s": unheard_s})
+            elif silent and not unheard_s:
+                silent = False
+                await call.event({"kind": "silence", "unheard_s": 0})
+
+    async def _tell_questions(self, call: Call, key: Key) -> None:
+        """Send an event for each question and permission request of the agent."""
+        told: set[object] = set()
+        with self.replica.changes({WAITING}) as changes:
+            while True:
+                for item in self.tasks.questions(key):
+                    if item["id"] not in told:
+                        told.add(item["id"])
+                        await call.event({**item, "kind": "question", "in_words": item["kind"] == QUESTION})
+                await changes.receive()
+
+    async def _tell_progress(self, call: Call, key: Key) -> None:
+        """Send the progress of a task every PROGRESS_S, for the status line on a terminal."""
+        with self.tasks.spending(key) as spending:
+            while True:
+                await call.event({"kind": "progress", **self.tasks.progress(key), **spending()})
+                await trio.sleep(PROGRESS_S)
+
+    async def _tell_output(self, call: Call, key: Key, offset: int, *, wait: bool) -> None:
+        """Send the output, and each answer to the task's requests at its place in the output."""
+        answers = _Answers(call, self.tasks, key, offset)
+        async with trio.open_nursery() as nursery:
+            if wait:
+                nursery.start_soon(answers.run)
+            async for piece in self.tasks.follow(key, offset, wait=wait):
+                if isinstance(piece, Gap):
+                    await call.event({"kind": "gap", "from": piece.start, "to": piece.end})
+                    answers.at = piece.end
+                    continue
+                start = piece.offset
+                for end in answers.places_in(piece):
+                    await answers.send()
+                    await call.output(
+                        STREAMS[piece.stream], start, piece.data[start - piece.offset : end - piece.offset]
+                    )
+                    answers.at = start = end
+            await answers.send()
+            nursery.cancel_scope.cancel()
+
+    async def logs(self, call: Call) -> object:
+        """Send a task's output from an offset on; with ``follow`` until the task is finished."""
+        task = self._task(call)
+        since = call.optional_integer("since", low=0, high=1 << 62) or 0
+        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        if call.flag("follow"):
+            return await self._follow(call, task.key, since)
+        await self._tell_output(call, task.key, since, wait=False)
+        return self.tasks.json(task)
+
+    async def wait(self, call: Call) -> object:
+        """Wait until a task is finished."""
+        task = self._task(call)
+        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        return await self._follow(call, task.key, 0, output=False)
+
+    def _task(self, call: Call) -> Task:
+        task = self.tasks.task(call.text("task", bytes_max=128))
+        if not may_read_task(call, self.tasks, task):
+            call.check_read(None, "this task")
+        return task
+
+    async def task(self, call: Call) -> object:
+        """Return one task."""
+        return self.tasks.json(self._task(call))
+
+    async def list_tasks(self, call: Call) -> object:
+        """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most
+        ``finished_max``.
+        """
+        found = [task for task in self.tasks.listed(all_=call.flag("all")) if may_read_task(call, self.tasks, task)]
+        kept = set(
+            [task.key for task in found if task.final][: call.optional_integer("finished_max", low=0, high=1 << 31)]
+        )
+        return [self.tasks.json(task) for task in found if not task.final or task.key in kept]
+
+    async def cancel(self, call: Call) -> object:
+        """Cancel a task; returns its present state, which may not be final yet."""
+        return self.tasks.json(await self.tasks.cancel(self._task(call).key))
+
+    async def retry(self, call: Call) -> object:
+        """Run a task again; returns the new attempt."""
+        self._check_member()
+        return self.tasks.json(await self.tasks.retry(self._task(call).key, _lent(call), call.agent))
+
+    async def diff(self, call: Call) -> object:
+        """Return the files that a task changed, and a repository that has its commits."""
+        return await show_change(self.tasks, call, self._task(call))
+
+    async def apply(self, call: Call) -> object:
+        """Apply a task's changes to a work tree, undo them, or create a branch."""
+        return await apply_change(self.tasks, call, self._task(call), self.gate)
+
+
+class _Answers:
+    """Sends an event for each answer to a task's requests, once the output before the answer was sent.
+
+    Args:
+        since: Position in the output at which the caller begins to read; earlier answers are left out.
+    """
+
+    def __init__(self, call: Call, tasks: Tasks, key: Key, since: int) -> None:
+        self.at = since
+        """Position up to which the output was sent."""
+        self._call = call
+        self._tasks = tasks
+        self._key = key
+        self._since = since
+        self._told: set[bytes] = set()
+
+    async def run(self) -> None:
+        """Send answers as soon as they are known, until cancelled."""
+        async for _ in self._tasks.changes(self._key):
+            await self.send()
+
+    async def send(self) -> None:
+        """Send the answers that are due."""
+        for record in self._tasks.answers(self._key):
+            if record.request not in self._told and self._since <= record.offset <= self.at:
+                self._told.add(record.request)
+                await self._call.event(
+                    {"kind": "answered", "allowed": record.allowed, "on": record.machine, "text": record.text}
+                )
+
+    def places_in(self, piece: Frame) -> list[int]:
+        """Return the positions at which a piece of output is divided by answers, and its end."""
+        end = piece.offset + len(piece.data)
+        return sorted(
+            {end, *(record.offset for record in self._tasks.answers(self._key) if piece.offset < record.offset < end)}
+        )
+
+
+def tty_of(call: Call) -> TtySpec:
+    """Return size and type of the caller's terminal; 80 by 24 if it states none."""
+    cols, rows = (call.optional_integer(name, low=0, high=CELLS_MAX) for name in ("cols", "rows"))
+    term = call.optional_text("term", bytes_max=64) or ""
+    return TtySpec(cols or 80, rows or 24, term if term.isprintable() else "")
+
+
+def _lent(call: Call) -> dict[str, bytes]:
+    """Parse the variables to forward, each ``NAME=VALUE``; they are secret, so no error message contains a value."""
+    pairs = [text.partition("=") for text in call.texts("env", count_max=VARIABLES_MAX, bytes_max=2 * VALUES_BYTES_MAX)]
+    return {name: os.fsencode(value) for name, _, value in pairs}
+
+
+def _refuse_strangers_tree(member: Member, cwd: Path) -> None:
+    """Require a confirmation before files of a repository are sent to another person's machine.
+
+    Raises:
+        Refused: The directory is in a repository.
+    """
+    if any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
+        raise Refused(
+            f"{title(member)} belongs to {member.owner_name}, and this would send your files there.",
+            reason="needs_yes",
+            hint="to confirm, add --yes; to send no files, add --no-tree",
+        )
+
+
+def busy(tasks: Tasks) -> Callable[[], int]:
+    """Return a function that counts the unfinished tasks that this machine requested or runs, and its
+    unfinished jobs.
+    """
+    return lambda: sum(not task.final for task in tasks.listed()) + tasks.context.store.count_jobs()
+
+
+def auto_setup_choice(call: Call) -> AutoSetupChoice:
+    """Read the arguments of a call that concern automatic setup; an agent is never asked."""
+    answer = True if call.flag("may_install") else False if call.flag("must_not_install") else None
+    may_ask = call.flag("may_ask") and call.agent is None
+    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer)

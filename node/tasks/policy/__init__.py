@@ -1,1 +1,0 @@
-"""Policy of this machine's owner: who may run what here."""

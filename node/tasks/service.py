@@ -1,0 +1,595 @@
+"""Interface of the task code to the rest of the node: submit, list, follow and cancel.
+
+:func:`open_tasks` creates and starts the parts; the control socket and the HTTP API call :class:`Tasks`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing, contextmanager
+from functools import reduce
+from pathlib import Path
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.crypto import Entropy, SigningKey
+from mesh.base.db import Database
+from mesh.base.errors import Usage
+from mesh.base.names import MeshId, NodeId, base32
+from mesh.base.ports import Channels, Directory, Records
+from node.base.config.run_settings import RunSettings
+from node.base.git.command import Git
+from node.base.git.mirror import Mirrors
+from node.base.journal.journal import Journal
+from node.base.messages.inbox import PERMISSION, QUESTION
+from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord, TaskSpec
+from node.base.operations.call import Call
+from node.base.operations.caller import CallingAgent
+from node.base.peers.loopback import Loopback
+from node.base.peers.purposes import (
+    PURPOSE_CANCEL,
+    PURPOSE_CAPACITY,
+    PURPOSE_FOLLOW,
+    PURPOSE_INPUT,
+    PURPOSE_LEND,
+    PURPOSE_OFFER,
+)
+from node.base.peers.serving import listen, serve
+from node.base.supervisor import run_supervised
+from node.base.system.free_space import FreeBytes, free_bytes
+from node.base.system.inhibit_sleep import SleepInhibitor, holder_of
+from node.inbox.inbox import Inbox
+from node.sessions.status.summary import SessionState
+from node.tasks.agent.monitor import AgentMonitor
+from node.tasks.agent.prompts import AgentPrompts, TaskGate
+from node.tasks.agent.session_row import session_of
+from node.tasks.agent.setup import installed
+from node.tasks.apply.apply import Results
+from node.tasks.environment.user_shell import UserShell
+from node.tasks.gc import remove_orphans, run_sweeps
+from node.tasks.launcher.bwrap import Sandbox
+from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
+from node.tasks.requester.agent_limits import caller_id
+from node.tasks.requester.import_result import list_files
+from node.tasks.requester.placement import Choice, Placement, read_requirements
+from node.tasks.requester.resume import FollowUp, continue_conversation
+from node.tasks.requester.retry import retry_task
+from node.tasks.requester.send_input import InputSender
+from node.tasks.requester.submit import RunRequest, SubmittedTask, TaskSubmitter, make_folder
+from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.validate import checked_seconds
+from node.tasks.state.clusters import ClusterTable
+from node.tasks.state.context import TaskContext
+from node.tasks.state.events import CancelAsked
+from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
+from node.tasks.state.result import result_json
+from node.tasks.state.run_times import RunTimes
+from node.tasks.state.start_conditions import StartConditions
+from node.tasks.state.store import TaskStore
+from node.tasks.state.task import FINAL, REQUESTED, WORKED, Key, Task, task_json
+from node.tasks.worker.capacity import CapacityServer
+from node.tasks.worker.liveness import end_expelled, end_unreachable
+from node.tasks.worker.queue import TaskQueue
+from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
+from node.tasks.worker.receive_input import InputReceiver
+from node.tasks.worker.runner import LessonSource
+from node.tasks.worker.server import TaskServer
+
+LISTED_MS = 24 * 3_600_000
+"""Age up to which `tasks` lists ended tasks; with `--all` it lists older ones too."""
+ALL_MS = 366 * 24 * 3_600_000
+"""Age up to which `tasks --all` lists ended tasks."""
+
+
+class Tasks:
+    """All tasks of this machine: those it requested and those it runs.
+
+    Args:
+        context: Shared dependencies of the task code.
+        submitter: Creates tasks from users' requests.
+        tracker: Tracks the tasks that this machine requested.
+        queue: Queue of the tasks that this machine runs.
+        inbox: Lists the requests of tasks on all machines.
+        prompts: Open prompts of the agents that run here.
+        input_sender: Sends the input of the commands that this machine requested.
+        capacity: Tells what this machine would run.
+    """
+
+    def __init__(
+        self,
+        context: TaskContext,
+        submitter: TaskSubmitter,
+        tracker: TaskTracker,
+        queue: TaskQueue,
+        inbox: Inbox,
+        prompts: AgentPrompts,
+        input_sender: InputSender,
+        capacity: CapacityServer,
+    ) -> None:
+        self.capacity = capacity
+        self.send_input = input_sender.send
+        self._context = context
+        self._placement = Placement(context)
+        self._submitter = submitter
+        self._tracker = tracker
+        self._queue = queue
+        self.inbox = inbox
+        self._prompts = prompts
+        self.results = Results(context)
+        self.session_extensions: list[Callable[[SessionState], SessionState]] = []
+        inbox.may_read_task = self._may_read
+
+    @property
+    def context(self) -> TaskContext:
+        """Shared dependencies of the task code, for terminals, which are tasks too."""
+        return self._context
+
+    @property
+    def queue(self) -> TaskQueue:
+        """Queue of the tasks that this machine runs."""
+        return self._queue
+
+    @property
+    def tracker(self) -> TaskTracker:
+        """Tracker of the tasks that this machine requested, for jobs, which record their tasks themselves."""
+        return self._tracker
+
+    async def pick(
+        self,
+        cwd: Path | None,
+        timeout_s: int | None,
+        where: Sequence[str],
+        agent: str = "",
+        *,
+        takes_input: bool = False,
+        by_agent: bool = False,
+    ) -> Choice:
+        """Choose one of the user's machines for a command or an agent; see
+        :meth:`node.tasks.requester.placement.Placement.pick`.
+
+        Raises:
+            Usage: ``where`` is invalid.
+            Refused: No machine fits.
+        """
+        seconds = checked_seconds(timeout_s, self._context.settings.timeout_s)
+        requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
+        kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
+        return await self._placement.pick(kind, agent, cwd, seconds, requirements, by_agent=by_agent)
+
+    async def retry(
+        self, key: Key, env: Mapping[str, bytes] | None = None, calling_agent: CallingAgent | None = None
+    ) -> Task:
+        """Start another attempt at a task; see :func:`node.tasks.requester.retry.retry_task`."""
+        return await retry_task(self._context, self._submitter, self._tracker, key, env or {}, calling_agent)
+
+    async def say(self, before: Task, follow_up: FollowUp) -> Task:
+        """Continue an agent's conversation; see :func:`node.tasks.requester.resume.continue_conversation`."""
+        return await continue_conversation(self._context, self._submitter, self._tracker, before, follow_up)
+
+    async def start(self, run_request: RunRequest) -> SubmittedTask:
+        """Submit a task to another machine; see :meth:`node.tasks.requester.submit.TaskSubmitter.start`."""
+        return await self._submitter.start(run_request)
+
+    def task(self, text: str) -> Task:
+        """Find a task by the start of its id.
+
+        Args:
+            text: Start of the id as typed; case and dashes are ignored.
+
+        Returns:
+            The newest attempt, with the size of the output stored so far.
+
+        Raises:
+            Usage: No task or several tasks match.
+        """
+        found = self._context.store.find(text)
+        ids = {task.key.task for task in found}
+        if not ids:
+            raise Usage(
+                f"no task {text[:40]!r} on this machine",
+                hint=(
+                    "see hivemesh tasks --all; only the submitter machine and the worker know a task. "
+                    "For a job, see hivemesh job --help"
+                ),
+            )
+        if len(ids) > 1:
+            names = ", ".join(sorted(base32(task)[:12] for task in ids)[:5])
+            raise Usage(f"{text[:40]!r} matches several tasks: {names}", hint="type more characters of the id")
+        return self._counted(max(found, key=lambda task: (task.key.attempt, not task.is_echo)))
+
+    def listed(self, *, all_: bool = False) -> list[Task]:
+        """List the runs of both sides, newest first, at most 1000: unfinished ones and those of the last
+        day, or all.
+        """
+        since_ms = self._context.now_ms() - (ALL_MS if all_ else LISTED_MS)
+        return [
+            self._counted(task)
+            for task in self._context.store.recent(since_ms)
+            if task.spec.terminal is None and not task.is_echo
+        ]
+
+    def _counted(self, task: Task) -> Task:
+        if task.final:
+            return task
+        with self._context.opened(task) as at:
+            stored = log_end(at)
+        return dataclasses.replace(task, output_bytes=max(task.output_bytes, stored))
+
+    def with_wait(self, task: Task) -> Task:
+        """Return a task with the reason and detail for which a brake of this machine keeps it waiting."""
+        return (self._tracker if task.key.side == REQUESTED else self._queue).with_wait(task)
+
+    def json(self, task: Task) -> dict[str, object]:
+        """Convert a task to the JSON object that scripts rely on, including values that are not stored, such as its
+        queue position.
+        """
+        ours = task.key.side == REQUESTED
+        waits = task.state == "accepted"
+        artifacts = self._context.folder_of(task.key) / "artifacts"
+        found = list_files(artifacts) if task.result and task.result.artifacts else []
+        return task_json(self.with_wait(task), self._name) | {
+            "result": result_json(task.result, found),
+            "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
+            "artifacts_in": str(artifacts) if found else None,
+            "applied_in": self.results.applied_in(task),
+            "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
+            "unheard_s": int(self._tracker.unreachable_s(task.key))
+            if ours and not task.final and task.state != "queued"
+            else None,
+        }
+
+    @contextmanager
+    def spending(self, key: Key) -> Iterator[Callable[[], dict[str, object]]]:
+        """Track an agent's work during a block. Yields a function that returns its steps and cost so far as JSON
+        values; nothing for a command.
+        """
+        task = self._context.store.get(key)
+        if task is None or task.spec.agent is None:
+            yield dict
+            return
+        with self._context.opened(task) as at, closing(AgentMonitor(at, task.spec.agent.agent)) as monitor:
+            yield monitor.progress_json
+
+    def progress(self, key: Key) -> dict[str, object]:
+        """Return the progress of a task as JSON values; unknown ones are None."""
+        task = self._context.store.get(key)
+        assert task is not None, "only recorded tasks are followed"
+        shown, ours = self.json(task), key.side == REQUESTED
+        since_ms = task.started_ms or task.created_ms
+        sent_bytes, pack_bytes = self._tracker.sent_bytes(key)
+        return {name: shown[name] for name in ("state", "reason", "cost_usd", "ahead", "unheard_s", "asks")} | {
+            "elapsed_s": max(0, (task.ended_ms or self._context.now_ms()) - since_ms) // 1000,
+            "sent_bytes": sent_bytes,
+            "pack_bytes": pack_bytes,
+            "output_bytes": max(task.output_bytes, self._tracker.stored_bytes(key)) if ours else task.output_bytes,
+        }
+
+    def _name(self, node: NodeId) -> str:
+        member = self._context.directory.me if node == self._context.me else self._context.directory.member(node)
+        return member.name if member else base32(node)[:8]
+
+    async def follow(self, key: Key, offset: int = 0, *, wait: bool = True) -> AsyncIterator[Piece]:
+        """Read a task's output as it is stored on this machine.
+
+        Args:
+            key: Task to read.
+            offset: Offset to start at, in payload bytes of both streams.
+            wait: Continue until the task has ended; otherwise stop at the end of the stored output.
+
+        Yields:
+            Frames of output, and gaps where output is missing.
+        """
+        with self._context.opened(self._context.store.get(key)) as at:
+            async for piece in self._pieces(key, LogReader(at, offset, piece_bytes_max=READ_BYTES), wait=wait):
+                yield piece
+
+    async def _pieces(self, key: Key, reader: LogReader, *, wait: bool) -> AsyncIterator[Piece]:
+        try:
+            while True:
+                news = self._context.signals.next_output(key)
+                pieces = reader.read()
+                if not pieces:
+                    task = self._context.store.get(key)
+                    over = task is None or task.final
+                    if task is not None and over:
+                        pieces = reader.read_to(task.output_bytes)
+                    if not pieces and (over or not wait):
+                        return
+                for piece in pieces:
+                    yield piece
+                if not pieces:
+                    await news.wait()
+                await trio.lowlevel.checkpoint()
+        finally:
+            reader.close()
+
+    async def watch(self, key: Key) -> AsyncGenerator[Task, None]:
+        """Follow a task's state.
+
+        Yields:
+            The task now and after each change of its state, queue position or reason to wait; the last one is final.
+        """
+        last: tuple[str, int, str] = ("", 0, "")
+        while last[0] not in FINAL:
+            news = self._context.signals.next(key)
+            task = self._context.store.get(key)
+            assert task is not None, "only recorded tasks are followed"
+            task = self.with_wait(task)
+            now = (task.state, self._tracker.ahead(key) if task.state == "accepted" else 0, task.detail)
+            if now != last:
+                last = now
+                yield task
+            else:
+                await news.wait()
+
+    async def changes(self, key: Key) -> AsyncIterator[None]:
+        """Yield now and after each change of a task; for a task that does not end, until cancelled."""
+        while True:
+            news = self._context.signals.next(key)
+            yield
+            await news.wait()
+
+    def answers(self, key: Key) -> tuple[AnswerRecord, ...]:
+        """Return the latest answers to requests of a task, oldest first."""
+        task = self._context.store.get(key)
+        return task.answers if task else ()
+
+    def waiting_on(self, worker: NodeId) -> int:
+        """Return how many tasks on one of the owner's machines wait for a person's answer while they run."""
+        return len(
+            {
+                item.body.task
+                for item in self.inbox.items()
+                if item.node == worker and item.body.task and item.body.kind in (PERMISSION, QUESTION)
+            }
+        )
+
+    async def wait_final(self, key: Key) -> Task:
+        """Wait until a task has ended and its output is stored on this machine.
+
+        Returns:
+            The task.
+        """
+        while True:
+            news = self._context.signals.next(key)
+            task = self._context.store.get(key)
+            assert task is not None, "only recorded tasks are waited for"
+            if task.final:
+                return task
+            await news.wait()
+
+    async def cancel(self, key: Key) -> Task:
+        """Cancel a task of either side. Repeating it, or cancelling an ended task, changes nothing.
+
+        Returns:
+            The task as it is now; it is still running until its worker reports the end.
+        """
+        if key.side == REQUESTED:
+            await self._tracker.cancel(key)
+        else:
+            await self._queue.advance(key, CancelAsked())
+        task = self._context.store.get(key)
+        assert task is not None
+        return task
+
+    def worker_json(self) -> dict[str, object]:
+        """Return how tasks run on this machine, for ``status``: sandbox, reasons for its absence or for a sleeping
+        machine, and installed agents.
+        """
+        context = self._context
+        word, found = context.sandbox, context.probe.found
+        off = "the setting tasks.sandbox is off" if found.works and context.settings.sandbox == "off" else ""
+        return {
+            "sandbox": word,
+            "sandbox_reason": off or found.reason or None,
+            "sleep_reason": context.sleep_inhibitor.reason or None,
+            "agents": installed(context),
+        }
+
+    async def refresh_sandbox(self) -> Sandbox:
+        """Detect again which sandbox this machine supports; later tasks use the new answer."""
+        return await self._context.probe.look()
+
+    def agent_sessions(self) -> list[SessionState]:
+        """List the agents that run tasks here as sessions."""
+        if self._queue.is_idle:
+            return []
+        asked = {body.task: body for body in reversed(self._prompts.waiting(full=False))}
+        running = [
+            task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
+        ]
+        return [
+            reduce(
+                lambda state, extend: extend(state), self.session_extensions, session_of(task, asked.get(task.key.task))
+            )
+            for task in running
+        ]
+
+    def add_gate(self, gate: TaskGate) -> None:
+        """Let the gate advise on the prompts of delegated agents."""
+        self._prompts.gate = gate
+
+    def add_lessons(self, lessons: LessonSource, to_send: Callable[[TaskSpec, Path], Awaitable[str]]) -> None:
+        """Give lessons to the delegated agents that start here, and to those that start on a worker which
+        reads none.
+        """
+        self._queue.runner.lessons, self._submitter.lessons = lessons, to_send
+
+    def submitted_by(self, task: Task, agent: CallingAgent) -> bool:
+        """Return whether an agent submitted a task itself."""
+        return task.agent_caller == caller_id(self._context, agent)
+
+    def questions(self, key: Key) -> list[dict[str, object]]:
+        """List the open requests of a task's agent, as the inbox shows them but without advice, since an agent may
+        follow the task.
+        """
+        task = self._context.store.get(key)
+        if task is None or task.spec.agent is None:
+            return []
+        items = (
+            item
+            for item in map(self.inbox.item_json, self.inbox.items())
+            if item["kind"] in (PERMISSION, QUESTION) and item["task"] == task.text_id
+        )
+        return [item | {"advice": None} for item in items]
+
+    def project_of(self, text: str) -> str | None:
+        """Return the project of a task that runs here; another person's has none, since its requester chose
+        the name.
+        """
+        try:
+            task = self.task(text)
+        except Usage:
+            return None
+        if task.final or task.worker != self._context.me or not self._context.is_mine(task.key.requester):
+            return None
+        return task.spec.project or None
+
+    def _may_read(self, call: Call, task_id: bytes) -> bool | None:
+        try:
+            return may_read_task(call, self, self.task(base32(task_id)))
+        except Usage:
+            return None
+
+
+def may_read_task(call: Call, tasks: Tasks, task: Task) -> bool:
+    """Return whether a caller may see a task: a person sees all, an agent those of its project and those that it
+    submitted.
+    """
+    return call.agent is None or call.may_read(task.spec.project) or tasks.submitted_by(task, call.agent)
+
+
+@asynccontextmanager
+async def open_tasks(
+    *,
+    read_settings: Callable[[], RunSettings],
+    database: Database,
+    journal: Journal,
+    channels: Channels,
+    directory: Directory,
+    records: Records,
+    signing_key: SigningKey,
+    mesh: MeshId,
+    inbox: Inbox,
+    folder: Path,
+    repositories: Path,
+    environment: Mapping[str, str],
+    user: str,
+    clock: Callable[[], Now],
+    entropy: Entropy,
+    times: RunTimes | None = None,
+    free: FreeBytes = free_bytes,
+    look: Callable[[], Awaitable[Sandbox]] | None = None,
+    holder: list[str] | None = None,
+    ended: Callable[[Task], None] = lambda _: None,
+    entered: Callable[[Task, str], None] = lambda task, state: None,
+    add_line: Callable[[str, int], object],
+    brakes: StartConditions | None = None,
+) -> AsyncIterator[Tasks]:
+    """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.
+
+    Args:
+        read_settings: Returns this machine's current task settings.
+        database: ``tasks.db``, opened with :data:`node.tasks.state.store.SCHEMA` and durable writes.
+        journal: Gets the gate's decisions about delegated agents.
+        channels: Channels to and from other machines.
+        directory: Members of the mesh.
+        records: Records of the mesh.
+        signing_key: Key of this machine.
+        mesh: Mesh for which signatures are valid.
+        inbox: Gets the approval requests of tasks and the prompts of their agents, as its last two sources.
+        folder: Directory ``tasks``; created if it is missing.
+        repositories: Directory ``repos`` on the same disk.
+        environment: Environment of the node; tasks only get a few variables of it.
+        user: Name of the account that runs the node.
+        clock: Reads the wall clock and the steady clock.
+        entropy: Source of random bytes.
+        times: Time limits, which tests shorten.
+        free: Returns the free disk space.
+        look: Detects the supported sandbox; None uses the real detection.
+        holder: Command that keeps this machine awake; None uses the one of this system, an empty list none.
+        ended: Called for each requested task that has ended.
+        entered: Called for each state that a task has entered.
+        add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
+        brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
+
+    Yields:
+        The tasks.
+
+    If cancelled: running tasks continue in their executors, and the database has the state of each.
+    """
+    times, brakes, loopback = (
+        times or RunTimes(),
+        brakes or StartConditions(ready=False),
+        Loopback(channels, directory.me.node),
+    )
+    make_folder(folder)
+    context = TaskContext(
+        read_settings=read_settings,
+        times=times,
+        store=TaskStore(database, entered),
+        channels=loopback,
+        directory=directory,
+        records=records,
+        signing_key=signing_key,
+        mesh=mesh,
+        folder=folder,
+        environment=dict(environment),
+        user=user,
+        clock=clock,
+        entropy=entropy,
+        free_bytes=free,
+        own_git=Git(environment, time_limit_s=times.git_s, trusted_home=True),
+        isolated_git=Git(environment, time_limit_s=times.git_s, trusted_home=False),
+        started_ms=clock().wall_ms,
+        me=directory.me.node,
+        probe=SandboxProbe(
+            look or (lambda: probe_sandbox(environment, folder, os.uname().machine, read_settings().sandbox_read))
+        ),
+        add_line=add_line,
+        sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
+        mirrors=Mirrors(repositories),
+        shell=UserShell(dict(environment)),
+        clusters=ClusterTable(folder.with_name("clusters")),
+        brakes=brakes,
+    )
+    await context.probe.look()
+    async with _run_services(context, journal, inbox, loopback, ended) as tasks:
+        yield tasks
+
+
+@asynccontextmanager
+async def _run_services(
+    context: TaskContext, journal: Journal, inbox: Inbox, loopback: Loopback, ended: Callable[[Task], None]
+) -> AsyncIterator[Tasks]:
+    prompts, tracker = AgentPrompts(context, journal, inbox), TaskTracker(context, ended)
+    queue = TaskQueue(context, inbox, prompts)
+    input_sender, server, capacity = (
+        InputSender(context, tracker),
+        TaskServer(context, queue),
+        CapacityServer(context),
+    )
+    handlers = dict.fromkeys((PURPOSE_OFFER, PURPOSE_FOLLOW, PURPOSE_CANCEL), server.serve) | {
+        PURPOSE_CAPACITY: capacity.serve,
+        PURPOSE_LEND: EnvReceiver(context).serve,
+        PURPOSE_INPUT: InputReceiver(context).serve,
+    }
+    for purpose in handlers:
+        listen(loopback, purpose)
+    await end_without_variables(context, queue)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(remove_orphans, context)
+        for service in (queue, context.sleep_inhibitor, tracker, input_sender):
+            nursery.start_soon(service.run)
+        for purpose, handler in handlers.items():
+            for channels in (loopback, loopback.own):
+                nursery.start_soon(serve, channels, context.directory, purpose, handler)
+        nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
+        nursery.start_soon(end_expelled, context, queue)
+        nursery.start_soon(end_unreachable, context, queue)
+        yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, prompts, input_sender, capacity)
+        nursery.cancel_scope.cancel()

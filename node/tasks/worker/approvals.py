@@ -1,0 +1,98 @@
+"""The inbox's source for tasks that wait for approval on this machine, with the rights to answer them."""
+
+from __future__ import annotations
+
+from mesh.base.errors import Refused
+from mesh.base.ports import Member
+from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.inbox.check_answer import ALLOW, may_answer
+from node.inbox.history import ANSWERED_MS, ago
+from node.inbox.inbox import Inbox
+from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, waiting_body
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import WORKED, Task
+from node.tasks.worker.carry_out_answer import Advance, TaskAnswer, carry_out
+
+
+class Approvals:
+    """Publishes the approval requests of tasks, and checks and applies the answers.
+
+    Args:
+        context: Shared dependencies of the task code.
+        inbox: Gets this object as a source.
+        advance: Advances a task.
+    """
+
+    def __init__(self, context: TaskContext, inbox: Inbox, advance: Advance) -> None:
+        self._context = context
+        self._advance = advance
+        self._publisher = inbox.add_source(self)
+
+    async def ask(self, task: Task) -> None:
+        """Publish a task's approval request, or publish it again before the record expires."""
+        await self._publisher.publish(self.body(task), journal_fields(task))
+
+    async def withdraw(self, task: Task) -> None:
+        """Withdraw a task's approval request on all machines."""
+        await self._publisher.withdraw(task.request, timed_out=task.reason == "unanswered")
+
+    def waiting(self) -> list[WaitingBody]:
+        """List the open requests with their whole texts."""
+        return [self.body(task, full=True) for task in self._context.store.live(WORKED) if task.state == "asking"]
+
+    def body(self, task: Task, *, full: bool = False) -> WaitingBody:
+        """Build a task's inbox item; without ``full`` it is cut to fit into a record."""
+        context = self._context
+        sandbox = (
+            "none"
+            if task.spec.terminal and not task.caps.sandbox
+            else context.in_cluster(task.spec.cluster).sandbox_of(task.caps)
+        )
+        return waiting_body(
+            task,
+            ask_digest(task, sandbox=sandbox, output_bytes_max=context.settings.output_bytes_max),
+            requester=context.directory.member(task.key.requester),
+            worker=task.spec.cluster or context.directory.me.name,
+            sandbox=sandbox,
+            since_ms=task.hops[-1].at_ms,
+            full=full,
+        )
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; see :class:`node.inbox.inbox.Source`."""
+        task = self._context.store.by_request(answer.request)
+        refusal = None if task is None else self._refusal(task, answer, answerer)
+        if task is None or refusal is not None:
+            if refusal := (answerer.mine and self._answered_before(answer.request)) or refusal:
+                raise refusal
+            return None
+        checked = TaskAnswer(task.key, answer.decision == ALLOW, answer.always, answer.reason, answerer.name)
+        async with self._publisher.answering(answer, answerer, task.key.task):
+            return Answered(True, "", await carry_out(self._context, self._advance, checked))
+
+    def _refusal(self, task: Task, answer: AnswerBody, answerer: Member) -> Refused | None:
+        context, me = self._context, self._context.directory.me
+        if task.state != "asking":
+            return Refused(f"the approval request is no longer open: its task is {task.state}", reason="answered")
+        refusal = check_answer(answer, self.body(task), remote=answerer.node != me.node, now_ms=context.now_ms())
+        if refusal := refusal or may_answer(me, answerer, task.key.requester, context.settings.answer_from):
+            return refusal
+        if answer.always and not answerer.mine:
+            return Refused(
+                "only the worker's own owner can change its policy; answer without --always", reason="other_person"
+            )
+        if answer.always and task.spec.terminal is not None:
+            command = f"hivemesh config set terminals.allow {'mine' if answer.decision == ALLOW else 'off'}"
+            return Refused(f"--always does not apply to a terminal; on {me.name}, type: {command}", reason="always")
+        return None
+
+    def _answered_before(self, request: bytes) -> Refused | None:
+        """Return the refusal that names the first answer to a task's or its agent's request in the last day, if any."""
+        now_ms = self._context.now_ms()
+        records = (record for task in self._context.store.recent(now_ms - ANSWERED_MS) for record in task.answers)
+        record = next((record for record in records if record.request == request), None)
+        if record is None:
+            return None
+        where = f"on {record.machine}" if record.machine else "because nobody answered in time"
+        verdict = "allowed" if record.allowed else "denied"
+        return Refused(f"already {verdict} {where}, {ago(now_ms - record.at_ms)}", reason="answered")

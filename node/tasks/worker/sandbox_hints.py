@@ -1,0 +1,178 @@
+"""Hints for the user of a task that failed because of its sandbox, each with the option or setting that mends the
+cause.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+from collections.abc import Iterable
+from contextlib import closing
+
+import trio
+
+from node.base.config.egress_rules import REFUSED_MARK, is_place
+from node.base.config.sandbox_paths import refused_path
+from node.base.messages.tasks import has_setup
+from node.base.system.open_at import read_file
+from node.tasks.environment.toolchains import KNOWN, installation_of, is_shim
+from node.tasks.launcher.bwrap import NETWORK_OFF
+from node.tasks.launcher.executor_handle import ExitStatus
+from node.tasks.launcher.mounts import credentials_in
+from node.tasks.state.context import TaskContext
+from node.tasks.state.output_reader import Frame, LogReader
+from node.tasks.state.task import Task
+from node.tasks.worker.project_environment import (
+    has_manifest,
+    hidden_folders,
+    load_environment,
+    shown_binds,
+    visible_path,
+)
+
+MISSING_CODE = 127
+TAIL_BYTES = 2_048
+"""Bytes at the end of a failed task's output that are searched for the cause."""
+_NOT_FOUND = re.compile(
+    rb"(?m)(?:^|: )['\xe2\x80\x98]*([\w./+-]{1,200})['\xe2\x80\x99]*: "
+    rb"(?:command not found|not found|No such file or directory)\r?$"
+)
+_NO_MODULE = re.compile(rb"No module named|Cannot find (module|package)|MODULE_NOT_FOUND|: not found|command not found")
+_REFUSED = re.compile(rb"(?i)\bE?403\b|tunnel|proxy")
+_NEEDS_LOGIN = re.compile(
+    rb"(?i)\bE401\b|\b401\b.{0,20}unauthori[sz]ed|unauthori[sz]ed.{0,20}\b401\b|ENEEDAUTH|authentication (is "
+    rb")?required|User for \S+:"
+)
+
+
+async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> str:
+    """Explain a failed setup or command by the sandbox; empty if nothing points to it."""
+    if not exit_.code or exit_.outcome not in ("unstarted", "unprepared", "exited"):
+        return ""
+    if exit_.outcome == "unstarted":
+        return (
+            await hidden_note(context, task, [os.fsdecode(word) for word in task.spec.argv[:1]])
+            if exit_.code == MISSING_CODE
+            else ""
+        )
+    with context.opened(task) as at, closing(LogReader(at, max(0, exit_.output_bytes - TAIL_BYTES))) as reader:
+        tail = b"".join(piece.data for piece in reader.read() if isinstance(piece, Frame))[-TAIL_BYTES:]
+        refused = re.findall(
+            rf"(?m)^{REFUSED_MARK}(\S+)$", read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace")
+        )
+    # A refusal is the cause only if the output speaks of one: many programs try a host and go on without.
+    if host := next(
+        (
+            one
+            for one in refused
+            if is_place(one) and (one.rpartition(":")[0].encode() in tail or _REFUSED.search(tail))
+        ),
+        "",
+    ):
+        return (
+            f"the sandbox's proxy refused {host}, which is not public; to allow it, there: "
+            f"hivemesh config add tasks.network_allow {shlex.quote(host)} "
+        )
+    if task.spec.agent is not None and exit_.outcome == "exited":
+        return ""
+    if hint := await hidden_note(context, task, map(os.fsdecode, _NOT_FOUND.findall(tail))):
+        return hint
+    if _NO_MODULE.search(tail) and not has_setup(task.spec) and task.spec.step is None and has_manifest(context, task):
+        return "the project's dependencies were not installed; --auto-setup installs them first. "
+    if (
+        exit_.outcome == "unprepared"
+        and context.sandbox != "none"
+        and task.caps.network_of(context.settings.network) == NETWORK_OFF
+    ):
+        return (
+            "the task has no network there, by "
+            f"{'its line of the policy' if task.caps.network else 'the setting tasks.network'}. "
+        )
+    if exit_.outcome == "unprepared" and _NEEDS_LOGIN.search(tail):
+        return (
+            "a registry wants a login, and tasks never get that machine's own; "
+            "tasks.carry there can put a file with one into the tree. "
+        )
+    return ""
+
+
+async def hidden_note(context: TaskContext, task: Task, programs: Iterable[str]) -> str:
+    """Explain a "command not found" when this machine has the program but the task cannot see it.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: A task whose command or setup failed. Other users learn nothing about this machine's files.
+        programs: Names or paths of the programs that were not found.
+
+    Returns:
+        A sentence with the option or command that fixes it, or an empty string.
+    """
+    for program in programs if context.is_mine(task.key.requester) else ():
+        if note := await trio.to_thread.run_sync(_hidden_program_note, context, task, program, abandon_on_cancel=True):
+            return note
+    return ""
+
+
+def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
+    folder, name = os.path.split(program)
+    if folder and not os.path.isabs(folder):
+        return ""
+    project = load_environment(context.folder_of(task.key))
+    path = folder or project.path or context.environment.get("PATH", "")
+    found = shutil.which(name, path=folder or context.shell.variables()["PATH"])
+    if context.sandbox != "none":
+        binds = [*project.binds, *shown_binds(context)]
+        path = visible_path(context, path, binds, with_single_files=False)
+        if found and any(bind.source == found for bind in binds):
+            return ""
+    if found is None or shutil.which(name, path=path):
+        return ""
+    has_option = task.spec.auto_setup is None and task.spec.tree is not None and task.spec.step is None
+    option = (
+        "add --auto-setup"
+        if has_option and not folder and (name in KNOWN or os.fsencode(name) in task.spec.argv[:1])
+        else ""
+    )
+    if context.sandbox == "none":
+        return (
+            f"{found} is on the PATH of that machine's shell, but not of its node; "
+            f"{option or 'start the node from that shell'}. "
+        )
+    setting = (
+        f"there: hivemesh config add tasks.sandbox_read {shlex.quote(shown)}"
+        if (shown := _folder_to_show(context, found))
+        else ""
+    )
+    ways = ", or ".join(filter(None, (option, setting)))
+    return f"{found} exists but is hidden by the sandbox{f'; to show it, {ways}' if ways else '.'} "
+
+
+def _folder_to_show(context: TaskContext, program: str) -> str:
+    """Return the smallest folder that makes a program work in a sandbox; empty if there is none, or if it holds
+    credentials.
+    """
+    real, home = os.path.realpath(program), context.shell.home
+    if is_shim(program) or os.path.basename(real) == "rustup":  # These need a second folder and a variable.
+        return ""
+    top = installation_of(real, home)
+    folder = os.path.dirname(program) if top == real else top.removesuffix("/lib/node_modules")
+    is_whole = real.startswith(f"{os.path.realpath(folder)}/")
+    return (
+        folder
+        if is_whole
+        and not refused_path(os.path.realpath(folder), hidden_folders(context))
+        and not credentials_in(folder, home)
+        else ""
+    )
+
+
+def isolation_note(context: TaskContext) -> str:
+    """Say that tasks are not isolated although bubblewrap is installed; empty if that is not so, or is wanted."""
+    found = context.probe.found
+    return (
+        f"the task was not isolated: {found.reason}; there: {found.mend} "
+        if found.is_blocked and context.settings.sandbox == "auto"
+        else ""
+    )

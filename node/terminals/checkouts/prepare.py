@@ -1,0 +1,175 @@
+"""Finishes a new work tree inside its terminal: runs the repository's filters, and its setup script or the cache of
+that.
+
+These are programs that a repository names, so they run where the person sees them, and marked as a task. The cache is
+apart from that of tasks, because nothing made in a sandbox may be run outside one.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import trio
+
+from node.base.messages.tasks import SETUP_PATH
+from node.base.system.files import opened_folder, read_plain
+from node.base.system.program import PACKAGES
+from node.hooks.gate.work_tree import WorkTree
+from node.tasks.worker.setup_cache import LIST_BYTES_MAX, ROOT, copy_folder, restore_copy, setup_key
+from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, setup_command
+from node.terminals.checkouts.exclude import exclude
+from node.terminals.checkouts.private_repository import MARK
+
+PENDING = "hivemesh-pending"
+"""File in a work tree's git folder until it is finished; it holds the step before the setup script: ``filters`` or
+``fetch``.
+"""
+_START = (
+    "import sys; sys.path.insert(0, sys.argv[1]); from node.terminals.checkouts.prepare import main; "
+    "main(*sys.argv[2:])"
+)
+_SCRIPT = (
+    'trap : INT; [ ! -e "$1" ] || env "$2" "$3" -E -P -c "$4" "$5" "$6" "$7" "$8" "$9" </dev/null; shift 9; exec "$@"'
+)
+
+
+def prepare_prefix(tree: WorkTree, caches: Path, keep: Sequence[str], bytes_max: int) -> tuple[str, ...]:
+    """Return the words that run :func:`main` and then the command after them, also after a failure or Ctrl-C."""
+    (mark,) = (f"{name}={value}" for name, value in MARK.items())
+    arguments = (
+        tree.top,
+        str(caches),
+        " ".join(["keep", *(name for name in keep if not name.startswith("~/"))]),
+        str(bytes_max),
+    )
+    return (
+        "/bin/sh",
+        "-c",
+        _SCRIPT,
+        "sh",
+        f"{tree.git_dir}/{PENDING}",
+        mark,
+        sys.executable,
+        _START,
+        str(PACKAGES),
+        *arguments,
+    )
+
+
+def main(top: str, caches: str, keep: str, bytes_max: str) -> None:
+    """Run the steps that are left; after a failure the next start of the terminal tries them again."""
+    tree = WorkTree(top)
+    pending = Path(tree.git_dir, PENDING)
+    try:
+        os.chdir(top)
+        _check_out(pending.read_bytes())
+        pending.write_bytes(b"")
+        if (script := read_plain(SETUP_PATH, SETUP_BYTES_MAX + 1) if os.path.isfile(SETUP_PATH) else None) is not None:
+            _set_up(tree, script, Path(caches), keep.split()[1:], int(bytes_max))
+        pending.unlink()
+    except (OSError, subprocess.CalledProcessError, KeyboardInterrupt) as error:
+        cause = f" ({error})" if isinstance(error, OSError) else ""
+        _say(f"the work tree is not set up{cause}; `hivemesh restart` tries again")
+
+
+def _say(text: str) -> None:
+    sys.stderr.write(f"hivemesh: {text}\n")
+
+
+def _git(*args: str | bytes, feed: bytes = b"") -> bytes:
+    fixed = ("git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=false")
+    return subprocess.run([*fixed, *args], input=feed, stdout=subprocess.PIPE, check=True).stdout
+
+
+def _check_out(step: bytes) -> None:
+    """Write the files that the node could not: those that a partial clone lacks, and those with a filter. Edited ones
+    stay.
+    """
+    if step == b"fetch":
+        _git("reset", "-q")
+    if not step:
+        return
+    paths = () if step == b"fetch" else (":(exclude,attr:!filter)", ":(exclude,attr:-filter)")
+    names = []
+    for entry in _git("ls-files", "-z", "-s", "-v", "--", *paths).split(b"\0"):
+        head, _, name = entry.partition(b"\t")
+        if head.startswith(b"H ") and (not os.path.lexists(name) or _is_blob(name, head.split()[2])):
+            with suppress(FileNotFoundError):
+                os.unlink(name)
+            names.append(name + b"\0")
+    if names:
+        _git(
+            "--literal-pathspecs",
+            "checkout",
+            "-q",
+            "--pathspec-from-file=-",
+            "--pathspec-file-nul",
+            feed=b"".join(names),
+        )
+
+
+def _is_blob(name: bytes, wanted: bytes) -> bool:
+    """Check that a plain file holds an object unconverted, or only with other line ends."""
+    if os.path.islink(name) or not os.path.isfile(name):
+        return False
+    content = Path(os.fsdecode(name)).read_bytes()
+    return any(
+        blob_id(form, sha256=len(wanted) == 64).hex().encode() == wanted
+        for form in (content, content.replace(b"\r\n", b"\n"))
+    )
+
+
+def _set_up(tree: WorkTree, script: bytes, caches: Path, keep: list[str], bytes_max: int) -> None:
+    if len(script) > SETUP_BYTES_MAX:
+        raise OSError(f"{SETUP_PATH} is larger than {SETUP_BYTES_MAX >> 10} KiB")
+    with opened_folder(Path(tree.top)) as at:
+        entry = caches / f"worktree-{setup_key(at, script, os.fsencode(tree.common_dir), keep, sandboxed=False)}.env"
+    for folder in (caches.parent, caches, entry):
+        folder.mkdir(mode=0o700, exist_ok=True)
+    with opened_folder(entry) as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            _say(f"waiting for {SETUP_PATH} in another work tree; Ctrl-C skips it")
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        os.utime(entry)
+        if not _restore(tree, entry):
+            _say(f"running {SETUP_PATH}")
+            for name in ("new", "files"):
+                shutil.rmtree(entry / name, ignore_errors=True)
+            (entry / ROOT).write_bytes(os.fsencode(tree.top))
+            with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+                subprocess.run(
+                    setup_command(keep, str(entry), bytes_max), env={**os.environ, "TMPDIR": scratch}, check=True
+                )
+        listed = entry / "files" / "paths"
+        made = (read_plain(listed, LIST_BYTES_MAX) or b"").splitlines() if listed.exists() else []
+    untracked = (
+        "--literal-pathspecs",
+        "ls-files",
+        "-o",
+        "--exclude-standard",
+        "--directory",
+        "--no-empty-directory",
+        "--",
+    )
+    exclude(tree, [path.removeprefix(b"./") for path in made if _git(*untracked, path)])
+
+
+def _restore(tree: WorkTree, entry: Path) -> bool:
+    if not (entry / "files").is_dir():
+        return False
+    top = Path(tree.top)
+    with tempfile.TemporaryDirectory(prefix=".setup-", dir=top.parent, ignore_cleanup_errors=True) as copy:
+        if not trio.run(copy_folder, entry / "files", Path(copy, "files")):
+            return False
+        with opened_folder(Path(copy)) as kept, opened_folder(top) as at:
+            return restore_copy(entry, kept, top, at, at, ())

@@ -1,0 +1,381 @@
+"""Git work trees for terminals: makes, lists and removes them, without running anything that a repository names.
+
+Filters and the setup script run later, in the terminal (:mod:`node.terminals.checkouts.prepare`). A symbolic link in
+the node's folder records each work tree; no other one is ever removed.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import re
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.disk import sync_to_disk
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from node.base.config.run_settings import RunSettings
+from node.base.git.command import GitFailed, last_line
+from node.base.messages.git import BRANCH_BYTES_MAX
+from node.base.messages.tasks import SETUP_PATH
+from node.base.storage.checksummed import digest
+from node.base.system.disk import read_start
+from node.base.system.files import opened_folder
+from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
+from node.hooks.undo.loss import Loss
+from node.hooks.undo.store import Copy
+from node.tasks.state.set_aside import keep_only_copies
+from node.tasks.worker.setup_cache import carry_files
+from node.terminals.checkouts.exclude import exclude
+from node.terminals.checkouts.prepare import PENDING, prepare_prefix
+from node.terminals.checkouts.private_repository import CheckoutGit, PrivateRepository
+from node.terminals.checkouts.uncommitted import Uncommitted, commit_uncommitted, find_uncommitted
+
+WORKTREES_MAX = 256
+"""Work trees that one machine has made and not removed; a further one is refused."""
+COMMAND_S = 600.0
+"""Seconds for one git command that makes or removes a work tree."""
+KEPT_REFS = "refs/hivemesh/kept"
+
+
+@dataclass(frozen=True, slots=True)
+class Worktree:
+    """A new work tree.
+
+    Attributes:
+        prefix: Words to put before the command of its terminal; see :meth:`Worktrees.prefix`.
+    """
+
+    path: Path
+    branch: str
+    project: str
+    prefix: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Removal:
+    """The saved work of a removed work tree.
+
+    Attributes:
+        kept: The ref with its uncommitted work; None if it had none.
+        copy: Its files that exist nowhere else, also ignored ones.
+    """
+
+    kept: str | None = None
+    copy: Copy | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The state of a work tree; None stands for what git cannot tell.
+
+    Attributes:
+        changed: Files with uncommitted work.
+        merged: The main work tree's HEAD, or the default branch of ``origin``, contains its commit.
+        used_ms: Last change of its index, HEAD or top folder.
+    """
+
+    path: Path
+    branch: str | None
+    project: str | None
+    changed: int | None
+    merged: bool | None
+    used_ms: int | None
+
+
+class Worktrees:
+    """The work trees that this node has made.
+
+    Args:
+        folder: The node's folder for checkouts, beside the store of set-aside work.
+        caches: Folder for the caches of setup scripts.
+        environ: The node's environment.
+        root: Returns the folder for new work trees.
+        settings: Returns the settings of tasks.
+        session_in: Returns the id of a session that runs in a folder but in none of the node's terminals, or None.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        caches: Path,
+        environ: Mapping[str, str],
+        root: Callable[[], Path],
+        settings: Callable[[], RunSettings],
+        session_in: Callable[[Path], str | None],
+    ) -> None:
+        self.session_in = session_in
+        self._folder = folder
+        self._caches = caches
+        self._git = CheckoutGit(folder, environ, COMMAND_S)
+        self._root = root
+        self._settings = settings
+        self._changing = trio.Lock()
+
+    async def add(self, cwd: Path, branch: str, start: str = "") -> Worktree:
+        """Check a branch out into a new work tree of the repository around a folder; a new branch begins at ``start``
+        or HEAD.
+
+        Raises:
+            Usage: There is no repository, or the branch's name or the start is invalid.
+            Refused: The branch is checked out elsewhere, or git fails.
+            OurFault: The disk failed.
+
+        If cancelled: there is no work tree; the branch may exist.
+        """
+        source = TreeFinder().nearest(resolved(str(cwd)))
+        if not source.git_dir:
+            raise Usage(f"--worktree needs a git repository, and {cwd} is in none", hint="change to a checkout first")
+        project = source.project() or "project"
+        try:
+            async with self._changing:
+                words = await self._plan(source, branch, start)
+                path, is_whole = self._reserve(project, branch), False
+                try:
+                    await self._git.run(source.top, "worktree", "add", "--no-checkout", str(path), *words)
+                    await self._fill(WorkTree(str(path)), project)
+                    is_whole = True
+                finally:
+                    if not is_whole:
+                        await self._undo(source, path)
+        except GitFailed as failed:
+            raise Refused(f"git cannot make the work tree: {last_line(failed.text)}", reason="git") from failed
+        except OSError as error:
+            hint = "choose another folder: hivemesh config set terminals.worktrees FOLDER"
+            raise OurFault(f"the work tree cannot be made in {self._root()}: {error.strerror}", hint=hint) from error
+        return Worktree(path, branch, project, self.prefix(path))
+
+    async def _plan(self, source: WorkTree, branch: str, start: str) -> list[str]:
+        """Check a request, and return the last arguments of ``git worktree add``."""
+        git, ref = self._git, f"refs/heads/{branch}"
+        is_plain = (
+            branch.isprintable()
+            and len(branch.encode()) <= BRANCH_BYTES_MAX
+            and branch[:1] != "-"
+            and branch not in ("HEAD", "@")
+        )
+        if not is_plain or await git.ask(source.top, "check-ref-format", "--normalize", ref) != ref:
+            raise Usage(f"{branch[:80]!r} is not a valid name for a branch", hint="use a name such as fix/login")
+        for line in (await git.run(source.top, "for-each-ref", "--format=%(refname) %(worktreepath)", ref)).split("\n"):
+            name, _, place = line.partition(" ")
+            if name != ref:
+                continue
+            if place and place != source.common_dir:
+                hint = "open a terminal in that folder, or choose another branch"
+                hint = (
+                    hint if os.path.isdir(place) else "that folder is gone; to release the branch: git worktree prune"  # noqa: ASYNC240
+                )
+                raise Refused(f"the branch {branch} is checked out in {place}", reason="checked_out", hint=hint)
+            if start:
+                raise Usage(
+                    f"the branch {branch} exists, so it cannot begin at --from",
+                    hint="leave out --from, or choose another name",
+                )
+            return [branch]
+        wanted = f"{start or 'HEAD'}^{{commit}}"
+        commit = (
+            await git.ask(source.top, "rev-parse", "--verify", "-q", "--end-of-options", wanted)
+            if start.isprintable()
+            else ""
+        )
+        if re.fullmatch(r"[0-9a-f]+", commit):
+            return ["-b", branch, commit]
+        if start:
+            raise Usage(
+                f"--from {start[:80]!r} names no commit in this repository", hint="see git log and git branch -a"
+            )
+        raise Usage("this checkout has no commit at which a branch could begin", hint="commit something first")
+
+    def _reserve(self, project: str, branch: str) -> Path:
+        if len(self.paths()) >= WORKTREES_MAX:
+            raise Refused(
+                f"this machine has {WORKTREES_MAX} work trees", reason="limit", hint="see hivemesh worktrees --merged"
+            )
+        above, name = self._root() / project, re.sub(r"[^\w.-]", "-", branch)
+        above.mkdir(parents=True, exist_ok=True)
+        names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+        path = above.resolve() / next(one for one in names if not os.path.lexists(above / one))
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        self._link(path).unlink(missing_ok=True)
+        self._link(path).symlink_to(path)
+        with opened_folder(self._folder) as at:
+            sync_to_disk(at)
+        return path
+
+    def _link(self, path: Path) -> Path:
+        return self._folder / f"tree-{digest(os.fsencode(path))}"
+
+    async def _fill(self, tree: WorkTree, project: str) -> None:
+        """Check the files out, copy the carried ones, and note the steps that are left to the terminal."""
+        async with self._git.open_private(tree) as private:
+            steps = ["filters"] if private.has_filters else []
+            index = {"GIT_INDEX_FILE": f"{tree.git_dir}/index"}
+            try:
+                await private.run("read-tree", "--reset", "-u", "--no-recurse-submodules", "HEAD", env=index)
+            except GitFailed:
+                if not private.is_partial:
+                    raise
+                steps = ["fetch"]
+            with opened_folder(Path(tree.top)) as at:
+                carried = carry_files(self._settings(), project, at)
+            if carried:
+                exclude(tree, await private.paths("ls-files", "-o", "-z", "--exclude-standard", "--", *carried))
+        if steps or os.path.isfile(f"{tree.top}/{SETUP_PATH}"):  # noqa: ASYNC240
+            with open(f"{tree.git_dir}/{PENDING}", "x") as file:  # noqa: ASYNC230
+                file.write(" ".join(steps))
+
+    async def _undo(self, source: WorkTree, path: Path) -> None:
+        with trio.CancelScope(shield=True), suppress(MeshError, OSError):
+            await self._git.ask(source.top, "worktree", "remove", "--force", "--force", str(path))
+            self._link(path).unlink()
+
+    def prefix(self, path: Path) -> tuple[str, ...]:
+        """Return the words that, before a command without a sandbox, finish a work tree once; empty if nothing is left
+        to do.
+        """
+        tree, settings = WorkTree(str(path)), self._settings()
+        if not self._link(path).is_symlink() or read_start(f"{tree.git_dir}/{PENDING}", 0) is None:
+            return ()
+        return prepare_prefix(tree, self._caches, settings.keep, settings.disk_bytes_max // 4)
+
+    def paths(self) -> list[Path]:
+        """List the work trees that exist."""
+        found = (link.readlink() for link in self._folder.glob("tree-*") if link.is_symlink())
+        return sorted(path for path in found if os.path.isfile(path / ".git"))
+
+    def find(self, text: str) -> Path | None:
+        """Find a work tree by its absolute path or its branch.
+
+        Raises:
+            Usage: Several have that branch.
+        """
+        found = [path for path in self.paths() if resolved(text) == str(path) or text == WorkTree(str(path)).branch()]
+        if len(found) > 1:
+            raise Usage(
+                f"several work trees have the branch {text}: {', '.join(map(str, found))}", hint="name one by its path"
+            )
+        return found[0] if found else None
+
+    async def summary(self, path: Path) -> Summary:
+        """Read the state of a work tree."""
+        tree, branch, changed, merged, times = WorkTree(str(path)), None, None, None, []
+        with suppress(MeshError):
+            branch = await self._git.branch(tree)
+            async with self._git.open_private(tree) as private:
+                changed = (await find_uncommitted(private)).count
+            others = ("--not", "HEAD", "refs/remotes/origin/HEAD", "--")
+            merged = bool(private.head) and not await self._git.run(
+                tree.common_dir, "rev-list", "-1", "--ignore-missing", private.head, *others
+            )
+        for place in (tree.top, f"{tree.git_dir}/index", f"{tree.git_dir}/HEAD"):
+            with suppress(OSError, ValueError):
+                times.append(os.stat(place).st_mtime_ns // 1_000_000)
+        return Summary(path, branch, tree.project(), changed, merged, max(times, default=None))
+
+    async def check_removal(self, path: Path, *, force: bool) -> None:
+        """Raise what :meth:`remove` would refuse, without changing anything."""
+        if os.path.lexists(path):  # noqa: ASYNC240
+            async with self._git.open_private(self._own(path)) as private:
+                await self._work_to_keep(private, force)
+
+    async def remove(self, path: Path, *, force: bool) -> Removal:
+        """Remove a work tree, after setting aside its files that exist nowhere else; the branch stays.
+
+        Raises:
+            Refused: It has uncommitted work or a running session and ``force`` is not given, is locked, holds another
+                repository, or has files that cannot be set aside.
+            OurFault: The work cannot be stored; the tree stays.
+        """
+        kept = copy = None
+        async with self._changing:
+            if os.path.lexists(path):  # noqa: ASYNC240
+                tree = self._own(path)
+                async with self._git.open_private(tree) as private:
+                    if work := await self._work_to_keep(private, force):
+                        commit = await commit_uncommitted(private, work)
+                        kept = f"{KEPT_REFS}/{path.name}-{time.strftime('%Y%m%d', time.gmtime())}-{commit[:8]}"
+                        await self._git.run(
+                            tree.top, "-c", "core.fsync=reference", "update-ref", "--no-deref", kept, commit
+                        )
+                copy = await keep_only_copies(
+                    self._folder.with_name("undo"), Loss(paths=[tree.top]), "hivemesh rm --worktree", link=True
+                )
+                with trio.CancelScope(shield=True):
+                    # Without --force, git would run its own status there, with the repository's filters.
+                    await self._git.run(tree.common_dir, "worktree", "remove", "--force", tree.top)
+            with suppress(OSError):
+                if copy is None:  # Else ``undo`` may bring the tree back, which is then listed again.
+                    self._link(path).unlink()
+                self._forget_oldest_removed()
+                path.parent.rmdir()
+        return Removal(kept, copy)
+
+    def _forget_oldest_removed(self) -> None:
+        removed = sorted(
+            (link for link in self._folder.glob("tree-*") if not link.exists()),
+            key=lambda link: link.lstat().st_mtime_ns,
+        )
+        for link in removed[:-WORKTREES_MAX]:
+            link.unlink()
+
+    def _own(self, path: Path) -> WorkTree:
+        tree = WorkTree(str(path))
+        if not self._link(path).is_symlink() or path.is_symlink():
+            raise Refused(
+                f"{path} is no work tree that hivemesh made", reason="no_worktree", hint="see hivemesh worktrees"
+            )
+        if not tree.linked:
+            hint = f"if that was moved, run in it: git worktree repair {path}; else delete the folder yourself"
+            raise Refused(f"{path} has lost its repository", reason="broken_repository", hint=hint)
+        if os.path.lexists(f"{tree.git_dir}/locked"):
+            raise Refused(f"the work tree {path} is locked", reason="locked", hint=f"git worktree unlock {path}")
+        return tree
+
+    async def _work_to_keep(self, private: PrivateRepository, force: bool) -> Uncommitted | None:
+        top, work = private.tree.top, await find_uncommitted(private)
+        if not force and (session := self.session_in(Path(top))):
+            raise Refused(
+                f"the session {session[:8]} runs in {top}", reason="in_use", hint="end it first, or use --force"
+            )
+        if work.nested:
+            message = f"{top} holds another repository, whose work cannot be kept: {os.fsdecode(work.nested[0])!r}"
+            raise Refused(
+                message,
+                reason="nested",
+                hint="move it away; for submodules, push their commits and run: git submodule deinit --all",
+            )
+        if _has_autostash(private.tree):
+            raise Refused(
+                f"a stopped rebase or merge in {top} has put uncommitted work aside",
+                reason="uncommitted",
+                hint="finish or abort it first",
+            )
+        loose = private.head and await self._git.run(
+            top, "rev-list", "-1", private.head, "--not", "--branches", "--tags", "--remotes", "--"
+        )
+        if not work.count and not loose:
+            return None
+        if not force:
+            what = (
+                f"uncommitted work in {work.count} file{'s' * (work.count > 1)}"
+                if work.count
+                else "commits that are on no branch"
+            )
+            raise Refused(
+                f"{top} has {what}",
+                reason="uncommitted",
+                hint=f"--force removes it and keeps the work under {KEPT_REFS}/",
+            )
+        return work
+
+
+def _has_autostash(tree: WorkTree) -> bool:
+    return any(
+        os.path.lexists(f"{tree.git_dir}/{name}")
+        for name in ("rebase-merge/autostash", "rebase-apply/autostash", "MERGE_AUTOSTASH")
+    )

@@ -1,0 +1,202 @@
+"""Handler of ``new``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.names import NodeId, base32, unbase32
+from mesh.records.kinds import TERMINAL
+from mesh.replica.replica import Replica
+from node.base.git.repository import find_repository
+from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
+from node.base.operations.call import Call
+from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.peers.machine_names import find_machine
+from node.sessions.fleet.filter import FleetRow
+from node.tasks.handlers import UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
+from node.tasks.requester.submit import RunRequest, SubmittedTask
+from node.tasks.service import Tasks
+from node.tasks.state.task import Task
+from node.tasks.state.terminal_spec import check_terminal
+from node.terminals.host.host import TerminalHost
+from node.terminals.orders import error_of
+from node.terminals.service import Terminals
+from node.terminals.terminal import PREFIX_CHARS_MIN, Terminal
+
+LISTED_S = 10.0
+"""Longest wait until a terminal that another machine has opened is listed here, so that the next command finds it."""
+WITHDRAW_S = 2.0
+"""Longest wait until the request of a caller that has gone is withdrawn; the machine learns of it later otherwise."""
+_TEXT_BYTES_MAX = 8192
+
+
+@dataclass(frozen=True, slots=True)
+class NewHandler:
+    """Opens terminals here and on other machines.
+
+    Attributes:
+        sessions: Lists the sessions of all machines.
+        default_agent: Returns the setting ``terminals.agent``.
+    """
+
+    replica: Replica
+    tasks: Tasks
+    terminals: Terminals
+    host: TerminalHost
+    sessions: Callable[[], list[FleetRow]]
+    default_agent: Callable[[], str]
+
+    async def new(self, call: Call) -> object:
+        """Open a terminal; returns once its program runs."""
+        named, cwd = call.optional_text("node", bytes_max=256), call.optional_text("cwd", bytes_max=_TEXT_BYTES_MAX)
+        node = find_machine(named, [self.replica.me, *self.replica.members()]).node if named else None
+        spec, node = self._with_session(self._spec(call), node, call.optional_text("agent") or "")
+        if node is None or node == self.replica.me.node:
+            terminal = await self._open_here(call, spec, cwd)
+            id_, node, title = terminal.id, terminal.node, terminal.name
+        else:
+            task = await self._open_there(call, spec, node, cwd)
+            id_, title = task.text_id, await self._listed_name(task.text_id) or spec.name
+        return {
+            "terminal": id_,
+            "node": base32(node),
+            "name": self.terminals.machine_name(node),
+            "title": title or None,
+        }
+
+    def _spec(self, call: Call) -> TerminalSpec:
+        texts = {
+            name: call.optional_text(name, bytes_max=256) or ""
+            for name in ("name", "model", "effort", "resume", "worktree", "start")
+        }
+        prompt, agent = (
+            call.optional_text("prompt", bytes_max=PROMPT_BYTES_MAX) or "",
+            call.optional_text("agent") or self.default_agent(),
+        )
+        if agent == SHELL and not call.optional_text("agent") and (prompt or texts["model"] or texts["effort"]):
+            agent = "claude"
+        folder = os.fsencode(call.optional_text("dir", bytes_max=_TEXT_BYTES_MAX) or "")
+        return TerminalSpec(
+            agent,
+            texts["name"],
+            prompt,
+            texts["model"],
+            texts["effort"],
+            texts["resume"],
+            False,
+            False,
+            folder,
+            texts["worktree"],
+            texts["start"],
+        )
+
+    def _with_session(self, spec: TerminalSpec, node: NodeId | None, agent: str) -> tuple[TerminalSpec, NodeId | None]:
+        """Complete the id of the session to resume, and take its agent and machine from the fleet."""
+        if not spec.resume:
+            return spec, node
+        if len(spec.resume) < PREFIX_CHARS_MIN:
+            raise Usage(
+                f"--resume needs at least {PREFIX_CHARS_MIN} characters of a session's id",
+                hint="see hivemesh fleet --all",
+            )
+        rows = [
+            row
+            for row in self.sessions()
+            if row["session"].startswith(spec.resume) and (node is None or row["node"] == base32(node))
+        ]
+        if len({row["session"] for row in rows}) > 1:
+            raise Usage(f"{spec.resume[:40]!r} matches several sessions", hint="type more characters of the id")
+        if not rows:
+            return replace(spec, agent=agent or ("claude" if spec.agent == SHELL else spec.agent)), node
+        row = min(rows, key=lambda one: one["node"] != base32(self.replica.me.node))
+        return replace(spec, resume=row["session"], agent=agent or row["agent"]), NodeId(unbase32(row["node"]))
+
+    async def _open_here(self, call: Call, spec: TerminalSpec, cwd: str | None) -> Terminal:
+        if call.agent is not None:
+            raise Refused(
+                "an agent can open only a terminal in a sandbox, and one on its own machine has none",
+                reason="agent_caller",
+                hint=RUN_IT_YOURSELF,
+            )
+        if cwd and (spec.path or not spec.resume) and not spec.path.startswith(b"~"):
+            spec = replace(spec, path=os.path.join(os.fsencode(cwd), spec.path))
+        return await self.host.open_here(spec, size=tty_of(call))
+
+    async def _open_there(self, call: Call, spec: TerminalSpec, node: NodeId, cwd: str | None) -> Task:
+        name, heard = self.terminals.machine_name(node), self.replica.heard.get(node)
+        if heard is not None and heard.presence.revision < TERMINALS_REVISION:
+            raise Refused(f"{name} runs a version without terminals", reason="version", hint="update hivemesh there")
+        if (member := self.replica.member(node)) is not None and not member.mine:
+            raise Refused(f"{name} opens terminals only for the machines of its owner", reason="other_person")
+        place = Path(cwd) if cwd else None
+        in_repository = place is not None and await find_repository(self.tasks.context.own_git, place) is not None
+        if (call.flag("there") or spec.worktree) and not (in_repository or spec.path or spec.resume):
+            raise Usage(
+                f"the current folder is in no git repository, so it names no checkout on {name}",
+                hint="name a folder there with --dir",
+            )
+        own_tree = in_repository and not (call.flag("there") or spec.path or spec.worktree or spec.resume)
+        spec = replace(
+            spec, own_tree=own_tree, path=spec.path if spec.path[:1] in (b"", b"/", b"~") else b"~/" + spec.path
+        )
+        check_terminal(spec)
+        wanted = RunRequest(
+            node,
+            [spec.agent],
+            cwd=place,
+            tree=own_tree,
+            setup=not call.flag("no_setup"),
+            setup_yes=call.flag("yes") or call.flag("may_set_up"),
+            yes=call.flag("yes") or call.flag("may_send"),
+            calling_agent=call.agent,
+            tty=tty_of(call),
+            terminal=spec,
+            auto_setup=auto_setup_choice(call),
+        )
+        return await self._wait_opened(call, await self.tasks.start(wanted), name)
+
+    async def _wait_opened(self, call: Call, begun: SubmittedTask, machine: str) -> Task:
+        untracked = [f"sending the untracked file {one.path}" for one in begun.untracked[:UNTRACKED_SHOWN_MAX]]
+        for note in (*untracked, *begun.notes):
+            await call.event({"kind": "note", "text": note})
+        task = begun.task
+        try:
+            async with aclosing(self.tasks.watch(task.key)) as states:
+                async for task in states:
+                    if task.state == "asking":
+                        await call.event(
+                            {
+                                "kind": "note",
+                                "text": (
+                                    f"waiting for approval on {machine}, or on a third machine of yours; there: "
+                                    "hivemesh inbox"
+                                ),
+                            }
+                        )
+                    elif task.detail and task.state in ("queued", "offered", "accepted"):
+                        await call.event({"kind": "note", "text": f"waiting for {machine}: {task.detail}"})
+        finally:
+            if not task.final:  # The caller has gone, so a later yes would open a terminal that nobody expects.
+                with trio.move_on_after(WITHDRAW_S, shield=True):
+                    await self.tasks.cancel(task.key)
+        if task.terminal is not None:
+            return task
+        detail = task.detail or f"the terminal was {task.state}"
+        if task.reason == "unreachable":
+            raise Unreachable(detail, hint="see hivemesh peers")
+        raise error_of(task.reason, detail)
+
+    async def _listed_name(self, id_: str) -> str | None:
+        with trio.move_on_after(LISTED_S), self.replica.changes({TERMINAL}) as changes:
+            while not (found := [one for one in self.terminals.remote() if one.id == id_ and one.state != "starting"]):
+                await changes.receive()
+            return found[0].name
+        return None

@@ -1,0 +1,37 @@
+"""Declaration of ``open``, ``open --port`` and ``put``."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.peers.purposes import PURPOSE_REACH
+from node.base.supervisor import Supervisor
+from node.terminals.feature import PANES
+from node.terminals.reach.forward import Forwarder
+from node.terminals.reach.handlers import ReachHandlers, find_place
+from node.terminals.reach.remote import Requests
+from node.terminals.reach.server import ReachServer
+
+
+def _open(node: Node, nursery: Supervisor) -> ReachHandlers:
+    server = ReachServer(node.get(PANES), Path(node.home.data_dir), partial(find_place, node))
+    requests = Requests(node.channels, node.replica, server.serve)
+    nursery.keep_running("terminals", server.run_sweeps)
+    handlers = ReachHandlers(node, server, requests, Forwarder(requests))
+    node.wrap("terminal.attach", handlers.with_window)
+    return handlers
+
+
+REACH: Feature[ReachHandlers] = Feature(
+    "terminals",
+    _open,
+    operations=(
+        Operation("open", "open", agents="refused", shows_presence=True),
+        Operation("open.port", "port", agents="refused", command="open --port"),
+        Operation("put", "put", agents="refused"),
+    ),
+    serves={PURPOSE_REACH: "server.serve"},
+)

@@ -1,0 +1,266 @@
+"""Handlers of ``open``, ``open --port`` and ``put``."""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+
+import trio
+
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.names import base32, name_key
+from mesh.base.ports import Member
+from node.base.agents.transcript import encodable
+from node.base.features import Node
+from node.base.messages.reach import (
+    FILE_BYTES_MAX,
+    FILE_NAME_BYTES_MAX,
+    PATH_BYTES_MAX,
+    PIECE_BYTES_MAX,
+    Accepted,
+    FileStored,
+    FindSession,
+    Piece,
+    PutFile,
+    SessionPlace,
+)
+from node.base.operations.call import Call
+from node.base.operations.server import OperationHandler
+from node.base.peers.machine_names import title
+from node.sessions.feature import FLEET, WATCHER
+from node.sessions.fleet.filter import FleetRow
+from node.sessions.show import detail
+from node.sessions.transcripts import store
+from node.terminals.feature import PANES, TERMINALS
+from node.terminals.panes import SESSION_PREFIX, outside_terminal
+from node.terminals.reach import loopback
+from node.terminals.reach.commands import resume_words
+from node.terminals.reach.forward import Forwarder
+from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
+from node.terminals.reach.server import ReachServer
+from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
+
+FINAL_REFUSALS = ("ended", "not_named", "policy", "role", "version")
+"""Refusals of a connection that end ``open --port``; after the others the next connection may succeed."""
+
+
+async def find_place(node: Node, agent: str, session: str) -> SessionPlace:
+    """Find the pane and the folder of a session of this machine."""
+    position = store.main_position(node.get(WATCHER).database.reader, agent, session)
+    folder = encodable(position.state.folder or position.state.cwd or "").encode() if position else b""
+    pane = await node.get(PANES).user_pane(outside_terminal(node.replica.me.node, agent, session, ""))
+    return SessionPlace(pane is not None, folder if len(folder) <= PATH_BYTES_MAX else b"")
+
+
+@dataclass(frozen=True, slots=True)
+class ReachHandlers:
+    """Handlers of ``open``, ``open --port`` and ``put``."""
+
+    node: Node
+    server: ReachServer
+    requests: Requests
+    forwarder: Forwarder
+    _attached: dict[int, str] = field(default_factory=dict)
+
+    async def with_window(self, attach: OperationHandler, call: Call) -> object:
+        """Run ``attach``, and remember meanwhile which terminal the caller's window shows, so that ``open`` can focus
+        it.
+        """
+        self._attached[call.caller.pid] = self.node.get(PANES).locate(call.text("terminal")).id
+        try:
+            return await attach(call)
+        finally:
+            self._attached.pop(call.caller.pid, None)
+
+    async def open(self, call: Call) -> object:
+        """Find the way to a terminal or session.
+
+        Returns:
+            Besides its names: ``pids``, the processes of this machine whose windows show it; ``enter``, its id for
+            ``attach`` or None; ``words``, the command that leads there or nothing; and ``why`` it cannot be entered.
+        """
+        found = self._find(call)
+        if not isinstance(found, Terminal):
+            return await self._way_to_session(found)
+        way = self._names(found) | {"pids": [], "enter": None, "why": ""}
+        if not found.alive:
+            return way | {
+                "words": ["hivemesh", "restart", found.id[:12]],
+                "why": f"the program in {found.name} has ended; this starts it again",
+            }
+        return way | {
+            "pids": self._viewers(found.id),
+            "enter": found.id,
+            "words": ["hivemesh", "attach", found.id[:12]],
+        }
+
+    def _viewers(self, id_: str) -> list[int]:
+        return [pid for pid, shown in reversed(self._attached.items()) if shown == id_]
+
+    async def _way_to_session(self, row: FleetRow) -> dict[str, object]:
+        machine, agent, session, ended = self._machine(row), row["agent"], row["session"], row["status"] == "ended"
+        way = {
+            "node": row["node"],
+            "name": row["name"],
+            "terminal": None,
+            "session": session,
+            "pids": [],
+            "enter": None,
+        }
+        if task := row["task"]:
+            return way | {
+                "words": ["hivemesh", "logs", task[:12], "-f"],
+                "why": "a delegated agent has no terminal; this shows its output",
+            }
+        place, has_terminals = SessionPlace(False, os.fsencode(row["cwd"] or "")), True
+        try:
+            async with self.requests.open(machine.node, FindSession(agent, session)) as channel:
+                stated = await receive(channel, SessionPlace)
+            place = SessionPlace(stated.in_pane, stated.folder or place.folder)
+        except Refused:
+            has_terminals = False
+        except Unreachable:
+            if not ended:
+                raise
+        here = machine.node == self.node.replica.me.node
+        process = self.node.get(WATCHER).process_of(agent, session) if here else None
+        way["pids"] = [
+            *([process.terminal_pid] if process and process.terminal_pid else []),
+            *self._viewers(SESSION_PREFIX + session),
+        ]
+        if place.in_pane:
+            return way | {
+                "enter": f"{base32(machine.node)}:{session}",
+                "words": ["hivemesh", "attach", session],
+                "why": "",
+            }
+        named = None if here else self._typed(machine) if has_terminals else machine.name
+        words = resume_words(agent, session, os.fsdecode(place.folder), named, has_terminals=has_terminals)
+        why = (
+            "that session has ended"
+            if ended
+            else f"that session runs on {machine.name} in a window that cannot be reached from here"
+        )
+        return way | {
+            "words": words,
+            "why": why
+            + ("" if not words else "; this continues it" if ended else "; leave it there, then this continues it"),
+        }
+
+    async def port(self, call: Call) -> object:
+        """Forward a local port until the caller disconnects; returns at once if the server is on this machine's
+        loopback anyway.
+        """
+        terminal, port = self._running(call), call.integer("port", low=1, high=65535)
+        local_port = call.optional_integer("local_port", low=0, high=65535)
+        await self.forwarder.check(terminal, port)
+        facts = self._names(terminal) | {"port": port}
+        if self.node.get(TERMINALS).is_here(terminal) and not terminal.sandboxed and local_port in (None, port):
+            return facts | {"local_port": port}
+        listeners = loopback.listen(port if local_port is None else local_port, or_any=local_port is None)
+        post, outcomes = trio.open_memory_channel[MeshError | None](16)
+
+        def report(outcome: MeshError | None) -> None:
+            with suppress(trio.WouldBlock):
+                post.send_nowait(outcome)
+
+        with ExitStack() as stack:
+            for listener in listeners:
+                stack.enter_context(listener.socket)
+            async with open_plain_nursery() as nursery:
+                nursery.start_soon(self.forwarder.run, listeners, terminal, port, report)
+                await call.event({"kind": "port", **facts, "local_port": listeners[0].socket.getsockname()[1]})
+                told = ""
+                while True:
+                    error = await outcomes.receive()
+                    if isinstance(error, NoSuchTerminal) or (
+                        isinstance(error, Refused) and error.reason in FINAL_REFUSALS
+                    ):
+                        raise error
+                    if error and error.message != told:
+                        await call.event({"kind": "note", "text": error.message})
+                    told = error.message if error else ""
+
+    async def put(self, call: Call) -> object:
+        """Send the caller's data as a file, and return its path there once it is on disk."""
+        terminal, size_bytes = self._running(call), call.integer("bytes", low=0, high=FILE_BYTES_MAX)
+        name = encodable(call.text("file_name", bytes_max=PATH_BYTES_MAX)).encode()[-FILE_NAME_BYTES_MAX:]
+        async with self.requests.open(terminal.node, PutFile(terminal.id, name, size_bytes), bulk=True) as channel:
+            await receive(channel, Accepted)
+            with suppress(Unreachable):  # The reason follows, if the other machine gave one.
+                while data := await call.data():
+                    for at in range(0, len(data), PIECE_BYTES_MAX):
+                        await send(channel, Piece(data[at : at + PIECE_BYTES_MAX]))
+                await send(channel, Piece(b""))
+            stored = await receive(channel, FileStored)
+        return self._names(terminal) | {"path": os.fsdecode(stored.path), "bytes": size_bytes}
+
+    def _names(self, terminal: Terminal) -> dict[str, object]:
+        id_ = None if terminal.id.startswith(SESSION_PREFIX) else terminal.id
+        return {
+            "node": base32(terminal.node),
+            "name": self.node.get(TERMINALS).machine_name(terminal.node),
+            "terminal": id_,
+            "session": terminal.session or None,
+        }
+
+    def _machine(self, row: FleetRow) -> Member:
+        replica = self.node.replica
+        return next(member for member in (replica.me, *replica.members()) if base32(member.node) == row["node"])
+
+    def _typed(self, machine: Member) -> str:
+        """Return the text by which a command finds a machine."""
+        replica = self.node.replica
+        namesakes = [
+            one
+            for one in (replica.me, *replica.members())
+            if one.is_in and name_key(one.name) == name_key(machine.name)
+        ]
+        return (
+            base32(machine.node)
+            if machine.name.startswith("-")
+            else title(machine)
+            if len(namesakes) > 1
+            else machine.name
+        )
+
+    def _running(self, call: Call) -> Terminal:
+        found = self._find(call)
+        if isinstance(found, Terminal):
+            return found
+        if found["task"]:
+            raise Usage(
+                "a delegated agent takes no files and has no ports",
+                hint="open a terminal instead: hivemesh new NODE --agent AGENT",
+            )
+        if found["status"] == "ended":
+            raise Refused("that session has ended", reason="ended", hint=f"hivemesh open {found['session']}")
+        return outside_terminal(self._machine(found).node, found["agent"], found["session"], found["project"] or "")
+
+    def _find(self, call: Call) -> Terminal | FleetRow:
+        """Find a terminal of ours, or else the row of a session, also of one that is too old to be listed."""
+        text = encodable(call.text("terminal", bytes_max=512))
+        with suppress(NoSuchTerminal):
+            if not (terminal := self.node.get(PANES).locate(text)).id.startswith(SESSION_PREFIX):
+                return terminal
+        machine, _, prefix = text.strip().rpartition(":")
+        me, reader = self.node.replica.me, self.node.get(WATCHER).database.reader
+        node = base32(self.node.get(TERMINALS).find_machine(machine).node) if machine else None
+        rows = [
+            row
+            for row in self.node.get(FLEET).rows()
+            if node in (None, row["node"]) and row["session"].startswith(prefix)
+        ]
+        with suppress(detail.NoSuchSession):
+            stored = detail.pick(
+                reader, prefix if len(prefix) >= PREFIX_CHARS_MIN else "", [row["session"] for row in rows]
+            )
+            if rows := [row for row in rows if row["session"] == prefix] or rows:
+                return min(
+                    rows, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node))
+                )
+            if stored and node in (None, base32(me.node)):
+                old = {"agent": stored.agent, "session": stored.session, "status": "ended", "task": None, "cwd": None}
+                return {"node": base32(me.node), "name": me.name, **old}
+        raise NoSuchTerminal(f"there is no terminal or session {text[:80]!r}", hint="see hivemesh fleet --all")

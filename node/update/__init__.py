@@ -1,1 +1,0 @@
-"""Updates of the owner's other machines over the link."""

@@ -1,0 +1,54 @@
+"""Rules of one listener of the HTTP interface."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from node.web.tokens import Token
+
+_HOST = re.compile(r"(\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(?::[0-9]{1,5})?")
+
+
+@dataclass(frozen=True, slots=True)
+class Entrance:
+    """The hosts and tokens that a listener accepts.
+
+    Attributes:
+        hosts: Allowed Host headers in lower case, against DNS rebinding; one without a port stands for all ports.
+        kinds: Kinds of the tokens that are valid here.
+        private: Nobody else can read connections from other machines, because of TLS or a VPN.
+        proxied: Another user's process on this machine passes on connections from other machines, and adds TLS.
+        any_address: Every IP address is allowed as Host too.
+        on_use: Gets each valid token with the client's IP address, before its request is served; may raise Refused.
+    """
+
+    hosts: frozenset[str]
+    kinds: frozenset[str]
+    tls: ssl.SSLContext | None = None
+    private: bool = False
+    proxied: bool = False
+    any_address: bool = False
+    on_use: Callable[[Token, str], None] | None = None
+
+    def allows_host(self, host: str) -> bool:
+        """Return whether a Host header, in lower case, names this listener."""
+        found = _HOST.fullmatch(host)
+        return found is not None and (
+            host in self.hosts or found[1] in self.hosts or (self.any_address and _is_address(found[1]))
+        )
+
+    def allows_origin(self, origin: str, host: str) -> bool:
+        """Return whether an Origin header, in lower case, is that of the node's own page."""
+        return origin == f"{'https' if self.tls or self.proxied else 'http'}://{host}"
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ipaddress.ip_address(name.strip("[]"))
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,132 @@
+"""Reads the node's numbers for ``/metrics`` and ``hivemesh metrics``."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.clock import read_clock
+from mesh.base.names import base32
+from node import VERSION
+from node.base.agents.catalog import KNOWN
+from node.base.features import Node
+from node.base.home.files import DATABASES
+from node.base.home.log import BACKUPS
+from node.base.messages.hold import SCOPES
+from node.base.operations.call import Call
+from node.base.system.free_space import free_bytes
+from node.inbox.feature import INBOX
+from node.limits.quota.feature import QUOTA
+from node.limits.spend import store as spend_store
+from node.limits.spend.feature import SPEND
+from node.machines.feature import MACHINES
+from node.sessions.feature import FLEET
+from node.tasks.feature import TASKS
+from node.web.metrics.coordination import count_coordination
+from node.web.metrics.job_counts import count_jobs
+from node.web.metrics.series import Values, add
+
+STORES = tuple(name.removesuffix(".db") for name in DATABASES)
+PEER_CHARS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class MetricHandlers:
+    """Collects the samples at each scrape; only ``counted`` is kept in between."""
+
+    node: Node
+    counted: Values = field(default_factory=dict)
+
+    async def body(self) -> bytes:
+        """Return the text of ``/metrics``.
+
+        Raises:
+            Damaged, OurFault: A database cannot be read.
+        """
+        values = {name: dict(samples) for name, samples in self.counted.items()}
+        for collect in (self._machines, self._work, self._limits, self._disk, partial(count_coordination, self.node)):
+            collect(values)
+            await trio.lowlevel.checkpoint()
+        return await trio.to_thread.run_sync(_render, values)
+
+    async def metrics(self, call: Call) -> object:
+        """Return the same text to a command."""
+        call.check_read(None, "the use of the whole fleet")
+        return {"text": (await self.body()).decode()}
+
+    def _machines(self, values: Values) -> None:
+        machines = self.node.get(MACHINES)
+        add(values, "hivemesh_build_info", VERSION)
+        add(values, "hivemesh_warnings", amount=len(machines.warnings()))
+        for member in machines.replica.members():
+            if not machines.forgotten.hides(member):
+                add(values, "hivemesh_machines", member.state)
+        for node, held in machines.overlay.links.items():
+            kind = "direct" if held.is_direct else "circuit"
+            add(values, "hivemesh_links", kind)
+            if held.link.rtt_ms is not None:
+                add(
+                    values,
+                    "hivemesh_link_round_trip_seconds",
+                    base32(node)[:PEER_CHARS],
+                    kind,
+                    amount=round(held.link.rtt_ms / 1000, 6),
+                )
+
+    def _work(self, values: Values) -> None:
+        node, now_ms = self.node, read_clock().wall_ms
+        me, items = base32(node.replica.me.node), [item.body for item in node.get(INBOX).core.items()]
+        for row in self.node.get(FLEET).rows():
+            if not row["stale"]:
+                add(values, "hivemesh_sessions", "here" if row["node"] == me else "elsewhere", row["status"])
+        for item in items:
+            add(values, "hivemesh_inbox_items", item.kind)
+        add(
+            values,
+            "hivemesh_inbox_oldest_age_seconds",
+            amount=max([0, *(now_ms - item.since_ms for item in items if item.kind != "proposal")]) / 1000,
+        )
+        for (side, state), count in node.get(TASKS).context.store.count_by_state().items():
+            add(values, "hivemesh_tasks", side, state, amount=count)
+        node.databases["tasks.db"].read(partial(count_jobs, values=values))
+        add(values, "hivemesh_task_slots", amount=node.get(TASKS).context.settings.slots)
+        for event, count in node.journal.counts.items():
+            add(values, "hivemesh_events_total", event, amount=count)
+
+    def _limits(self, values: Values) -> None:
+        ledger, quota = self.node.get(SPEND).ledger, self.node.get(QUOTA)
+        for where in ("here", "elsewhere"):
+            micro, tokens = ledger.database.read(partial(spend_store.totals, here=where == "here"))
+            add(values, "hivemesh_cost_usd_total", where, amount=micro / 1_000_000)
+            add(values, "hivemesh_tokens_total", where, amount=tokens)
+        rows: list[dict[str, Any]] = quota.rows()
+        fullest = {
+            (row["agent"] if row["agent"] in KNOWN else None, row["window"]): row
+            for row in sorted(rows, key=lambda row: row["used_pct"])
+        }
+        for labels, row in fullest.items():
+            add(values, "hivemesh_quota_used_ratio", *labels, amount=row["used_pct"] / 100)
+            add(values, "hivemesh_quota_braked", *labels, amount=row["braked_until"] is not None)
+        for hold in self.node.get(TASKS).context.store.holds().in_force:
+            add(values, "hivemesh_holds", SCOPES.get(hold.scope))
+
+    def _disk(self, values: Values) -> None:
+        home = self.node.home
+        files = {name: [f"{home.data_dir}/{name}.db{ending}" for ending in ("", "-wal")] for name in STORES}
+        files["log"] = [f"{home.log_file}{ending}" for ending in ("", *(f".{number + 1}" for number in range(BACKUPS)))]
+        for name, paths in files.items():
+            for path in paths:
+                with suppress(OSError):
+                    add(values, "hivemesh_store_bytes", name, amount=os.stat(path).st_size)
+        add(values, "hivemesh_disk_free_bytes", amount=free_bytes(home.tasks_dir))
+
+
+def _render(values: Values) -> bytes:
+    from node.web.metrics.exposition import render
+
+    return render(values)

@@ -1,0 +1,60 @@
+"""Declaration of the access of phones and of links to one session, whose listener is open while one of them exists."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from mesh.records.kinds import SESSION
+from node.base.features import Feature, Node
+from node.base.operations.operation import Operation
+from node.base.operations.server import OperationHandler
+from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.supervisor import Supervisor
+from node.inbox.feature import INBOX
+from node.inbox.notices.feature import NOTICES
+from node.sessions.feature import FLEET
+from node.web.feature import WEB
+from node.web.phone_access.handlers import LinkHandlers, PhoneHandlers, Remote
+from node.web.phone_access.push import push_lines, set_push
+from node.web.phone_access.shared_session import WatchRoute
+from node.web.route import Route
+
+
+@dataclass(frozen=True, slots=True)
+class _Handlers:
+    phones: PhoneHandlers
+    links: LinkHandlers
+    push: OperationHandler
+
+
+def _open(node: Node, nursery: Supervisor) -> _Handlers:
+    web, notices = node.get(WEB).server, node.get(NOTICES)
+    remote = Remote(node, web, nursery)
+    route = WatchRoute(node.get(FLEET).rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
+    links = LinkHandlers(remote, route, node.handlers["session.show"])
+    node.wrap("share.list", links.list_shares)
+    node.wrap("unshare", links.unshare)
+    web.routes.append(
+        Route("GET", "/api/watch", "watch", route.watch, "Server-sent events with the one session of a link, redacted.")
+    )
+    notices.follow_inbox(node.get(INBOX).handlers.listed, remote.page_url)
+    node.live.on_reload(remote.listener.wake)
+    node.warnings.append(remote.listener.warnings)
+    nursery.keep_running(PHONES.name, remote.run)
+    nursery.keep_running(PHONES.name, remote.listener.run)
+    phones = PhoneHandlers(remote, lambda: bool(push_lines(node.live.current.rules)))
+    return _Handlers(phones, links, partial(set_push, node.home, node.live, notices, remote.page_url))
+
+
+PHONES: Feature[_Handlers] = Feature(
+    "access for phones",
+    _open,
+    operations=(
+        Operation("phone", "phones.pair", agents="refused"),
+        Operation("phone.list", "phones.list_devices", agents="refused"),
+        Operation("phone.revoke", "phones.revoke", agents="refused"),
+        Operation("phone.push", "push", agents="refused", command="phone --push"),
+        Operation("share.watch", "links.share", agents="refused", command="share --watch"),
+    ),
+)

@@ -1,0 +1,319 @@
+"""Handlers of ``phone`` and ``share --watch``, and the composition of the listener that serves both."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.clock import read_clock, rfc3339
+from mesh.base.errors import PortTaken, Refused, Usage
+from node.base.config.settings import set_setting
+from node.base.features import Node
+from node.base.operations.call import Call
+from node.base.operations.server import OperationHandler
+from node.base.supervisor import Supervisor
+from node.web.listener_rules import Entrance
+from node.web.phone_access.certificate import Certificate
+from node.web.phone_access.choose_address import Place
+from node.web.phone_access.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses
+from node.web.phone_access.listener import OuterListener
+from node.web.phone_access.shared_session import LINK_LIFE_S_MAX, LINKS_MAX, Watched, WatchRoute
+from node.web.server import WebServer
+from node.web.tokens import NAME_CHARS_MAX, Ticket, Token
+
+CODE_S = 120.0
+"""Seconds in which the code of ``phone`` can be used, once."""
+PORTS_TRIED = 8
+"""Ports from the default on that are tried at the first use; then ``phone.port`` must be set."""
+PREFIX_CHARS_MIN = 4
+"""Characters of an id that name a device, link or session."""
+_KINDS = frozenset({"device", "watch"})
+_UNTRUSTED = "this machine does not trust the certificate's issuer; if the browser warns about it, do not go on"
+
+
+@dataclass(slots=True)
+class _Code:
+    """The code of the last ``phone``, and the device that it is for."""
+
+    secret: str = ""
+    name: str = ""
+    until_s: float = -math.inf
+
+
+def _name(call: Call) -> str | None:
+    name = call.optional_text("name")
+    if name is not None and not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()):
+        raise Usage(f"--name needs 1 to {NAME_CHARS_MAX} printable characters")
+    return name
+
+
+def _is_named(text: str, *ids: str) -> bool:
+    return len(text) >= PREFIX_CHARS_MIN and any(id_.startswith(text) for id_ in ids)
+
+
+class Remote:
+    """State that devices and links share."""
+
+    def __init__(self, node: Node, web: WebServer, nursery: Supervisor) -> None:
+        self.web, self.tokens, self.code = web, web.tokens, _Code()
+        self.uses = Uses(str(node.home.tokens_dir / "devices.json"), self.tokens, read_clock)
+        self.listener = OuterListener(lambda: node.live.current, read_clock, self._serve, self._is_needed, nursery)
+        self._home, self._live = node.home, node.live
+
+    def _is_needed(self) -> bool:
+        settings = self._live.current
+        # Else links are those of the loopback address.
+        has_place = bool(settings.phone_interface or settings.phone_certificate)
+        has_code = trio.current_time() < self.code.until_s
+        return has_code or bool(self.tokens.listed("device")) or (has_place and bool(self.tokens.listed("watch")))
+
+    async def _serve(self, listener: trio.SocketListener, place: Place, certificate: Certificate | None) -> None:
+        on_use, tls = partial(self.uses.record, tls=place.tls), certificate.context if certificate else None
+        await self.web.serve(listener, Entrance(frozenset({place.authority}), _KINDS, tls, private=True, on_use=on_use))
+
+    async def run(self) -> None:
+        """Tell the listener of each change of the tokens, until cancelled."""
+        while True:
+            await self.tokens.changed.next().wait()
+            if self.paired() is not None:
+                self.end_code()
+            self.listener.wake()
+
+    def paired(self, name: str = "") -> Token | None:
+        """Return the device with a name, by default that of the open code."""
+        return next((token for token in self.tokens.listed("device") if token.name == (name or self.code.name)), None)
+
+    def end_code(self) -> None:
+        """Make the open code void."""
+        self.tokens.take_code_untrusted(self.code.secret)
+        self.code = _Code()
+        self.listener.wake()
+
+    def page_url(self) -> str:
+        """Return the address that a tap on a notice opens; empty without a device."""
+        return f"{self.listener.url}#inbox" if self.listener.url and self.tokens.listed("device") else ""
+
+    async def open(self, call: Call) -> Place:
+        """Open the listener. Interface and port are chosen at the first use, and saved, because devices and links
+        depend on them.
+
+        Raises:
+            MeshError: There is no safe place.
+        """
+        if not self._live.current.phone_interface and (name := await self.listener.choose_interface()):
+            self._save("phone.interface", name)
+        is_first = (
+            "phone.port" not in self._live.current.stated
+            and not self.tokens.listed("device")
+            and not self.tokens.listed("watch")
+        )
+        for _ in range(PORTS_TRIED - 1 if is_first else 0):
+            with suppress(PortTaken):
+                await self.listener.open()
+                break
+            self._save("phone.port", str(self._live.current.phone_port + 1))
+        place = await self.listener.open()
+        if not self.listener.is_trusted():
+            await call.event({"kind": "warning", "text": _UNTRUSTED})
+        return place
+
+    def _save(self, key: str, value: str) -> None:
+        set_setting(self._home, key, value)
+        self._live.reload(lambda: None)
+
+    async def revoke(self, tokens: list[Token]) -> None:
+        """Revoke tokens, also if the caller leaves meanwhile."""
+        with trio.CancelScope(shield=True):
+            for token in tokens:
+                with suppress(Usage):  # It has just expired.
+                    await self.tokens.revoke(token.id, {token.kind})
+
+    def row(self, token: Token) -> dict[str, object]:
+        """Describe a device or link."""
+        use = self.uses.last(token)
+        times = {
+            "since": rfc3339(token.created_ms),
+            "expires_at": rfc3339(token.expires_ms),
+            "last_seen": use and rfc3339(use.at_ms),
+        }
+        return {"id": token.id, "name": token.name, **times, "address": use and use.address}
+
+    async def warn(self, call: Call) -> None:
+        """Send the listener's warnings to a caller."""
+        for text in self.listener.warnings():
+            await call.event({"kind": "warning", "text": text})
+
+
+@dataclass(frozen=True, slots=True)
+class PhoneHandlers:
+    """Handlers of ``phone``."""
+
+    remote: Remote
+    has_push: Callable[[], bool]
+
+    async def pair(self, call: Call) -> object:
+        """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long
+        as the call.
+        """
+        remote, wanted, waits = self.remote, _name(call), call.flag("wait")
+        async with remote.listener.hold():
+            names = [token.name for token in remote.tokens.listed("device")]
+            if len(names) >= DEVICES_MAX:
+                raise Refused(
+                    f"{DEVICES_MAX} devices are paired already",
+                    reason="limit",
+                    hint="revoke one; see: hivemesh phone list",
+                )
+            if wanted in names:
+                raise Usage(
+                    f"a device is already called {wanted}",
+                    hint="choose another name, or revoke it; see: hivemesh phone list",
+                )
+            name = wanted or next(
+                name
+                for name in ("phone", *(f"phone-{number}" for number in range(2, DEVICES_MAX + 2)))
+                if name not in names
+            )
+            place = await remote.open(call)
+            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S), CODE_S)
+            remote.end_code()
+            remote.code = code = _Code(secret, name, trio.current_time() + CODE_S)
+        until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
+        found = {
+            "url": f"{place.url}#code={secret}",
+            "name": name,
+            "expires_at": until,
+            "tls": place.tls,
+            "interface": place.interface and place.interface.name,
+        }
+        await remote.warn(call)
+        if not waits:
+            return found
+        try:
+            await call.event({"kind": "code", **found})
+            with trio.move_on_at(code.until_s):
+                while remote.paired(name) is None:
+                    await remote.tokens.changed.wait()
+        finally:
+            if remote.code is code:
+                remote.end_code()
+        device = remote.paired(name)
+        return {"device": device and remote.row(device), "push": self.has_push()}
+
+    async def list_devices(self, call: Call) -> object:
+        """List the devices."""
+        await self.remote.warn(call)
+        return [self.remote.row(token) for token in self.remote.tokens.listed("device")]
+
+    async def revoke(self, call: Call) -> object:
+        """Revoke the device with a name or an id; without one, all, and the open code."""
+        named, devices = call.optional_text("device"), self.remote.tokens.listed("device")
+        if named is None:
+            self.remote.end_code()
+        else:
+            devices = [token for token in devices if token.name == named] or [
+                token for token in devices if _is_named(named, token.id)
+            ]
+            if not devices:
+                raise Usage(
+                    f"no device has the name or id {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh phone list"
+                )
+        rows = list(map(self.remote.row, devices))
+        await self.remote.revoke(devices)
+        return {"revoked": rows}
+
+
+@dataclass(frozen=True, slots=True)
+class LinkHandlers:
+    """Handlers of ``share --watch``; ``share list`` and ``unshare`` get the links beside the projects."""
+
+    remote: Remote
+    route: WatchRoute
+    show_session: OperationHandler
+
+    async def share(self, call: Call) -> object:
+        """Make a link to one session of the owner's machines."""
+        remote, life_s = self.remote, call.integer("life_s", low=0, high=1 << 40)
+        if not 0 < life_s <= LINK_LIFE_S_MAX:
+            raise Usage(f"a link lasts from 1s to {LINK_LIFE_S_MAX // 86_400}d", hint="for example: --watch 1h")
+        shown: Any = await self.show_session(call)
+        state = shown["state"] or {}
+        if "shared_by" in state:
+            raise Refused(f"this session is {state['shared_by']}'s, and only they can share it", reason="shared")
+        if shown["session"] is None or state.get("task"):
+            what = (
+                "no agent runs in this terminal"
+                if shown["session"] is None
+                else "this is a delegated task, whose output a link cannot show"
+            )
+            raise Usage(what, hint="choose a session: hivemesh fleet")
+        watched = Watched(shown["agent"], shown["session"], state.get("project"))
+        ticket = Ticket("watch", _name(call) or "link", life_s, watched.subject())
+        async with remote.listener.hold():
+            if len(remote.tokens.listed("watch")) >= LINKS_MAX:
+                raise Refused(
+                    f"there are {LINKS_MAX} links already", reason="limit", hint="end one; see: hivemesh share list"
+                )
+            url, reach, further = await self._place(call)
+            secret, token = await remote.tokens.mint(ticket)
+        if reach != "loopback":
+            await remote.warn(call)
+        return self._row(token) | {"url": f"{url}watch#token={secret}", "reach": reach, "further": further}
+
+    async def _place(self, call: Call) -> tuple[str, str, str | None]:
+        """Return the page's address, how far it reaches, and how to get further."""
+        try:
+            place = await self.remote.open(call)
+        except Refused as refused:
+            if refused.reason not in ("no_private_network", "interface_down") or not self.remote.web.local_url:
+                raise
+            return self.remote.web.local_url, "loopback", f"{refused.message}; {refused.hint}"
+        return place.url, "tls" if place.tls else "vpn", None
+
+    def _row(self, token: Token) -> dict[str, object]:
+        share = {
+            "person": None,
+            "person_id": None,
+            "see": "watch",
+            "state": "active",
+            "viewers": self.route.viewers(token),
+        }
+        return self.remote.row(token) | Watched.of(token)._asdict() | share
+
+    async def list_shares(self, of_projects: OperationHandler, call: Call) -> object:
+        """List the shared projects and the links; an agent gets those of its project."""
+        projects: Any = await of_projects(call)
+        return [
+            *projects,
+            *(row for row in map(self._row, self.remote.tokens.listed("watch")) if call.may_read(row["project"])),
+        ]
+
+    async def unshare(self, of_projects: OperationHandler, call: Call) -> object:
+        """End the shares of a project. Without a person, also end the links of that project, or with that name, id or
+        session.
+        """
+        named = call.text("project")
+        links = [
+            token
+            for token in self.remote.tokens.listed("watch")
+            if call.args.get("person") is None
+            and (
+                named in (token.name, Watched.of(token).project)
+                or _is_named(named, token.id, Watched.of(token).session)
+            )
+        ]
+        rows = list(map(self._row, links))
+        await self.remote.revoke(links)
+        try:
+            found: Any = await of_projects(call)
+        except Usage:
+            if not links:
+                raise
+            found = {"ended": [], "machines": []}
+        return found | ({"links": rows} if links else {})

@@ -1,0 +1,102 @@
+"""Handlers of the operations on projects, diffs and output that only the HTTP interface shows."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Any
+
+import trio
+
+from mesh.base.errors import Usage
+from node.base.features import Node
+from node.base.git.command import Git
+from node.base.operations.call import Call
+from node.sessions.feature import WATCHER
+from node.sessions.transcripts.workspace import read_place
+from node.tasks.feature import TASKS
+from node.terminals.checkouts.diff import DIFF_OPTIONS, DIFF_S, cut_diff
+from node.terminals.checkouts.task_tree import TaskTree, find_checkout
+
+PROJECTS_MAX = 100
+"""Folders that are looked at for ``projects``, the most recently used."""
+DIFF_BYTES_MAX = 1 << 20
+"""Bytes of the diff of a task that is shown; the rest is cut at the end of a line."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkViews:
+    """Describes the work of sessions and tasks; no path comes from the caller.
+
+    The other operations that it calls check what the caller may read.
+    """
+
+    node: Node
+
+    async def _run(self, call: Call, operation: str, **args: object) -> Any:
+        call.operation, call.args = operation, args
+        return await self.node.handlers[operation](call)
+
+    async def projects(self, call: Call) -> object:
+        """List the repositories in which this machine's sessions work, or from which it sent tasks."""
+        used = [(state.body.last_active_ms, state.cwd) for state in self.node.get(WATCHER).listed()]
+        used += [
+            (task.created_ms, os.fsdecode(task.origin))
+            for task in self.node.get(TASKS).listed(all_=True)
+            if task.origin
+        ]
+        folders = list(dict.fromkeys(folder for _, folder in sorted(used, reverse=True) if folder))[:PROJECTS_MAX]
+
+        def rows() -> list[dict[str, object]]:
+            trees = (find_checkout(str(self.node.home.tasks_dir), folder) for folder in folders)
+            places = [
+                read_place(top)
+                for top in dict.fromkeys(tree.top for tree in trees if tree and not isinstance(tree, TaskTree))
+            ]
+            return [
+                {
+                    "key": hashlib.sha256(os.fsencode(place.top)).hexdigest()[:16],
+                    "project": place.project,
+                    "folder": place.top,
+                    "branch": place.branch,
+                }
+                for place in places
+                if place.present and place.project and call.may_read(place.project)
+            ]
+
+        return await trio.to_thread.run_sync(rows)
+
+    async def wait_output(self, call: Call) -> object:
+        """Wait up to ``wait_s`` until a task has output from ``since`` on or has ended; returns the task."""
+        since, wait_s = call.integer("since", low=0, high=1 << 62), call.integer("wait_s", low=0, high=60)
+        task = await self._run(call, "task", task=call.text("task", bytes_max=128))
+        tasks = self.node.get(TASKS)
+        with trio.move_on_after(wait_s):
+            async with aclosing(tasks.follow(tasks.task(task["task"]).key, since)) as pieces:  # type: ignore[type-var]
+                await anext(pieces, None)
+        return await self._run(call, "task", task=task["task"])
+
+    async def task_diff(self, call: Call) -> object:
+        """Return the changes of a task, or of a terminal with a tree of its own, as text."""
+        found = await self._run(call, "diff", task=call.text("task", bytes_max=128))
+        if not found["from"] or not found["to"]:
+            return {"diff": "", "cut": False, "notes": []}
+        git = Git(os.environ, time_limit_s=DIFF_S, trusted_home=False)
+        words = ["diff-tree", "-p", "-M", *DIFF_OPTIONS, found["from"], found["to"]]
+        text, is_cut = cut_diff(
+            await git.run(words, env={"GIT_DIR": found["repository"]}, config={"core.quotePath": "false"}),
+            DIFF_BYTES_MAX,
+        )
+        return {"diff": text, "cut": is_cut, "notes": []}
+
+    async def session_diff(self, call: Call) -> object:
+        """Return the uncommitted changes in the work tree of a session, without secrets."""
+        row = (await self._run(call, "session.show", session=call.text("session", bytes_max=128)))["state"]
+        if row is None or "shared_by" in row:
+            raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
+        if row["task"] or any(one["do"] == "diff" for one in row["actions"]):
+            call.args = {"task": row["task"] or row["terminal"]}
+            return await self.task_diff(call)
+        return await self._run(call, "session.changes", session=row["session"] or row["terminal"])

@@ -1,0 +1,227 @@
+"""Soft claims on two machines, with light sessions that call the real hook."""
+
+from __future__ import annotations
+
+import itertools
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.features.fleet import open_fleet
+from tests.process.coordination import Fleet, Session, operate
+from tests.process.nodes import NEAR_S, Node, git, repository, until
+
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_fleet(tmp_path_factory.mktemp("claims"), 2) as running:
+        for node in running.nodes:
+            operate(node, "claim.list")  # Loads the code, for which a hook waits only so long.
+        yield running
+
+
+def project(node: Node) -> Path:
+    """Make a repository with a root commit of its own."""
+    folder = repository(node, name := f"shop{next(_numbers)}")
+    (folder / "src/app").mkdir(parents=True)
+    for path in ("a.py", "b.py", "src/app/x.py"):
+        (folder / path).write_text("one\n")
+    git(node, folder, "add", "-A")
+    git(node, folder, "commit", "-q", "--amend", "-m", name)
+    return folder
+
+
+def clone(node: Node, folder: Path, branch: str) -> Path:
+    git(node, node.user, "clone", "-q", str(folder), str(copy := node.user / folder.name))
+    git(node, copy, "checkout", "-q", "-b", branch)
+    return copy
+
+
+def pair(fleet: Fleet) -> tuple[Node, Path, Session, Session]:
+    shop = project(laptop := fleet.nodes[0])
+    return laptop, shop, fleet.session(laptop, shop), fleet.session(laptop, shop)
+
+
+def edit(session: Session, path: str) -> dict[str, Any]:
+    if session.agent == "codex":
+        patch = f"*** Begin Patch\n*** Update File: {path}\n*** End Patch"
+        return {"tool_name": "apply_patch", "tool_input": {"command": patch}, "tool_use_id": f"call{next(_numbers)}"}
+    return {
+        "tool_name": "Edit",
+        "tool_input": {"file_path": str(session.folder / path)},
+        "tool_use_id": f"call{next(_numbers)}",
+    }
+
+
+def shell(line: str) -> dict[str, Any]:
+    return {"tool_name": "Bash", "tool_input": {"command": line}, "tool_use_id": f"call{next(_numbers)}"}
+
+
+def before(session: Session, call: dict[str, Any], **more: object) -> tuple[str, str]:
+    """Run the hook before a call; returns its verdict, and its reason or else its context."""
+    said = session.hook("PreToolUse", **call, **more).get("hookSpecificOutput", {})
+    return said.get("permissionDecision", "none"), said.get("permissionDecisionReason") or said.get(
+        "additionalContext", ""
+    )
+
+
+def write(session: Session, path: str) -> str:
+    """Edit a file, which must pass; returns the context for the model."""
+    verdict, context = before(session, call := edit(session, path))
+    assert verdict == "none", context
+    (session.folder / path).write_text(f"{next(_numbers)}\n")
+    session.hook("PostToolUse", **call)
+    return context
+
+
+def claims(node: Node, folder: Path) -> list[dict[str, Any]]:
+    return [claim for claim in operate(node, "claim.list")["claims"] if claim["project"] == folder.name]
+
+
+def events(node: Node, folder: Path, name: str) -> list[dict[str, Any]]:
+    return [
+        row
+        for row in node.lines("events", "--since", "1h")
+        if row["event"] == name and row.get("project") == folder.name
+    ]
+
+
+def notes(session: Session) -> str:
+    return json.dumps(session.call("mail.read", peek=True), ensure_ascii=False)
+
+
+def test_a_person_claims_lists_and_frees(fleet: Fleet) -> None:
+    (laptop, mini), shop = fleet.nodes, project(fleet.nodes[0])
+    session = fleet.session(laptop, shop)
+    claim = laptop.ask("claim", "app", "--for", "2h", "--why", "moving it", cwd=shop / "src")
+    assert (claim["paths"], claim["mode"], claim["state"], claim["session"], claim["token"]) == (
+        ["src/app"],
+        "soft",
+        "held",
+        None,
+        None,
+    )
+    assert before(session, edit(session, "src/app/x.py"))[0] == "ask"
+    assert before(session, edit(session, "src/application")) == ("none", "")
+    assert session.refused("claim.take", paths=["src"])["reason"] == "claimed"
+    for path in (".", "src/..", ".hivemesh/rules", ".HiveMesh"):
+        assert session.refused("claim.take", paths=[path])["reason"] == "agent_caller"
+    assert session.refused("claim.free", claim=claim["claim"])["reason"] == "agent_caller"
+    assert session.fault("claim", ".", code=5)["hint"] == "name the files or folders that you change"
+    assert "claim free ID" in laptop.fault("claim", "release", claim["claim"], code=2, cwd=shop)["hint"]
+    assert [(one["claim"], one["name"], one["why"]) for one in claims(mini, shop) if not one["automatic"]] == [
+        (claim["claim"], "laptop", "moving it")
+    ]
+    assert "freed src/app" in mini.run("claim", "free", claim["claim"][:6]).out
+    assert before(session, edit(session, "src/app/x.py")) == ("none", "")
+
+
+def test_without_a_dialog_the_write_is_denied_with_the_way_to_queue(fleet: Fleet) -> None:
+    laptop, shop, first, second = pair(fleet)
+    one, other = fleet.codex(laptop, shop, shop)
+    write(first, "a.py")
+    write(one, "b.py")
+    found = [
+        before(one, edit(one, "a.py")),
+        before(other, edit(other, "b.py")),
+        before(second, edit(second, "a.py"), permission_mode="dontAsk"),
+    ]
+    assert all(
+        verdict == "deny" and "claim_paths" in reason and " on laptop for " in reason for verdict, reason in found
+    ), found
+    assert not [item for item in operate(laptop, "inbox") if item.get("project") == shop.name]
+    until(
+        "the journal has them", lambda: [row["source"] for row in events(laptop, shop, "gate.decided")] == ["claim"] * 3
+    )
+    waiting = other.begin_call("claim.take", paths=["a.py"], wait_s=600)
+    until("it queues", lambda: any(claim["state"] == "queued" for claim in claims(laptop, shop)))
+    assert [claim["paths"] for claim in first.tool("claim_paths", paths=["a.py"], free=True)["freed"]] == [["a.py"]]
+    assert waiting.result(NEAR_S)["result"]["state"] == "held"
+    write(other, "a.py")
+    assert before(first, edit(first, "a.py"))[0] == "ask"
+    one.hook("SessionEnd")
+    until(
+        "its claim ends, although its server runs",
+        lambda: all(claim["session"] != one.id for claim in claims(laptop, shop)),
+    )
+
+
+def test_a_yes_goes_on_and_tells_the_holder_and_a_no_leaves_no_claim(fleet: Fleet) -> None:
+    laptop, shop, first, second = pair(fleet)
+    write(first, "a.py")
+    call = edit(second, "a.py")
+    assert before(second, call)[0] == "ask"
+    second.hook("PostToolUse", **call)
+    until(
+        "the holder is told",
+        lambda: f"A person allowed session {second.id[:8]} on laptop to change «a.py»" in notes(first),
+    )
+    assert write(second, "a.py") == write(first, "a.py") == ""
+    assert [(row["cause"], row["by"]) for row in events(laptop, shop, "claim.broken")] == [("allowed", second.id)]
+    assert before(second, shell("touch b.py && git push --force"))[0] == "ask"
+    assert before(first, edit(first, "b.py"))[0] == "ask"
+    second.prompt("no, not that")
+    until(
+        "the refused call gives its claim back",
+        lambda: all(claim["paths"] != ["b.py"] for claim in claims(laptop, shop)),
+    )
+
+
+def test_other_clones_get_one_line_and_are_never_stopped(fleet: Fleet) -> None:
+    (laptop, mini), shop = fleet.nodes, project(fleet.nodes[0])
+    git(laptop, shop, "worktree", "add", "-q", "-b", "side", str(side := laptop.user / f"{shop.name}-side"))
+    there, here, beside = (
+        fleet.session(mini, clone(mini, shop, "fix")),
+        fleet.session(laptop, shop),
+        fleet.session(laptop, side),
+    )
+    stranger = fleet.session(laptop, project(laptop))
+    write(there, "a.py")
+    line = until("it is warned", lambda: write(here, "a.py"))
+    assert line == "HiveMesh: «a.py»: also being changed on mini, branch «fix». You may go on; expect to merge."
+    assert write(here, "a.py") == write(here, "b.py") == write(stranger, "a.py") == ""
+    assert "in another work tree on laptop, branch «main»" in until("it is warned", lambda: write(beside, "b.py"))
+    # The record has room for the latest ones only.
+    for start in range(3):
+        there.call("claim.take", paths=[f"src/{'long' * 10}-{start}-{number}.py" for number in range(32)])
+    assert "on mini" in until("it asks for the rest", lambda: write(here, f"src/{'long' * 10}-0-31.py"))
+
+
+def test_an_agent_sees_and_claims_only_its_own_project(fleet: Fleet) -> None:
+    laptop, shop, first, _ = pair(fleet)
+    stranger = fleet.session(laptop, project(laptop))
+    claim = first.call("claim.take", paths=["a.py"], why="canary")
+    assert stranger.ask("claim", "list") == []
+    assert stranger.fault("claim", "free", claim["claim"], code=2)
+    assert stranger.fault("claim", str(shop / "b.py"), code=5)["reason"] == "agent_caller"
+    assert stranger.fault("claim", "a.py", "--session", first.id, code=5)["reason"] == "agent_caller"
+    assert "canary" not in before(stranger, edit(first, "a.py"))[1]
+    assert laptop.ask("claim", "b.py", "--session", first.id[:8], cwd=shop)["session"] == first.id
+
+
+def test_mistakes_are_one_line(fleet: Fleet) -> None:
+    shop = project(laptop := fleet.nodes[0])
+    wrong = (
+        ("a.py", "--for", "9h"),
+        ("a.py", "--for", "5s"),
+        ("a.py", "--wait", "soon"),
+        ("a.py", "--mode", "hard"),
+        ("*.py",),
+        ("../elsewhere",),
+        ("",),
+        ("free",),
+        ("free", "nosuch"),
+        ("list", "a.py"),
+        ("list", "--why", "x"),
+        ("--for", "5m"),
+        tuple(f"{number}.py" for number in range(33)),
+    )
+    for words in wrong:
+        ran = laptop.run("claim", *words, code=2, cwd=shop)
+        assert not ran.out
+        assert 1 <= len(ran.err.splitlines()) <= 2, ran.err

@@ -1,0 +1,168 @@
+"""Interrupts and hand-overs between two nodes, with light sessions that call the real hook."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from tests.features.fleet import open_fleet
+from tests.process.coordination import Fleet, Session, operate
+from tests.process.nodes import Node, git, repository, until
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_fleet(tmp_path_factory.mktemp("interrupts"), 2) as found:
+        yield found
+
+
+def denial(session: Session) -> str:
+    """Return the reason why a session's next call does not run; empty if it does."""
+    reply = session.hook("PreToolUse", tool_name="Bash", tool_input={"command": "true"}).get("hookSpecificOutput", {})
+    return str(reply["permissionDecisionReason"]) if reply.get("permissionDecision") == "deny" else ""
+
+
+def ended(node: Node, message: Any) -> Any:
+    return until(
+        "the message has ended",
+        lambda: (now := operate(node, "mail.show", message=message["message"]))["state"] in ("done", "refused") and now,
+    )
+
+
+def interrupt(sender: Node | Session, to: Session, kind: str, text: str = "why", **more: object) -> Any:
+    args = {"to": to.id, "kind": kind, "text": text, **more}
+    return (
+        ended(sender, operate(sender, "mail.send", **args))
+        if isinstance(sender, Node)
+        else ended(sender.node, sender.call("mail.send", **args))
+    )
+
+
+def item_with(node: Node, text: str) -> Any:
+    return until(f"the inbox has {text}", lambda: [one for one in node.ask("inbox") if text in json.dumps(one)])[0]
+
+
+def read_until(session: Session, kind: str) -> Any:
+    return until(
+        f"it has mail of the kind {kind}",
+        lambda: [one for one in session.call("mail.read", peek=True)["messages"] if one["kind"] == kind],
+    )[-1]
+
+
+def health(node: Node, session: Session) -> list[str]:
+    return list(next(row["health"] for row in operate(node, "fleet") if row["session"] == session.id))
+
+
+def test_a_pause_from_another_machine_ends_only_by_a_person(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    target, other = fleet.session(mini, repository(mini, "paused")), fleet.session(laptop, repository(laptop, "paused"))
+    assert interrupt(laptop, target, "pause", "lease conflict")["result"] == "paused"
+    assert "a person on laptop" in denial(target)
+    until("fleet shows it", lambda: "paused" in health(laptop, target))
+    assert [one["source"] for one in operate(laptop, "session.context", session=target.id)["pauses"]] == ["mail:person"]
+    assert [
+        interrupt(sender, target, kind)["state"]
+        for sender, kind in ((other, "resume"), (other, "unblocked"), (target, "resume"))
+    ] == ["refused"] * 3
+    assert denial(target)
+    assert interrupt(laptop, target, "resume")["result"] == "resumed"
+    assert not denial(target)
+
+
+def test_an_agent_asks_in_the_inbox_to_pause_a_session_that_it_did_not_start(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    target, other = fleet.session(mini, repository(mini, "asked")), fleet.session(laptop, repository(laptop, "asked"))
+    for word, state in (("deny", "refused"), ("allow", "done")):
+        sent = other.call("mail.send", to=target.id, kind="stop", text=f"please {word}")
+        item = item_with(laptop, f"please {word}")
+        assert not denial(target)
+        laptop.run(word, item["id"], "--yes")
+        assert ended(laptop, sent)["state"] == state
+    assert denial(target)
+    assert target.prompt()["decision"] == "block"
+    assert interrupt(other, target, "resume")["result"] == "resumed"
+    assert not denial(target)
+
+
+def test_a_hand_over_has_the_dirty_tree_and_is_taken_once(fleet: Fleet) -> None:
+    laptop = fleet.nodes[0]
+    shop = repository(laptop, "handed")
+    giver, taker = fleet.session(laptop, shop), fleet.session(laptop, shop, role="next")
+    (shop / "half.txt").write_text("half done\n")
+    sent = giver.call(
+        "mail.send", to="next", kind="handoff", text="Fix paths\ntried: realpath breaks links\nnext: tests"
+    )
+    read_until(taker, "handoff")
+    found = taker.call("mail.take", message=sent["message"])["handoff"]
+    assert (found["summary"], found["next"], found["files"]) == ("Fix paths", "tests", ["half.txt"])
+    assert git(laptop, shop, "show", f"{found['commit']}:half.txt").strip() == "half done"
+    assert git(laptop, shop, "status", "--porcelain").strip() == "?? half.txt"
+    assert taker.refused("mail.take", message=sent["message"])["reason"] == "taken"
+    context = operate(laptop, "session.context", session="next")
+    assert (context["handoff"], "> next: tests" in context["text"]) == (sent["message"], True)
+
+
+def test_a_finding_becomes_a_lesson_and_both_start_a_session(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    shop = repository(laptop, "learned")
+    session = fleet.session(laptop, shop, role="learner")
+    (shop / ".env").write_text("KEY=1\n")
+    words = ("send", "learner", "--kind", "handoff", "Fix paths", "--tried", "realpath breaks the links in vendor")
+    assert ".env" in laptop.run(*words, cwd=shop, code=5).err
+    (shop / ".env").unlink()
+    sent = laptop.ask(*words, cwd=shop)
+    assert f"hive promote {sent['message'][:12]}" in laptop.run("hive", "promote", "--project", "learned").out
+    laptop.run("hive", "promote", sent["message"], code=5)
+    assert session.fault("hive", "promote", sent["message"], "--yes", code=5)["reason"] == "agent_caller"
+    lesson = laptop.ask("hive", "promote", sent["message"], "--yes")["lesson"]
+    context = mini.ask("session", "context", session.id[:8])
+    assert (context["lessons"], context["handoff"]) == ([lesson], sent["message"])
+    assert "> Fix paths" in laptop.run("claudectl", "coord", "context", "--session", session.id).out
+
+    def is_told() -> bool:  # A hook does not wait for a slow node.
+        text = json.dumps(session.hook("SessionStart", source="startup"))
+        return "> Fix paths" in text and lesson in text
+
+    until("a new context gets both", is_told)
+    stranger = fleet.session(mini, repository(mini, "stranger"))
+    assert stranger.refused("session.context", session=session.id)["reason"] == "agent_caller"
+
+
+def test_mail_to_the_supervisor_makes_the_row_of_submit_within_the_senders_rights(fleet: Fleet) -> None:
+    laptop = fleet.nodes[0]
+    shop, other = repository(laptop, "supervised"), repository(laptop, "foreign")
+    session = fleet.session(laptop, shop, role="backend")
+    step = {"name": "auth", "prompt": "Add auth.", "role": "backend", "budget_usd": 30.0}
+
+    def job_of(message: Any) -> Any:
+        return operate(laptop, "job.show", job=ended(laptop, message)["result"].removeprefix("job "))
+
+    by_command = laptop.ask(
+        "supervisor",
+        "submit",
+        "--name",
+        "auth",
+        "--prompt",
+        "Add auth.",
+        "--role",
+        "backend",
+        "--budget-usd",
+        "30",
+        cwd=shop,
+    )
+    by_mail = job_of(laptop.ask("send", "supervisor", "--kind", "task.created", json.dumps(step | {"cwd": str(shop)})))
+    assert [
+        (row["name"], row["text"], row["project"], row["budget_usd"], row["steps"][0]["step"])
+        for row in (by_command, by_mail)
+    ] == [("laptop", "auth", "supervised", 30, "auth")] * 2
+    send = {"to": "supervisor", "kind": "task.created"}
+    assert session.refused("mail.send", **send, text=json.dumps(step | {"cwd": str(other)}))["reason"] == "agent_caller"
+    assert "yes" in session.refused("mail.send", **send, text=json.dumps(step | {"yes": True}))["message"]
+    by_agent = job_of(session.call("mail.send", **send, text=json.dumps(step)))
+    assert by_agent["budget_usd"] <= 8
+    assert session.refused("mail.send", **send, text="And more.")["reason"] == "agent_limit"
+    for row in (by_command, by_mail, by_agent):
+        laptop.run("job", "cancel", row["job"])

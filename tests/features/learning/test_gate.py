@@ -1,0 +1,116 @@
+"""The gate's learned advice and proposals, with the real hook and two nodes."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from tests.fakes.transcripts import Claude
+from tests.features.fleet import open_network
+from tests.process.nodes import Network, Node, repository, until
+from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
+
+ALLOWED = {"behavior": "allow"}
+
+
+def start_nodes(network: Network) -> list[Node]:
+    laptop, tower = network.mesh("laptop", "tower")
+    name_answerers(laptop, tower)
+    verb(laptop, "gate.mode", mode="auto")
+    return [laptop, tower]
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with open_network(tmp_path_factory.mktemp("gate")) as network:
+        yield start_nodes(network)
+
+
+def by_hand(session: Session, command: str, word: str = "allow") -> dict:
+    """Answer a prompt in the inbox; gives its item."""
+    hook, item = session.prompt(command=command), session.item(session.node, command=command)
+    answer(session.node, item, word)
+    assert reply(hook)["behavior"] == word
+    return item
+
+
+def write_yeses(
+    session: Session, command: str, count: int, source: str = "user_temporary", *, failed: bool = False
+) -> None:
+    """Write a transcript of approved calls, and have it read."""
+    transcript = Claude(str(uuid.uuid4()), str(session.cwd), at_ms=int(time.time() * 1000) - 10_000 * count)
+    transcript.prompt()
+    for _ in range(count):
+        decision = {"decision": "accept", "source": source, "reasonCode": "unknown"}
+        transcript.result(
+            transcript.call("Bash", {"command": command}),
+            f"Exit code {failed:d}",
+            failed=failed,
+            permissionDecision=decision,
+        )
+    transcript.write(session.node.user / ".claude")
+    verb(session.node, "hive.learn")
+
+
+def test_ten_yeses_propose_a_line_that_answers_in_its_project_once_accepted(nodes: list[Node]) -> None:
+    laptop, tower = nodes
+    shop, blog = (Session(laptop, repository(laptop, name)) for name in ("shop", "blog"))
+    write_yeses(shop, "make lint", 9)
+    assert not proposals(laptop, "shop")
+    assert by_hand(shop, "make lint")["advice"]["advice"] == "allow"
+    (item,) = until("a line is proposed", lambda: proposals(tower, "shop"))
+    assert item["command"] == 'allow command="make lint" plain=yes project=shop'
+    assert "only on laptop" in tower.run("allow", item["id"], code=5).err
+    by_hand(shop, "make lint")
+    laptop.run("allow", item["id"][:12])
+    assert reply(shop.prompt(command="make lint")) == ALLOWED
+    assert by_hand(blog, "make lint")["advice"] is None
+    found = [(row["verdict"], row.get("person"), "answer_ms" in row) for row in decisions(laptop, "shop")]
+    assert found == [("none", "allow", True), ("none", "allow", True), ("allow", None, False)]
+    (line,) = verb(laptop, "gate.lines", project="shop")
+    laptop.run("gate", "remove", line["id"][:6])
+    by_hand(shop, "make lint")
+
+
+def test_a_deny_is_advice_on_the_other_machine_for_the_person_only(nodes: list[Node]) -> None:
+    laptop, tower = nodes
+    here, there = (Session(node, repository(node, "site")) for node in nodes)
+    by_hand(here, "make deploy", "deny")
+    until(
+        "tower has the lesson", lambda: [row for row in verb(tower, "hive.lessons") if row["scope"] == "project:site"]
+    )
+    hook = there.prompt(command="make deploy")
+    advice = there.item(laptop)["advice"]
+    assert (advice["advice"], set(advice["because"][0]), there.item(tower)["advice"]) == (
+        "deny",
+        {"lesson", "owner", "text"},
+        advice,
+    )
+    assert "advice: deny; you denied this once" in laptop.run("inbox").out
+    assert {row["advice"] for row in tower.ask("inbox", cwd=there.cwd, CLAUDECODE="1")} == {None}
+    reply(there.hook("SessionEnd"))
+    assert reply(hook) is None
+    found = laptop.ask("gate", "ask", "Bash", "make deploy", cwd=here.cwd)
+    assert (found["verdict"], found["source"], found["because"][0]["id"]) == (
+        "none",
+        "evidence",
+        advice["because"][0]["lesson"],
+    )
+    assert 0.5 < found["confidence"] < 1
+    assert [(one["answer"], one["subject"]) for one in found["examples"]] == [("deny", "make deploy")]
+
+
+def test_forged_events_and_transcripts_only_propose(nodes: list[Node]) -> None:
+    session = Session(laptop := nodes[0], repository(laptop, "forged"))
+    write_yeses(session, "make deploy", 20)
+    for _ in range(2):
+        hook, _ = session.prompt(command="make deploy"), session.item(laptop)
+        reply(session.hook("PostToolUse", command="make deploy"))
+        assert reply(hook) is None
+    (item,) = until("a line is proposed", lambda: proposals(laptop, "forged"))
+    for words in (("allow", item["id"]), ("gate", "auto"), ("gate", "starter"), ("gate", "remove", "x")):
+        assert "agent's session" in laptop.run(*words, code=5, CLAUDECODE="1").err
+    by_hand(session, "make deploy")

@@ -1,0 +1,91 @@
+"""Lessons between people: Ana has the laptop, Ben the desk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.features.fleet import open_network
+from tests.features.sessions.test_share import op
+from tests.process.nodes import Network, Node, until
+
+PROJECT = "canary-project"
+FIELDS = ("lesson", "scope", "category", "class", "tool", "pattern", "stance", "positive", "negative", "last_observed")
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as opened:
+        yield opened
+
+
+def two_people(network: Network) -> list[Node]:
+    nodes = [network.node(name).up(wait=False) for name in ("laptop", "desk")]
+    for node in nodes:
+        node.facts = node.first_line()
+    network.pair(*nodes, "--for", "ben")
+    return nodes
+
+
+def teach(node: Node, word: str, **more: object) -> str:
+    args = {
+        "verdict": "deny",
+        "tool": "Bash",
+        "subject": f"make canary-{word}",
+        "text": "canary-text",
+        "files": ["canary-file"],
+        "project": PROJECT,
+    }
+    return op(node, "hive.teach", **args | more)["lesson"]
+
+
+def wait_for(node: Node, *lessons: str) -> None:
+    until(
+        f"{node.name} has exactly {lessons}",
+        lambda: {row["lesson"] for row in op(node, "hive.lessons")} == set(lessons),
+    )
+
+
+def stated(rows: Any) -> list[list[object]]:
+    return sorted([row[name] for name in FIELDS] for row in rows)
+
+
+def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network: Network, tmp_path: Path) -> None:
+    laptop, desk = two_people(network)
+    first, second, wide = teach(laptop, "first"), teach(laptop, "second"), teach(laptop, "wide", project=None)
+    personal = teach(laptop, "personal", **{"class": "personal"})
+    assert (op(laptop, "share", project=PROJECT, person="ben")["lessons"], op(laptop, "hive.preview")["people"]) == (
+        False,
+        [],
+    )
+    assert "its lessons are included" in laptop.run("share", PROJECT, "--with", "ben", "--see", "detail").out
+    wait_for(desk, first, second)
+    assert "no other person" in laptop.run("hive", "hide", second).out
+    op(laptop, "hive.share", person="ben", **{"global": True})
+    wait_for(desk, first, wide)
+    preview = op(laptop, "hive.preview")
+    assert stated(preview["people"][0]["lessons"]) == stated(op(desk, "hive.lessons"))
+    assert {row["lesson"]: row["reason"] for row in preview["withheld"]} == {second: "hidden", personal: "personal"}
+    assert "text: canary-text" in laptop.run("hive", "preview").out
+    assert laptop.ask("hive", "export", str(tmp_path / "lessons.json"))["withheld"] == {"hidden": 1, "personal": 1}
+    op(laptop, "hive.share", lesson=second, person="ben")
+    op(laptop, "hive.forget", lesson=wide)
+    wait_for(desk, first, second)
+    op(laptop, "unshare", project=PROJECT)
+    wait_for(desk)
+    assert b"canary-" not in desk.bytes_at_rest()
+
+    assert desk.ask("hive", "import", str(tmp_path / "lessons.json"))["imported"] == 2
+    rows = op(desk, "hive.lessons")
+    assert stated(rows) == stated(preview["people"][0]["lessons"])
+    assert [(row["state"], row["owners"]) for row in rows] == [("suggested", ["imported"])] * 2
+    assert (
+        op(desk, "hive.status")["units"],
+        op(desk, "hive.preview")["own_machines"],
+        op(desk, "hive.export")["content"]["lessons"],
+    ) == (0, [], [])
+    op(desk, "hive.forget", lesson=wide)
+    assert b"canary-wide" not in desk.bytes_at_rest()

@@ -1,0 +1,62 @@
+"""``report`` over two machines."""
+
+from __future__ import annotations
+
+import time
+
+from mesh.base.codec import encode
+from node.base.messages.report import Attendance, Span
+from node.base.storage.checksummed import write_object
+from tests.features.fleet import open_network
+from tests.process.nodes import repository, until
+from tests.process.terminals import ask
+
+HOUR_MS = 3_600_000
+
+
+def leave(node, hours):
+    """Give a new machine the memory of a user who left some hours ago."""
+    left_ms = int(1000 * time.time()) - hours * HOUR_MS
+    node.home.mkdir(0o700)
+    (node.home / "config.toml").write_text(f'name = "{node.name}"\n{node.settings}')
+    write_object(
+        str(node.home / "attendance.json"),
+        {"attendance": encode(Attendance((Span(left_ms - HOUR_MS, left_ms),))).hex()},
+    )
+
+
+def night(network):
+    """Return two machines after a night with a task that changed a file, and one that failed."""
+    laptop, mini = network.node("laptop"), network.node("mini")
+    for node, hours in ((laptop, 8), (mini, 30)):
+        leave(node, hours)
+        node.up("--runs", "mine", wait=False)
+    for node in (laptop, mini):
+        node.facts = node.first_line()
+    network.pair(laptop, mini)
+    shop = repository(laptop)
+    laptop.run("run", "mini", "--", "sh", "-c", "echo new > made.txt", cwd=shop)
+    laptop.run("run", "mini", "--", "sh", "-c", "exit 3", cwd=shop, code=3)
+    return laptop, mini, shop
+
+
+def heard(node, **args):
+    return until("all machines answer", lambda: not (report := ask(node, "report", **args))["unheard"] and report)
+
+
+def test_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
+    with open_network(tmp_path) as network:
+        laptop, mini, shop = night(network)
+        report = heard(mini, since_ms=0)
+        assert report.keys() >= {"from", "to", "waits", "done", "stopped", "spent_usd", "checked"}
+        assert report["checked"] == ["mini", "laptop"]
+        [done], [stopped] = report["done"], report["stopped"]
+        assert (done["name"], done["what"], done["files_changed"]) == ("laptop", "sh -c echo new > made.txt", 1)
+        assert "3" in stopped["why"]
+        laptop.run(*done["apply"].split()[1:], cwd=shop)
+        assert (shop / "made.txt").exists()
+        assert heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["done"] == []
+        laptop.end()
+        report = ask(mini, "report", since_ms=0)
+        assert (report["checked"], report["unheard"]) == (["mini"], ["laptop"])
+        assert [(row["name"], row["task"], row["apply"]) for row in report["done"]] == [("mini", done["task"], None)]

@@ -1,0 +1,49 @@
+"""The targets of attach."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+
+from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Enter, Keys, Output
+from node.cli.terminals.output_filter import OutputFilter, styled_text_untrusted
+from node.terminals.attach.scrollback import Scrollback, parse_capture_untrusted
+from node.terminals.tmux import TmuxFailed
+from tests.fakes.sequences import ALLOWED, FORBIDDEN
+from tests.fuzz.target import Target
+
+_DANGEROUS = re.compile(r"[\x05\x80-\x9f]|\x1b[PX^_kZc]|\x1b\](?!2;)|\x1b\[[?>=]?[0-9;$]*[cnpxyi]")
+_OUTPUT = (b"".join(ALLOWED), b"".join(FORBIDDEN[::8]), b"\x1b]0;title\x07")
+
+
+def filter_output(data: bytes) -> None:
+    one = OutputFilter()
+    passed = one.take_untrusted(data[: len(data) // 2]) + one.take_untrusted(data[len(data) // 2 :])
+    assert not _DANGEROUS.search(passed.decode())
+
+
+def filter_scrollback(data: bytes) -> None:
+    assert b"\x1b" not in re.sub(rb"\x1b\[[0-9;:]*m", b"", styled_text_untrusted(data))
+
+
+def read_history(data: bytes) -> None:
+    with suppress(TmuxFailed):
+        assert Scrollback(0).advance(parse_capture_untrusted(data, 200), whole=True) is not None
+
+
+ATTACH: dict[str, Target] = {
+    "node.cli.terminals.output_filter.OutputFilter.take_untrusted": Target(filter_output, _OUTPUT),
+    "node.cli.terminals.output_filter.styled_text_untrusted": Target(filter_scrollback, _OUTPUT),
+    "node.terminals.attach.scrollback.parse_capture_untrusted": Target(
+        read_history, (b"3 2 9 1\nab\n\x1b[1mc \n\nab\x1b[1mc \n\n",)
+    ),
+    "mesh.base.codec.Registry.decode_untrusted attach": Target(
+        lambda data: ATTACH_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX),
+        tuple(
+            map(
+                ATTACH_MESSAGES.encode,
+                (Enter("a", "attach", 80, 24, True), Keys(1, 2, 0, b"\r", True), Output(1, 2, b"text")),
+            )
+        ),
+    ),
+}

@@ -1,0 +1,33 @@
+"""The targets of phones: their certificate and the file of their last uses."""
+
+from __future__ import annotations
+
+import ssl
+import tempfile
+import warnings
+from pathlib import Path
+
+from node.web.phone_access.certificate import claims_untrusted
+from node.web.phone_access.devices import uses_untrusted
+from tests.fakes.phones import Authority
+from tests.fuzz.target import Target
+
+
+def _certificate() -> bytes:
+    with tempfile.TemporaryDirectory() as folder:
+        authority = Authority(Path(folder))
+        authority.issue("laptop.example.test", "127.0.0.1")
+        return ssl.PEM_cert_to_DER_cert(authority.certificate_file.read_text())
+
+
+def _take_der(der: bytes) -> object:
+    with warnings.catch_warnings(action="ignore"):  # The library warns of odd serial numbers and names.
+        return claims_untrusted(ssl.DER_cert_to_PEM_cert(der).encode())
+
+
+PHONE: dict[str, Target] = {
+    "node.web.phone_access.certificate.claims_untrusted": Target(_take_der, (_certificate(),)),
+    "node.web.phone_access.devices.uses_untrusted": Target(
+        uses_untrusted, (b'{"3fa85f64":[1800000000000,"100.64.0.2"]}',)
+    ),
+}

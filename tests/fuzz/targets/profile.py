@@ -1,0 +1,95 @@
+"""The targets of profiles: a repository's files, an agent's letter and its list of models, another machine's copy, and
+idle work.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+
+import msgspec
+
+from mesh.base.codec import decode_untrusted, encode
+from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.profile import PROFILE_MESSAGES, ProfileCopy, ProfileRequest
+from node.base.messages.tasks import TaskSpec
+from node.jobs.plan.profile import Choice, ModelRow, Profile
+from node.jobs.plan.profile_keys import check_value, parse_profile_untrusted
+from node.jobs.profile.choices import parse_choices_untrusted
+from node.jobs.profile.detect.candidates import find_candidates_untrusted
+from node.jobs.profile.detect.ci import parse_ci_untrusted
+from node.jobs.profile.detect.files import MANIFESTS, Files
+from node.jobs.profile.idle import parse_terms_untrusted
+from node.jobs.profile.record import Checked, Record, Version, card_text, record_json
+from node.jobs.profile.remote import parse_copy_untrusted
+from node.tasks.environment.detect import READ, list_folders, plan_installs_untrusted
+from node.tasks.environment.pins import find_pin_untrusted
+from node.tasks.worker.server import is_valid_auto_setup
+from tests.fakes import ci_files
+from tests.fuzz.target import Target
+
+_CI = (ci_files.WORKFLOW.encode(), ci_files.GITLAB.encode())
+_PROJECT = (
+    b'[project]\ndependencies = ["six>=1"]\n[project.optional-dependencies]\ntest = ["pytest"]\n[dependency-groups]\n'
+    b"tests = []\n"
+)
+_COPY = msgspec.json.encode(
+    Version(
+        Profile("make", ok_on=("linux",), models={"lead": ModelRow(Choice("claude", "opus"))}),
+        {"check": Checked(("a",))},
+        {"go.mod": "1"},
+        5,
+    )
+)
+
+
+def _candidates(data: bytes) -> None:
+    found = find_candidates_untrusted(Files(dict.fromkeys(MANIFESTS, data), ("tests/test_a.py",)))
+    assert all(check_value("check", one.command) for one in found.checks)
+
+
+def _installs(data: bytes) -> None:
+    for lock in ("", "uv.lock", "poetry.lock", "yarn.lock"):
+        folders = list_folders((*READ[:2], lock, "requirements.txt", *os.fsdecode(data[:200]).split()))
+        found = AutoSetup(plan_installs_untrusted(folders, "", dict.fromkeys(READ, data)))
+        assert decode_untrusted(AutoSetup, encode(found), bytes_max=10_000) == found
+        assert is_valid_auto_setup(TaskSpec(1, (b"true",), "", None, "0" * 40, 1, auto_setup=found))
+
+
+def _pins(data: bytes) -> None:
+    for language, file in itertools.product(
+        ("python", "node"), (".python-version", ".nvmrc", "package.json", ".tool-versions", "mise.toml")
+    ):
+        if pin := find_pin_untrusted(language, "a", lambda path: data * (path == file)):
+            assert pin.fit("3.12.1", "Jod") in (0, 1, 2)
+
+
+def _copy(data: bytes) -> None:
+    record = Record(proposal=parse_copy_untrusted(data))
+    assert card_text(record)
+    assert record_json(record, {})
+
+
+PROFILE_TARGETS: dict[str, Target] = {
+    "node.tasks.environment.detect.plan_installs_untrusted": Target(_installs, (ci_files.PACKAGE.encode(), _PROJECT)),
+    "node.tasks.environment.pins.find_pin_untrusted": Target(
+        _pins, (b"v22.1\n", b"lts/jod", b"python 3.12\n", b'[tools]\nnode = ["20"]')
+    ),
+    "node.jobs.profile.detect.ci.parse_ci_untrusted": Target(lambda data: parse_ci_untrusted("ci.yml", data), _CI),
+    "node.jobs.profile.detect.candidates.find_candidates_untrusted": Target(
+        _candidates, (*_CI, ci_files.PACKAGE.encode(), b"test: all\n")
+    ),
+    "node.jobs.plan.profile_keys.parse_profile_untrusted": Target(parse_profile_untrusted, (ci_files.LETTER.encode(),)),
+    "node.jobs.profile.choices.parse_choices_untrusted": Target(
+        lambda data: parse_choices_untrusted("codex", data),
+        (ci_files.CLAUDE_MODELS.encode(), ci_files.CODEX_MODELS.encode()),
+    ),
+    "node.jobs.profile.remote.parse_copy_untrusted": Target(_copy, (_COPY,)),
+    "node.jobs.profile.idle.parse_terms_untrusted": Target(
+        parse_terms_untrusted, (ci_files.IDLE.encode(), b'{"idle": {"usd": 1}}')
+    ),
+    "mesh.base.codec.Registry.decode_untrusted profiles": Target(
+        lambda data: PROFILE_MESSAGES.decode_untrusted(data, bytes_max=60_000),
+        (PROFILE_MESSAGES.encode(ProfileRequest(bytes(16))), PROFILE_MESSAGES.encode(ProfileCopy(_COPY))),
+    ),
+}

@@ -1,0 +1,35 @@
+"""The targets of a job's tasks: the files for a worker, its report, and the verdict of a model."""
+
+from __future__ import annotations
+
+from mesh.base.codec import encode
+from node.base.messages.steps import HomeFile, StepFiles, StepReport
+from node.jobs.work.model import parse_judgement_untrusted
+from node.tasks.step.step_files import read_files_untrusted, read_report_untrusted
+from tests.fakes.chat_server import completion
+from tests.fuzz.target import Target
+
+
+def _step_files(data: bytes) -> None:
+    assert all(part and part[0] != "." for one in read_files_untrusted(data).files for part in one.name.split("/"))
+
+
+def _judgement(data: bytes) -> None:
+    passed, reasons = parse_judgement_untrusted(data)
+    assert passed or "".join(reasons).encode()
+
+
+STEP_TARGETS: dict[str, Target] = {
+    "node.tasks.step.step_files.read_files_untrusted": Target(
+        _step_files, (encode(StepFiles((HomeFile("quotes/a.diff", b"+x\n"), HomeFile("status.json", b"{}")))),)
+    ),
+    "node.tasks.step.step_files.read_report_untrusted": Target(
+        read_report_untrusted,
+        (encode(StepReport((HomeFile("verdict.json", b"{}"),), "opus", 12, "WebFetch: x", 5, 9)),),
+    ),
+    "node.jobs.work.model.parse_judgement_untrusted": Target(
+        _judgement,
+        (completion('{"verdict": "fail", "reasons": ["no test"]}'), completion("PASS")),
+        ("node.learning.model.chat.completion_text_untrusted",),
+    ),
+}

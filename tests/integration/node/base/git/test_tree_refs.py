@@ -1,0 +1,60 @@
+"""Tests of the refs and the identity that are sent with a tree: git works in a task as in the user's repository."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from node.base.git.tree_refs import stored_tree_refs
+from node.tasks.requester.resume import _prepare_tree
+from tests.fakes.trees import git, write
+from tests.integration.node.tasks.requester.test_import_result import pair
+
+
+async def test_a_task_finds_tags_the_base_branch_and_the_users_identity(tmp_path: Path):
+    """T5, delegate 8: a clone on a branch, whose base branch has gone on since."""
+    async with pair(tmp_path) as p:
+        git(p.shop, "tag", "-am", "x", "v1.2.0")
+        git(p.shop, "tag", "light")
+        clone = tmp_path / "clone"
+        git(tmp_path, "clone", "-q", str(p.shop), "clone")
+        base = git(clone, "rev-parse", "origin/main")
+        git(clone, "config", "user.name", 'Ana "A" Ü')
+        git(clone, "config", "user.email", "ana@example.org")
+        git(clone, "checkout", "-qb", "fix")
+        write(clone, {"a.txt": "fix\n"})
+        git(clone, "commit", "-qam", "fix")
+        write(p.shop, {"b.txt": "later\n"})
+        git(p.shop, "commit", "-qam", "later")
+        git(clone, "fetch", "-q")
+        assert git(clone, "rev-parse", "origin/main") != base
+        p.shop = clone
+        over = await p.run(
+            "(git describe; git tag; git merge-base origin/main HEAD) > out.txt; git commit -q --allow-empty -m x; "
+            "git clone -q . $HOME/copy"
+        )
+        assert (over.exit_code, over.result is not None) == (0, True), over.detail
+        described = git(clone, "describe")
+        assert described.startswith("v1.2.0-1-g")
+        assert git(clone, "show", f"{over.result.ref}:out.txt").split() == [described, "light", "v1.2.0", base]
+        assert git(clone, "log", "-1", "--format=%an <%ae>", f"{over.result.ref}^") == 'Ana "A" Ü <ana@example.org>'
+        assert over.result.commits == 2
+        assert "left" not in git(clone, "for-each-ref", "refs/hivemesh")
+
+
+async def test_a_broken_tag_costs_only_the_tags(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        write(p.shop / ".git" / "refs" / "tags", {"broken": "1" * 40 + "\n"})
+        over = await p.run("git log -1 --format=%s > out.txt")
+        assert over.result is not None, over.detail
+        assert git(p.shop, "show", f"{over.result.ref}:out.txt") == "one"
+
+
+async def test_the_next_turn_of_a_conversation_has_them_too(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        git(p.shop, "tag", "v1")
+        git(p.shop, "config", "user.name", "Ana")
+        first = await p.run("true")
+        await _prepare_tree(p.asks._context, first, tmp_path / "next")
+        sent = stored_tree_refs(tmp_path / "next" / "sent")
+        assert sent == stored_tree_refs(p.asks._context.folder_of(first.key) / "sent")
+        assert [ref.name for ref in sent.refs] == ["refs/tags/v1"]

@@ -1,0 +1,117 @@
+"""Every private name of argparse that the product relies on, by its effect; a new Python may change any of them."""
+
+from __future__ import annotations
+
+import argparse
+import ast
+import json
+import re
+import sys
+
+import pytest
+
+from node.cli.compat.commands import _own_options
+from node.cli.entry import COMMANDS, ArgumentParser, command_parser
+from node.cli.suggestions import suggest
+from tests.fakes.commands import ROOT, call_here
+from tests.installed import check_help
+
+TESTED = {
+    "_SubParsersAction",
+    "_actions",
+    "_option_string_actions",
+    "_choices_actions",
+    "_check_value",
+    "_negative_number_matcher",
+    "_split_lines",
+    "_fill_text",
+}
+
+
+def test_the_commands_use_no_other_private_name():
+    parser = argparse.ArgumentParser()
+    private = {
+        name
+        for holder in (argparse, parser, parser.add_subparsers(), argparse.HelpFormatter(""))
+        for name in dir(holder)
+        if re.match("_[^_]", name)
+    }
+    used = set()
+    for path in (ROOT / "node").rglob("*.py"):
+        if "argparse" in (text := path.read_text()):
+            tree = ast.parse(text)
+            used |= {item.attr for item in ast.walk(tree) if isinstance(item, ast.Attribute)}
+            heirs = [
+                item
+                for item in ast.walk(tree)
+                if isinstance(item, ast.ClassDef) and any("argparse." in ast.unparse(base) for base in item.bases)
+            ]
+            used |= {item.name for heir in heirs for item in heir.body if isinstance(item, ast.FunctionDef)}
+    assert used & private == TESTED
+
+
+def test_every_command_and_subcommand_has_its_help(monkeypatch):
+    monkeypatch.setattr(sys, "argv", [])
+    assert check_help() > 2 * len(COMMANDS)
+
+
+def test_a_subcommand_is_described_by_its_line_of_help():
+    """``_SubParsersAction``."""
+    inner = ArgumentParser("hivemesh a").add_subparsers().add_parser("b", help="do it")
+    assert "\nDo it.\n" in inner.format_help()
+
+
+def test_help_is_not_broken_at_hyphens_and_has_no_colours(monkeypatch):
+    """``_split_lines`` for an option, ``_fill_text`` for the description."""
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    words = "use --committed-only, " * 20
+    parser = ArgumentParser("hivemesh a", words)
+    parser.add_argument("--b", help=words)
+    assert parser.format_help().count("--committed-only") == 40
+    assert "\033" not in parser.format_help()
+
+
+def test_the_value_of_a_clusters_option_may_begin_with_dashes():
+    """``_negative_number_matcher``."""
+    found = command_parser("cluster").parse_args(
+        ["add", "slurm", "big", "--option", "--exclusive", "--option", "--mem=8G", "--option", "-N1", "--account", "a"]
+    )
+    assert (found.option, found.account) == (["--exclusive", "--mem=8G", "-N1"], "a")
+
+
+def test_suggestions_see_subcommands_options_and_their_values(tmp_path):
+    """``_choices_actions``, ``_actions`` and ``_option_string_actions``."""
+
+    def after(line: str) -> dict[str, str]:
+        return dict(suggest(line.split(" "), {"HIVEMESH_HOME": str(tmp_path)}))
+
+    assert after("hivemesh cluster r") == {"remove": "stop being a cluster's gateway"}
+    assert list(after("hivemesh cluster add --p")) == ["--partition"]
+    assert list(after("hivemesh cluster add --partition ")) == []
+    assert list(after("hivemesh cluster add --partition p ")) == ["slurm"]
+
+
+def test_an_old_command_line_may_have_the_options_of_its_subcommand():
+    """``_actions``."""
+    assert "--partition" in _own_options(command_parser("cluster"), ["add"]) - _own_options(
+        command_parser("cluster"), ["remove"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("job aprove x", "did you mean approve? hivemesh job approve --help"),
+        ("mesh root exprot", "did you mean export? hivemesh mesh root export --help"),
+        ("job zzzz", "hivemesh job --help"),
+        ("fleet --wach", "did you mean --watch? hivemesh fleet --help"),
+        ("fleet -watch", "did you mean --watch? hivemesh fleet --help"),
+        ("fleet --jsno", "did you mean --json? hivemesh fleet --help"),
+        ("job show x --doc=plan", "did you mean --document? hivemesh job show --help"),
+        ("fleet --status needs-you", "did you mean needs_you? hivemesh fleet --help"),
+        ("fleet --zzzz", "hivemesh fleet --help"),
+    ],
+)
+def test_a_mistyped_sub_command_option_or_choice_gets_the_nearest_one(line: str, hint: str):
+    code, out, _ = call_here("", "--json", *line.split())
+    assert (code, json.loads(out)["error"]["hint"]) == (2, hint)

@@ -1,0 +1,441 @@
+"""Tests of the full screen on a fixed fleet: keys, mouse, dialogs, bell and bottom line."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+from textual import events
+
+from node.cli.client import NodeError
+from node.cli.terminals.prefix_key import parse_prefix
+from node.cli.tui import app as app_module
+from node.cli.tui.state import FleetState
+from tests.fakes.fleet_screen import (
+    app_of,
+    git,
+    item,
+    on_asyncio,
+    press,
+    row,
+    sample,
+    shows,
+    state_of,
+    subagent,
+    task,
+    text_of,
+    until,
+)
+
+B = "ctrl+b"
+HOSTILE = "[b]x[/b][@click=app.quit]y[/]\x1b]52;c;aGk=\x07\x1b[2J\x9b1m\u202e\r"
+
+
+@pytest.fixture(autouse=True)
+def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(app_module, "DRAW_S", 0.02)
+    monkeypatch.setattr("node.cli.tui.state.RETRY_S", 0.02)
+
+
+@asynccontextmanager
+async def screen(state: FleetState, size: tuple[int, int] = (80, 24), **options: Any) -> AsyncIterator[Any]:
+    app = app_of(state, **options)
+    async with app.run_test(size=size):
+        await until("the streams are open", lambda: len(app.client.streams) >= 2)
+        yield app
+
+
+async def click(app: Any, x: int, y: int, button: int = 1) -> None:
+    for kind in (events.MouseDown, events.MouseUp):
+        app.post_message(kind(None, x, y, 0, 0, button, False, False, False))
+    await press(app)
+
+
+def opened(app: Any) -> tuple[str, str]:
+    return type(app.pane).__name__, app.sidebar.chosen.name
+
+
+async def asked(app: Any, verb: str) -> dict[str, Any]:
+    return dict((await until(verb, lambda: app.client.asked(verb)))[-1])
+
+
+@on_asyncio
+async def test_prefix_keys_switch_send_the_prefix_reconnect_and_leave():
+    async with screen(state_of(row("a"), row("b", machine="mini"), row("c", project="web"))) as app:
+        for keys, name in (("2", "b"), ("j", "c"), ("n", "a"), ("k", "c"), ("p", "b"), ("1", "a")):
+            await press(app, B, keys)
+            assert opened(app) == ("TerminalPane", name)
+        typed: list[bytes] = []
+        app.pane.stream.type = lambda data, **_: typed.append(data)
+        await press(app, "q", B, B, "tab", "ctrl+q", B, "escape", "ctrl+c", "x", "x")
+        assert typed == [b"q", b"\x02", b"\t", b"\x11", b"\x03", b"x", b"x"]
+        before, pane = len(app.client.asked("fleet")), app.pane
+        await press(app, B, "r")
+        await until("a new stream", lambda: len(app.client.asked("fleet")) > before)
+        assert app.pane is not pane
+        await press(app, B, "9")
+        await shows(app, "no session in the list has that number")
+        await press(app, B, "d")
+        assert app._exit
+        assert not [verb for verb, _ in app.client.calls if verb in ("terminal.kill", "terminal.close_all")]
+
+
+@on_asyncio
+async def test_another_prefix_is_named_and_leaves_ctrl_b_to_the_program():
+    async with screen(state_of(row("a")), prefix=parse_prefix("", {"TMUX": "x"})) as app:
+        await shows(app, "Ctrl-] ? help")
+        await press(app, "enter", B, "t")
+        assert app.pane is not None
+        await press(app, "ctrl+right_square_bracket", "t")
+        assert app.pane is None
+
+
+@on_asyncio
+async def test_orders_ask_first_and_stay_with_their_row():
+    rows = [row("a", machine="mini"), row("b", project="web")]
+    async with screen(state_of(*rows)) as app:
+        app.client.answers["terminal.rm"] = {"kept": None}
+        await press(app, B, "x", "enter", B, "R", "n", B, "Q", "escape", B, "X", "escape")
+        assert not [verb for verb, _ in app.client.calls if verb.startswith("terminal.")]
+        await press(app, B, ",", "ctrl+u", *"new", "enter", B, "R", "R", B, "X", "f", "enter", B, "Q", "y", "x")
+        await shows(app, "End a on mini with all its processes?")
+        app.client.push("fleet", rows[1:])
+        await until("the cursor has moved", lambda: app.sidebar.chosen.name == "b")
+        await press(app, "x")
+        assert await asked(app, "terminal.kill") == {"terminal": "terminal-a"}
+        assert await asked(app, "terminal.restart") == {"terminal": "terminal-a", "yes": True}
+        assert await asked(app, "terminal.rename") == {"terminal": "terminal-a", "name": "new"}
+        assert await asked(app, "terminal.rm") == {"terminal": "terminal-a", "worktree": True, "force": True}
+        assert await asked(app, "terminal.close_all") == {}
+
+
+@on_asyncio
+async def test_bell_and_title_once_a_change_also_across_a_restart():
+    async with screen(state_of(row("old", "needs_you"), row("a"))) as app:
+        said: list[str] = []
+        app.bell, app.write_title = lambda: said.append("bell"), said.append
+        waiting = [row("old", "needs_you"), row("a", "needs_you")]
+        app.client.push("fleet", waiting)
+        await until("the bell", lambda: "bell" in said)
+        app.client.push("fleet", None)
+        await shows(app, "no node for 0s; reconnecting")
+        await until("a new stream", lambda: len(app.client.asked("fleet")) == 2)
+        app.client.push("fleet", [*waiting, row("later")])
+        await shows(app, "later", "2 wait")
+        assert said == ["(2) hivemesh", "bell"]
+
+
+@on_asyncio
+async def test_a_click_enters_and_the_list_can_be_hidden_and_sized():
+    async with screen(state_of(row("a"), row("b")), (120, 24)) as app:
+        await click(app, 8, 2)
+        await until("b is entered", lambda: opened(app) == ("TerminalPane", "b"))
+        for keys, width in (([B, "<"] * 4, 24), ([B, ">"] * 10, 60), ([B, "s"], 0)):
+            await press(app, *keys)
+            await until(width, lambda width=width: app.pane.size == (120 - width, 23) == app.pane_size)
+        await press(app, B, "t")
+        await until("the list is back", lambda: app.sidebar.size.width)
+        await click(app, 8, 1, button=3)
+        await shows(app, "a on laptop", "rename")
+        await click(app, 8, 2)
+        await until("the menu is closed", lambda: len(app.screen_stack) == 1)
+        assert app.pane is None
+        await click(app, 3, 0)
+        await shows(app, "▸ shop +2")
+
+
+@on_asyncio
+async def test_tree_mode_with_the_inspector():
+    lead = row("lead", subagents=[subagent("outer"), subagent("inner", "outer")], git=git("fix", changed=2))
+    async with screen(state_of(lead, row("other", parent="session-lead"))) as app:
+        app.client.answers["session.recent"] = [{"at": None, "kind": "prompt", "text": "add a limit"}]
+        await press(app, "enter", B, "t")
+        await shows(
+            app, "claude, claude-opus-4-5", "working 5m", "branch     fix", "2 changed", "checkout   /home/ana/shop"
+        )
+        await press(app, "l", "l")
+        await shows(app, "started by outer")
+        await press(app, "left", "space")
+        assert [entry.name for entry in app.sidebar.entries] == ["shop", "lead", "outer", "other"]
+        await press(app, "l", "j", "enter")
+        assert (type(app.pane).__name__, app.pane.subject["subagent"]) == ("ConversationPane", "inner")
+        await press(app, B, "t", "/", *"OTHx", "backspace", "enter")
+        await shows(app, "search OTH", "started by lead", "add a limit")
+        assert [entry.name for entry in app.sidebar.entries] == ["shop", "other"]
+        await press(app, "escape", "escape")
+        assert opened(app) == ("ConversationPane", "inner")
+
+
+@on_asyncio
+async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused():
+    one = row("a", refused={"compact": "it is in the middle of a turn"})
+    one["actions"].append({"do": "of a later version", "label": "unheard of", "needs": None, "refused": None})
+    async with screen(state_of(one, tasks=(task("pytest"),))) as app:
+        await press(app, ".", "c")
+        await shows(app, "not now", "it is in the middle of a turn")
+        assert "unheard of" not in text_of(app)
+        await press(app, "j", "j", "enter", "m", "enter")
+        assert await asked(app, "move") == {"session": "session-a", "node": "mini~mini"}
+        await press(app, "c")
+        await shows(app, "it is in the middle of a turn")
+        assert not app.client.asked("terminal.type")
+        await press(app, "end", "x", "x")
+        assert await asked(app, "cancel") == {"task": "task-pytest"}
+        await shows(app, "moving…")
+        await press(app, "q")
+        await shows(app, "is still moving a session")
+
+
+@on_asyncio
+async def test_text_for_a_form_that_is_refused_never_becomes_commands():
+    early = row("b")
+    async with screen(state_of(row("a", refused={"say": "mini is away"}), early, inbox=(item(early, "ls"),))) as app:
+        for key, reason in (("i", "mini is away"), ("N", "a asks for nothing")):
+            await press(app, key, *"xxq")
+            await shows(app, reason)
+            await press(app, "enter")
+        assert not app.client.asked("terminal.kill")
+        await press(app, "j", "N", *"no", "enter")
+        assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
+
+
+@pytest.mark.parametrize("draft", ["", "drop the table"])
+@on_asyncio
+async def test_compact_types_only_into_an_empty_box(draft: str):
+    async with screen(state_of(row("a", "your_turn"))) as app:
+        app.client.answers["terminal.screen"] = {
+            "lines": ["\u2500" * 9, f"\u276f {draft}", "\u2500" * 9],
+            "cursor": [2, 1],
+        }
+        await press(app, "c", "y")
+        await shows(app, "has an unsent draft" if draft else "typed /compact")
+        assert bool(app.client.asked("terminal.type")) == (not draft)
+
+
+@on_asyncio
+async def test_compact_types_no_enter_into_a_session_that_has_begun_to_ask():
+    async with screen(state_of(row("a", "your_turn"))) as app:
+        await press(app, "c")
+        app.client.push("fleet", [row("a", "needs_you")])
+        await until("it asks", lambda: app.state.waiting())
+        await press(app, "y")
+        await shows(app, "when its turn has ended")
+        assert not app.client.asked("terminal.type")
+
+
+@on_asyncio
+async def test_a_key_allows_only_a_request_that_has_been_shown_in_full(monkeypatch: pytest.MonkeyPatch):
+    asking = row("a", "needs_you", "mini")
+    monkeypatch.setattr(app_module, "READ_S", 1e9)
+    async with screen(state_of(asking, inbox=(item(asking, "ls"),))) as app:
+        await press(app, "y")
+        await shows(app, "has only just appeared")
+        monkeypatch.setattr(app_module, "READ_S", 0)
+        app.post_message(events.Paste("y"))
+        for long in (item(asking, "true\n" * 9 + "rm -r x"), item(asking, "cut", complete=False)):
+            app.client.push("inbox", [long])
+            await shows(app, long["command"][:3], "y shows all of it")
+            await press(app, "y")
+            assert type(app.pane).__name__ == "InboxPane"
+            await press(app, B, "t")
+        assert not app.client.asked("answer")
+        app.client.push("inbox", [item(asking, "pwd")])
+        await shows(app, "$ pwd")
+        app.state.inbox = [item(asking, "not drawn yet")]
+        await app.actions.perform("allow", app.sidebar.chosen)
+        assert await asked(app, "answer") == {"id": "item-pwd", "digest": "digest-pwd", "answer": "allow"}
+
+
+@on_asyncio
+async def test_one_key_leads_to_the_inbox_or_to_who_waits():
+    outside = row("outside", "needs_you", "mini", terminal=False, since_s=60)
+    async with screen(state_of(row("a"), row("first", "needs_you"), outside, inbox=(item(outside, "ls"),))) as app:
+        await press(app, "3", B, "w")
+        assert opened(app) == ("TerminalPane", "first")
+        await press(app, B, "w")
+        assert (*opened(app), app.pane.subject["id"]) == ("InboxPane", "outside", "item-ls")
+        await press(app, B, "1", B, "a")
+        assert (type(app.pane).__name__, app.pane.subject) == ("InboxPane", None)
+        await press(app, "q")
+        await until("the list has the keys", lambda: app.pane is None)
+
+
+@on_asyncio
+async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
+    def create(args: dict[str, Any]) -> dict[str, str]:
+        if not args.get("may_set_up"):
+            raise NodeError("the repository has a set-up script.", kind="refused", hint="", exit_code=5, reason="setup")
+        return {"terminal": "terminal-fix", "node": "mini-id", "name": "mini", "title": "fix"}
+
+    async with screen(state_of()) as app:
+        app.client.answers["terminal.new"] = create
+        await shows(app, "No sessions yet")
+        await press(
+            app,
+            B,
+            "c",
+            "c",
+            "tab",
+            "m",
+            "tab",
+            "ctrl+w",
+            *"shop",
+            "tab",
+            "tab",
+            "y",
+            "enter",
+            *"fx",
+            "left",
+            "i",
+            "tab",
+            "tab",
+            "tab",
+        )
+        app.post_message(events.Paste("one\r\ntwo"))
+        await press(app, "enter")
+        await shows(app, "has a set-up script. Run it?")
+        await press(app, "y")
+        await shows(app, "opened fix on mini")
+        assert await asked(app, "terminal.new") == {
+            "agent": "claude",
+            "node": "mini~mini",
+            "cwd": "/home/ana/shop",
+            "there": False,
+            "worktree": "fix",
+            "name": None,
+            "model": None,
+            "prompt": "one\ntwo",
+            "cols": 48,
+            "rows": 23,
+            "may_set_up": True,
+        }
+        app.client.push("fleet", [row("a"), row("fix", machine="mini")])
+        await until("it is entered", lambda: app.pane and opened(app) == ("TerminalPane", "fix"))
+
+
+@on_asyncio
+async def test_tab_follows_the_way_that_open_finds_to_a_session_outside_our_terminals():
+    async with screen(state_of(row("a", machine="mini", terminal=False))) as app:
+        app.client.answers["open"] = {
+            "pids": [],
+            "enter": None,
+            "why": "it is in no tmux",
+            "words": ["ssh", "mini", "a b"],
+        }
+        await press(app, "tab")
+        await shows(app, "it is in no tmux: ssh mini 'a b'")
+        app.client.answers["open"]["enter"] = "session/session-a"
+        await press(app, "tab")
+        await until("its pane is shown", lambda: opened(app) == ("TerminalPane", "a"))
+
+
+@on_asyncio
+async def test_a_late_result_never_takes_the_keys():
+    async with screen(state_of(row("a"))) as app:
+        app.client.answers["terminal.new"] = {
+            "terminal": "terminal-b",
+            "node": "laptop-id",
+            "name": "laptop",
+            "title": "b",
+        }
+        await press(app, "n", "enter")
+        await shows(app, "opened b")
+        await press(app, "1")
+        app.client.push("fleet", [row("a"), row("b")])
+        await shows(app, "2 ● b")
+        await press(app)
+        assert opened(app) == ("TerminalPane", "a")
+
+
+@on_asyncio
+async def test_help_opens_at_the_keys_of_what_has_the_focus():
+    async with screen(state_of(row("a"))) as app:
+        await press(app, "?")
+        await shows(app, "In the list", "move down")
+        await press(app, *["space"] * 6)
+        await shows(app, "Numbers", "round trip to the session's machine")
+        await press(app, "escape", "enter", B, "?")
+        await shows(app, "In the terminal pane", app.pane.HELP[0][1], "Anywhere, after Ctrl-b")
+
+
+@on_asyncio
+async def test_the_bottom_line_follows_the_chosen_checkout():
+    async with screen(sample()) as app:
+        await shows(app, "orders-v2 ↑2 ↓1 ~3 ?1  mini 12 ms", "1 waits")
+        await press(app, "5")
+        await shows(app, " train   main  gpu unreachable 6m")
+        await press(app, B, "2")
+        await shows(app, " api   rate-limit ~2  laptop here")
+        app.client.push("fleet", [row("api", git=git("rate-limit", ahead=1))])
+        await shows(app, "rate-limit ↑1  laptop here")
+
+
+@on_asyncio
+async def test_twenty_updates_are_gathered_into_one_drawing(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(app_module, "DRAW_S", 1e9)
+    async with screen(state_of(row("a"))) as app:
+        await shows(app, "1 ● a")
+        for number in range(20):
+            app.client.push("fleet", [row(f"b{number}")])
+            await asyncio.sleep(0)
+        await until("all have arrived", lambda: app.state.rows[0]["terminal_name"] == "b19")
+        assert app.sidebar.chosen.name == "a"
+        await press(app, "k")
+        await shows(app, "1 ● b19")
+
+
+@on_asyncio
+async def test_texts_are_neither_markup_nor_escape_sequences():
+    texts = dict.fromkeys(("title", "project", "cwd", "branch", "model", "doing", "last_words", "agent"), HOSTILE)
+    one = row(
+        HOSTILE,
+        "needs_you",
+        HOSTILE,
+        subagents=[subagent(HOSTILE)],
+        git=git(HOSTILE),
+        refused={"diff": HOSTILE},
+        **texts,
+    )
+    state = state_of(
+        one, row("b", **texts), inbox=(item(one, HOSTILE, what=HOSTILE, why=HOSTILE),), tasks=(task(HOSTILE),)
+    )
+    state.peers[0]["name"] = HOSTILE
+    async with screen(state, (200, 40)) as app:
+        for keys in ("", "d", ".d", ",", "x", "N", ["n", "tab", "right"], "j", "jj", ["end"]):
+            await press(app, *keys)
+            await shows(app, "[b]x[/b][@click=app.quit]y[/]\\x1b]52;c;aGk=\\x07")
+            segments = [segment for strip in app.screen._compositor.render_strips() for segment in strip]
+            assert all(segment.text.isprintable() for segment in segments)
+            assert not [segment for segment in segments if segment.style and "@click" in segment.style.meta]
+            await press(app, "escape")
+
+
+@pytest.mark.parametrize("size", [(1, 1), (20, 5), (500, 200)], ids=str)
+@on_asyncio
+async def test_no_size_breaks_it(size: tuple[int, int]):
+    async with screen(sample(), size) as app:
+        await press(app, "n", "escape", ".", "escape", "?", "space", "escape", "j", "j", "x", "n", "end", "2", B, "<")
+        assert text_of(app).count("\n") == size[1] - 1
+
+
+@on_asyncio
+async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
+    async with screen(state_of(row("a"))) as app:
+        machines = [{"name": "mini", "state": "unheard", "too_old": True}]
+        app.client.answers["hold.on"] = lambda _: {"holds": [{"scope": "fleet"}], "machines": machines}
+        app.client.answers["hold.off"] = lambda _: {
+            "holds": [{"scope": "project", "project": "shop"}],
+            "machines": [],
+            "starting": 2,
+        }
+        await press(app, "h", "enter", "h", "h")
+        assert not app.client.asked("hold.on")
+        assert "HELD" not in text_of(app)
+        await press(app, "h", "y")
+        await shows(app, " HELD ", "not heard of: mini (too old)")
+        await press(app, B, "H", "y")
+        await shows(app, " HELD shop ", "tasks that start: 2")
+        assert app.client.asked("hold.off") == [{"wide": True}]

@@ -1,0 +1,49 @@
+"""The pane of a job, on the engine's own JSON; ``tests/process/jobs/test_job_screens.py`` has it with a real node."""
+
+from node.base.home.paths import find_home
+from node.cli.tui.client import NodeClient
+from node.cli.tui.panes.job import JobPane
+from node.cli.tui.panes.job_lines import ACTION_KEYS
+from node.jobs import engine, view
+from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.state.events import Conditions
+from tests.fakes.daemon import FakeDaemon
+from tests.fakes.pane_host import hosting, in_asyncio
+
+
+def running_job():
+    plan = Plan((StepPlan("a", run="make"), StepPlan("b", run="make more", after=("a",), stage=2)))
+    job = engine.new_job("j" * 26, project="shop", text="tasks.toml", base="c" * 40, now=1, plan=plan)
+    engine.handle(job, Conditions(), 1)
+    return view.job_json(job)
+
+
+def test_every_action_of_the_engine_has_a_key_of_its_own():
+    assert {do for do, *_ in (*view._JOB_ACTIONS, *view._STEP_ACTIONS)} <= ACTION_KEYS.keys()
+    assert len({*ACTION_KEYS.values(), *"bpdefiqjkJKgG."}) == len(ACTION_KEYS) + 14
+
+
+@in_asyncio
+async def test_an_action_asks_first_and_goes_to_the_chosen_step(tmp_path):
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"job.show": running_job(), "job.cancel": {}}) as daemon:
+        async with hosting(JobPane(NodeClient(home), {"job": "j", "step": "b"})) as host:
+            await host.sees("stage 1", "stage 2", "▌○ b", "make more")
+            await host.press("f")
+            await host.sees("▌  the whole job")
+            await host.press("f", "r")
+            await host.told("has not stopped")
+            await host.press("X", "n", "X")
+            await host.sees("Cancel (b)? y yes")
+            await host.press("y")
+            await host.told("cancel: done")
+    assert [(verb, args["step"]) for verb, args in daemon.asked if verb != "job.show"] == [("job.cancel", "b")]
+
+
+@in_asyncio
+async def test_a_job_of_an_unknown_form_does_not_end_the_screen(tmp_path):
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"job.show": running_job() | {"steps": [{"step": 1}]}}):
+        async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
+            await host.sees("a job has a form")
+            await host.press("j", "a", "enter")

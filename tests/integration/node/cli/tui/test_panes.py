@@ -1,0 +1,162 @@
+"""The pure parts of the main panes; ``tests/process/cli/test_tui_panes.py`` has them with real nodes."""
+
+import pytest
+import trio
+from hypothesis import example, given
+from hypothesis import strategies as st
+from rich.cells import cell_len
+
+from node.base.home.paths import find_home
+from node.cli.console import shown
+from node.cli.tui.client import NodeClient
+from node.cli.tui.panes.conversation import ConversationPane
+from node.cli.tui.panes.diff import DIFF_LINES_MAX, diff_lines
+from node.cli.tui.panes.inbox import InboxPane, numbered_options
+from node.cli.tui.panes.line_view import Line, _rows
+from node.cli.tui.panes.settings import SettingsPane
+from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail
+from tests.fakes.daemon import FakeDaemon
+from tests.fakes.pane_host import hosting, in_asyncio
+
+AT = "2027-01-31T08:00:00.000Z"
+ROW = {"node": "n", "name": "mini", "session": "s", "agent": "claude", "status": "working"}
+ITEM = {
+    "id": "a" * 26,
+    "node": "n",
+    "name": "mini",
+    "kind": "permission",
+    "session": "s",
+    "task": None,
+    "what": "claude wants to use Bash",
+}
+ITEM |= {"command": "make", "form": "command", "digest": "1", "since": AT, "complete": True, "can_answer": True}
+
+
+@given(st.text(max_size=300) | st.text("a 漢\u0301\t\u2764\ufe0f", max_size=300), st.integers(12, 60))
+@example("\u0301" * 300, 20)
+def test_rows_fit_are_printable_keep_their_mark_and_lose_nothing(text, columns):
+    rows = list(_rows(Line(text, head="$ ", hang="> "), columns))
+    assert "".join(row.text for row in rows) == shown(text.expandtabs(4))
+    assert all(cell_len(row.head + row.text) <= columns and row.text.isprintable() for row in rows)
+    assert [row.head for row in rows] == ["$ ", *["> "] * (len(rows) - 1)]
+
+
+@given(
+    st.lists(
+        st.binary(max_size=30)
+        | st.sampled_from([b"\x1b[", b"38;5;", b"38;2;999;", b"m", b"\r", b"\n", b"\x1b]8;;http://x\x1b\\", b"\x08"])
+    )
+)
+def test_any_output_gives_lines_without_links(pieces):
+    tail = OutputTail(None)
+    for piece in pieces:
+        tail.take("stdout", piece)
+    assert not [span for line in tail.lines() for span in line.spans if span.style.link]
+
+
+def test_a_flood_of_output_leaves_its_last_lines_and_a_line_without_an_end_is_cut():
+    tail = OutputTail(None)
+    for _ in range(5):
+        tail.take("stdout", b"y\r\n" * 10_000)
+        tail.take("stderr", b"x" * 100_000)
+    lines = tail.lines()
+    assert ([line.text for line in lines], tail.cut) == ([*["y"] * LINES_MAX, "x" * LINE_CHARS_MAX], True)
+
+
+def test_a_long_diff_is_cut_and_says_so():
+    lines = list(
+        diff_lines(
+            b"diff --git a/x b/x\n--- a/x\n+++ b/x\n@@ -1 +1 @@\n--- kept\n" + b"+y\n" * DIFF_LINES_MAX, "t" * 26
+        )
+    )
+    assert [line.text for line in lines[:3]] == ["x", "@@ -1 +1 @@", "--- kept"]
+    assert (len(lines) <= DIFF_LINES_MAX + 1, lines[-1].text[-26:]) == (True, "hivemesh diff tttttttttttt")
+
+
+@pytest.mark.parametrize(
+    ("text", "count", "answers"),
+    [
+        ("Which?\n  - A: fast\n  - B", 1, [["A", "B"]]),
+        ("Which?\n  - Plan: A\n  - Plan: B", 1, [["Plan: A", "Plan: B"]]),
+        ("1. Port?\n2. Which?\n  - A", 2, [[], ["A"]]),
+    ],
+)
+def test_choices_are_numbered_for_each_question(text, count, answers):
+    found = numbered_options({"kind": "question", "form": "text", "command": text, "questions": count})
+    assert [[*options.values()] for options in found] == answers
+
+
+@in_asyncio
+async def test_enter_opens_a_sub_agent_and_esc_comes_back(tmp_path):
+    async def turns(call):
+        part = {
+            "kind": "agent",
+            "at": AT,
+            "text": "look around",
+            "tool": "Agent",
+            "input": {},
+            "diff": None,
+            "result": None,
+            "ok": None,
+            "agent": "a1",
+        }
+        said = part | {
+            "kind": "text",
+            "tool": None,
+            "agent": None,
+            "text": f"words of {call.args['subagent'] or 'the session'}",
+        }
+        return [{"role": "assistant", "parts": [said] if call.args["subagent"] else [part, said]}]
+
+    async def fleet(call):
+        await trio.sleep_forever()
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"session.turns": turns, "fleet": fleet}):
+        async with hosting(ConversationPane(NodeClient(home), ROW)) as host:
+            await host.sees("words of the session")
+            await host.press("k", "enter")
+            await host.sees("sub-agent a1", "words of a1")
+            await host.press("escape")
+            await host.sees("▌→ … Agent: look around")
+            assert not host.closed
+
+
+@in_asyncio
+async def test_an_answer_that_was_begun_stays_bound_to_the_item_that_was_shown(tmp_path):
+    lists = [[ITEM]]
+
+    async def inbox(call):
+        while True:
+            await call.event({"kind": "inbox", "inbox": lists[-1]})
+            await trio.sleep(0.02)
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
+        async with hosting(InboxPane(NodeClient(home))) as host:
+            await host.sees("$ make")
+            await host.press("A", late_s=60)
+            lists.append([ITEM | {"id": "b" * 26, "command": "first"}, ITEM | {"command": "rm -rf .", "digest": "2"}])
+            await host.sees("$ rm -rf .")
+            await host.press("y", late_s=60)
+            await host.told("allowed")
+            await host.press("y", late_s=120)
+            await host.told("this item is new")
+        assert [args for verb, args in daemon.asked if verb == "answer"] == [
+            {"id": ITEM["id"], "digest": "1", "answer": "allow", "always": True}
+        ]
+
+
+@in_asyncio
+async def test_the_form_never_shows_the_secret_of_a_rule_and_keeps_changes_without_a_node(tmp_path):
+    home = find_home(str(tmp_path), {})
+    home.config_file.write_text('rules = ["when status=ended then=webhook:https://example.invalid/SECRET"]\n')
+    async with hosting(SettingsPane(NodeClient(home)), (120, 30)) as host:
+        await host.sees("webhook:***")
+        host.pane.entries.go_to(("rules", 0))
+        await host.press("enter")
+        await host.told("is not shown")
+        await host.press("d", "w")
+        await host.told("hivemesh up")
+        await host.sees("1 change not saved", "in the file  when")
+        assert "SECRET" not in host.picture

@@ -1,0 +1,42 @@
+"""Pictures of the full screen; after an intended change: ``pytest --snapshot-update`` on this file."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+from tests.fakes.fleet_screen import app_of, press, sample, shows
+
+SCENES = {
+    "list": ("", "y allows, N denies"),
+    "form": ("nc", "New terminal"),
+    "menu": ("j" * 12 + ".jj", "its agent has ended"),
+    "overview": ("Tjj", "Rate limit the login"),
+    "help": ("?", "In the list"),
+}
+"""Keys, and a text that they bring. The cursor only moves down: on a way back, the list's scroll depends on which steps
+were drawn.
+"""
+
+
+@pytest.fixture(autouse=True)
+def _own_loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """``App.run`` takes the thread's loop and leaves it open. Newer versions of syrupy ignore the plugin's name for its
+    files.
+    """
+    monkeypatch.setattr("pytest_textual_snapshot.SVGImageExtension.file_extension", "svg", raising=False)
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    with asyncio.Runner():
+        yield
+
+
+@pytest.mark.parametrize("size", [(80, 24), (200, 60)], ids=["80x24", "200x60"])
+@pytest.mark.parametrize("scene", SCENES)
+def test_each_scene_is_drawn_as_in_its_picture(snap_compare, scene: str, size: tuple[int, int]):
+    async def prepare(pilot) -> None:
+        await press(pilot.app, *SCENES[scene][0])
+        await shows(pilot.app, SCENES[scene][1])
+
+    assert snap_compare(app_of(sample()), terminal_size=size, run_before=prepare)

@@ -1,0 +1,204 @@
+"""What a tool call discards (``node.hooks.undo.calls``, ``node.hooks.undo.git_calls``, ``node.hooks.undo.globs``,
+``node.hooks.gate.ignored``), and which calls load that reader.
+"""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from node.hooks.gate.call import Call
+from node.hooks.undo import globs
+from node.hooks.undo.calls import Discards, discards_of
+from node.hooks.undo.loss import EDITED, IGNORED, UNTRACKED
+from tests.fakes.gate import Gate
+
+LETTERS = {EDITED: "e", UNTRACKED: "u", IGNORED: "i"}
+SHELL = {
+    "git reset --hard": ". e staged",
+    "cd src && sudo git reset -q --merge": ". e staged",
+    "git reset --hard origin/main": ". e staged from origin/main",
+    "git add -A && git reset --hard": ". eu staged",
+    "git reset --hard && git clean -fd": ". e staged | . u",
+    "git reset": "staged",
+    "git -C src checkout .": "src e",
+    "git checkout src/a.py README": "README src/a.py e",
+    "git checkout v1 -- src": "src e staged from v1",
+    "git checkout v1 src": "src e staged from v1",
+    "git checkout -f v1": ". e staged from v1",
+    "git checkout -- 'src/*.py'": "src e",
+    'git checkout -- "$FILE"': ". e",
+    "git switch --discard-changes v1": ". e staged from v1",
+    "cd src; git restore :/ ':!README'": ". e",
+    "git restore --staged src": "src staged",
+    "git restore -SW -s v1 src": "src e staged from v1",
+    "git --work-tree=../fix checkout .": "../fix e",
+    "for d in ../f*; do git -C $d reset --hard; done": "../fix e staged",
+    'git -C "$DIR" reset --hard': ". e staged",
+    "bash -c 'cd src && git clean -fd'": "src u",
+    "git clean -fdx": ". iu",
+    "git clean -fX src": "src i",
+    "git rebase --abort": ". e staged",
+    "git diff | git apply -R": ". e staged",
+    "git rm -rf src": "src e staged",
+    "git mv -f README src/a.py": "src/a.py eiu",
+    "git stash drop": "stash@{0}",
+    "git stash drop 'stash@{2}'": "stash@{2}",
+    "git stash drop -q 1": "stash@{1}",
+    "git stash clear": "refs/stash",
+    "git stash pop; git stash drop": "refs/stash",
+    "git stash -u && git stash drop": ". eu staged | refs/stash",
+    "git stash -a && git stash clear": ". eu staged | . i | refs/stash",
+    "git branch -D one two": "refs/heads/one refs/heads/two",
+    "git branch | xargs git branch -D": "refs/heads/*",
+    "git worktree remove --force ../fix": "../fix eiu",
+    "git worktree remove fix": "../fix eiu",
+    "rm README absent src": "README eiu",
+    "rm -rf src/ ~/notes": "src eiu | ../notes eiu",
+    "rm src/{a,b}.py": "src/a.py eiu | src/b.py eiu",
+    "rm -r *": "README app link src eiu",
+    "rm 'app/[id]/page.tsx'": "app/[id]/page.tsx eiu",
+    "rm link": "link eiu",
+    "unlink .env": ".env eiu",
+    'rm -rf "$OUT"': ". eu | . i",
+    'rm "$DIR/.env"': ".env eiu",
+    "find . -name '*.py' -delete": "src/a.py src/b.py eiu",
+    "find src -type f -exec rm {} +": "src/a.py src/b.py src/local.toml eiu",
+    "find . -mindepth 1 -delete": "README app link src eiu | .env .git .gitignore eiu",
+    "find . -type f -not -path './.git/*' -exec rm {} +": "README link eiu | .env .gitignore eiu",
+    "find . -name '*.tsx' | xargs rm": "app/[id]/page.tsx eiu",
+    "git ls-files -o | xargs rm": ". eu | . i",
+    "mv README gone && rm gone": "README eiu",
+    "cp README .env": ".env eiu",
+    "cp README link": "src/a.py eiu",
+    "mv README link": "link eiu",
+    "ln -sf README .env": ".env eiu",
+    "cp ~/template/src/*.py src": "src/a.py eiu",
+    "cp -r ~/template/. .": "src/a.py eiu",
+    "rsync -a --delete ~/template/src/ src": "src eiu",
+    "git show HEAD:README > README": "README eiu",
+    "{ echo a; } >| link": "src/a.py eiu",
+    'echo a > "$OUT"': ". e",
+    "echo a | tee .env": ".env eiu",
+    "truncate -s0 README": "README eiu",
+    "dd if=/dev/zero of=README": "README eiu",
+    "sed -i s/a/b/ .env README": ".env eiu",
+    "apply_patch <<EOF\n*** Begin Patch\n*** Delete File: README\n*** End Patch\nEOF": "README eiu",
+}
+NOT_READ = (
+    "ls",
+    "git status",
+    "git commit -am x",
+    "git checkout -b new",
+    "git switch main",
+    "git stash",
+    "git stash pop",
+    "git branch -d one",
+    "git checkout main",
+    "git worktree add ../x",
+    "git rebase main",
+    "echo a > new",
+    "echo a >> README",
+    "make 2>/dev/null",
+    "rm -rf absent",
+    "cp README new",
+    "mv README new",
+    "touch README",
+    "mkdir -p src",
+    "chmod +x README",
+    "sed -i s/a/b/ README",
+)
+HARMLESS = (
+    "git checkout -q main",
+    "git reset --soft HEAD~",
+    "git clean -n",
+    "git rm README",
+    "find . -name '*.pyc' -delete",
+    "cp -n README .env",
+    "find . -type d -empty -delete",
+    "echo a | tee -a README",
+    'rm -rf "$(mktemp -d)"',
+    "ls > /dev/tty",
+    "cp README src",
+    'cp README "/usr/$NEW"',
+    "cd ~/notes && git reset --hard",
+)
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    gate = Gate(tmp_path_factory.mktemp("calls").resolve())
+    for name in ("README", "src/a.py", "app/[id]/page.tsx"):
+        gate.write("one\n", name)
+    gate.write(".env\n/src/local.tom[l]\n*.py[cod]\n.idea/*\n", ".gitignore")
+    gate.commit()
+    for name in (".env", "src/b.py", "src/local.toml", "../notes/a", "../template/src/a.py", "../template/src/c.py"):
+        gate.write("two\n", name)
+    for name in ("build", "web", "db/migrations", "db"):
+        (gate.shop / name).rmdir()
+    (gate.shop / "link").symlink_to("src/a.py")
+    gate.git("worktree", "add", "-q", "../fix")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("HOME", str(gate.home))
+        yield gate.shop
+
+
+def read(shop, given, tool="Bash") -> str:
+    call = Call(str(shop), tool, {"command": given} if isinstance(given, str) else given)
+    lines = []
+    found = discards_of(call) if call.may_discard() else Discards()
+    for one in found.losses:
+        words = sorted({os.path.relpath(path, shop) for path in one.paths})
+        words += (
+            ["".join(sorted(LETTERS[kind] for kind in one.kinds))] * bool(words and one.kinds)
+            + ["staged"] * one.staged
+            + list(one.refs)
+        )
+        lines.append(" ".join(words + [f"from {revision}" for revision, loss in found.revisions if loss == one]))
+    return " | ".join(lines)
+
+
+def test_each_command_names_what_it_discards(shop):
+    assert {line: read(shop, line) for line in SHELL} == SHELL
+
+
+def test_other_commands_discard_nothing_and_most_do_not_load_the_reader(shop):
+    assert [line for line in NOT_READ if Call(str(shop), "Bash", {"command": line}).may_discard()] == []
+    assert [line for line in HARMLESS if read(shop, line)] == []
+
+
+def test_the_file_tools_discard_only_by_deleting_or_by_overwriting_what_may_be_ignored(shop):
+    def patch(line: str) -> str:
+        return read(shop, f"*** Begin Patch\n*** {line}\n*** End Patch", "apply_patch")
+
+    assert [read(shop, {"file_path": name}, "Write") for name in (".env", "src/local.toml", "README", "new")] == [
+        ".env eiu",
+        "src/local.toml i",
+        "",
+        "",
+    ]
+    assert not any(
+        Call(str(shop), tool, {"file_path": name}).may_discard()
+        for tool, name in (("Write", "src/a.py"), ("Write", "src/b.py"), ("Edit", ".env"))
+    )
+    assert [patch(f"{verb} File: src/a.py") for verb in ("Delete", "Add", "Update")] == ["src/a.py eiu", "", ""]
+    assert (patch("Add File: .env"), patch("Update File: README\n*** Move to: src/b.py")) == (
+        ".env eiu",
+        "src/b.py eiu",
+    )
+
+
+def test_the_forms_of_codex_are_read(shop):
+    assert read(shop, {"cmd": "rm a.py", "workdir": "src"}, "exec_command") == "src/a.py eiu"
+    assert read(shop, {"command": ["bash", "-lc", "git restore src"]}, "shell") == "src e"
+
+
+def test_a_wildcard_among_too_many_files_means_its_folder(shop, monkeypatch):
+    monkeypatch.setattr(globs, "ENTRIES_MAX", 1)
+    assert read(shop, "rm src/*.py") == read(shop, "find src -name b.py -delete") == "src eu | src i"
+
+
+def test_the_description_has_no_argument_that_may_be_a_secret(shop):
+    line = "git -c http.extraHeader=hunter2 checkout .; echo hunter2 > .env; curl -u a:hunter2 -o README example.org"
+    assert discards_of(Call(str(shop), "Bash", {"command": line})).what == "git checkout .; > .env; curl"

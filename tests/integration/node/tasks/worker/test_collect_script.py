@@ -1,0 +1,332 @@
+"""The script that collects a result, run on repositories in any state that a command may leave."""
+
+from __future__ import annotations
+
+import os
+import resource
+import shutil
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from node.base.git.command import Git
+from node.base.messages.tasks import TaskSpec, has_result
+from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
+from node.tasks.worker.collect_script import AUTHOR, SETTINGS, collect_command
+from tests.fakes.trees import git, make_repository, write
+
+GIT = Git(os.environ, time_limit_s=60, trusted_home=False)
+
+
+class Left(NamedTuple):
+    """A task's folder after its command ended."""
+
+    folder: Path
+    sent: str
+
+    @property
+    def tree(self) -> Path:
+        return self.folder / "tree"
+
+
+@pytest.fixture
+def left(tmp_path: Path) -> Left:
+    """A checked-out tree with two commits and a detached HEAD."""
+    shop = make_repository(tmp_path / "shop", {"a.txt": "one\n", "b.txt": "b\n", ".gitignore": "out/\n*.log\n"})
+    write(shop, {"a.txt": "one\ntwo\n"})
+    git(shop, "commit", "-qam", "two")
+    git(tmp_path, "clone", "-q", "--separate-git-dir", str(tmp_path / "repo"), str(shop), str(tmp_path / "tree"))
+    sent = git(shop, "rev-parse", "HEAD")
+    git(tmp_path / "tree", "checkout", "-q", "--detach", sent)
+    git(tmp_path / "tree", "branch", "-q", "-D", "main")
+    return Left(tmp_path, sent)
+
+
+def collect(left: Left, *artifacts: str, tree: bool = True, start: str = "", blocks: int | None = None) -> ResultHeader:
+    """Gather, and take the pack into the repository the tree came from."""
+    spec = TaskSpec(1, (b"x",), "", None, left.sent if tree else None, 60, artifacts=artifacts)
+    assert has_result(spec)
+    words = list(collect_command(spec, str(left.folder), str(left.tree / start)))
+    if blocks is not None:
+        words[8] = b"%d" % blocks
+    env = GIT.environment(SETTINGS) | AUTHOR | {"TMPDIR": str(left.folder)}
+    done = subprocess.run(words, cwd=left.tree, env=env, capture_output=True, check=False)
+    assert done.returncode == 0, done.stderr.decode()
+    head = read_result_head_untrusted(done.stdout[:HEAD_BYTES_MAX], id_chars=40)
+    pack = done.stdout[head.size :]
+    assert bool(pack) == bool(head.tip or head.unmerged or head.artifacts)
+    if pack:
+        subprocess.run(
+            ["git", "index-pack", "--stdin", "--fix-thin", "--strict"],
+            cwd=left.folder / "shop",
+            input=pack,
+            capture_output=True,
+            check=True,
+        )
+    return head
+
+
+def files(left: Left, tip: str) -> list[str]:
+    return git(left.folder / "shop", "-c", "core.quotePath=false", "ls-tree", "-r", "--name-only", tip).splitlines()
+
+
+def parents(left: Left, tip: str) -> list[str]:
+    return git(left.folder / "shop", "rev-parse", f"{tip}^@").splitlines()
+
+
+def test_no_changes_give_no_result(left: Left):
+    (left.tree / "out").mkdir()
+    (left.tree / "out" / "ignored").write_text("x")
+    (left.tree / "a.txt").touch()
+    assert collect(left) == ResultHeader("", "", "", "", frozenset(), (), 19)
+
+
+def test_a_change_in_the_same_second_as_the_checkout_is_collected(left: Left):
+    """The file keeps its size, and the command ran on for longer, so only the content shows the change."""
+    (left.tree / "a.txt").unlink()
+    git(left.tree, "reset", "-q", "--hard")
+    (left.tree / "a.txt").write_text("ONE\ntwo\n")
+    while int(time.time()) <= int((left.tree / "a.txt").stat().st_mtime):
+        time.sleep(0.01)
+    assert git(left.folder / "shop", "diff", "--name-only", left.sent, collect(left).tip) == "a.txt"
+
+
+def test_a_large_file_that_did_not_change_is_not_stored_again(left: Left):
+    """T9: git reads files of the checkout's last second again. It needs much less processor time for that than for
+    compressing them.
+    """
+    (left.tree / "large").write_bytes(os.urandom(32 << 20))
+
+    def cpu_s(act: Callable[[], object]) -> float:
+        before = resource.getrusage(resource.RUSAGE_CHILDREN)
+        act()
+        after = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+    stored_s = cpu_s(lambda: git(left.tree, "add", "large"))
+    git(left.tree, "commit", "-qm", "large")
+    (left.tree / "large").touch()
+    left = left._replace(sent=git(left.tree, "rev-parse", "HEAD"))
+    assert cpu_s(lambda: collect(left)) < stored_s / 2
+
+
+def test_files_with_unusual_names_are_collected(left: Left):
+    """Spaces, quotes, line breaks, invalid UTF-8, a leading dash."""
+    odd = [b" two words", b"a\"quote'", b"line\nend", b"\xff\xfe", b"-rf", b"tab\there", b":(top)magic", b"*"]
+    for name in odd:
+        (left.tree / os.fsdecode(name)).write_text("x")
+    head = collect(left)
+    listed = subprocess.run(
+        ["git", "ls-tree", "-r", "-z", "--name-only", head.tip],
+        cwd=left.folder / "shop",
+        capture_output=True,
+        check=True,
+    ).stdout
+    assert set(odd) <= set(listed.split(b"\0"))
+    assert parents(left, head.tip) == [left.sent]
+
+
+@pytest.mark.parametrize(
+    ("act", "more"),
+    [
+        (["commit", "--amend", "-qm", "amended"], 1),
+        (["checkout", "-q", "--orphan", "elsewhere"], 0),
+        (["reset", "-q", "--hard", "HEAD~1"], 0),
+        (["checkout", "-q", "-b", "topic"], 0),
+    ],
+)
+def test_the_result_commit_descends_from_the_sent_one(left: Left, act: list[str], more: int):
+    """Also if HEAD was rewritten, is an orphan, was reset, or is on a branch."""
+    git(left.tree, *act)
+    write(left.tree, {"new.txt": "n\n"})
+    head = collect(left)
+    assert parents(left, head.tip)[0] == left.sent
+    assert len(parents(left, head.tip)) == 1 + more
+    assert "new.txt" in files(left, head.tip)
+
+
+def test_a_reset_to_an_older_commit_is_collected(left: Left):
+    git(left.tree, "reset", "-q", "--hard", "HEAD~1")
+    assert (
+        git(left.folder / "shop", "diff", "--shortstat", left.sent, collect(left).tip)
+        == " 1 file changed, 1 deletion(-)"
+    )
+
+
+def test_commits_on_other_branches_and_stashes_are_collected(left: Left):
+    git(left.tree, "checkout", "-q", "-b", "fix")
+    write(left.tree, {"fix.txt": "f\n"})
+    git(left.tree, "add", "-A")
+    git(left.tree, "commit", "-qm", "a fix")
+    fix = git(left.tree, "rev-parse", "HEAD")
+    git(left.tree, "checkout", "-q", "--detach", left.sent)
+    git(left.tree, "branch", "-q", "same")
+    git(left.tree, "tag", "-am", "x", "odd")
+    git(left.tree, "update-ref", "refs/heads/odd", left.sent)
+    head = collect(left)
+    assert (head.tip, parents(left, head.unmerged)) == ("", [left.sent, fix])
+    write(left.tree, {"a.txt": "stashed\n"})
+    git(left.tree, "stash", "-q")
+    write(left.tree, {"b.txt": "changed\n"})
+    head = collect(left)
+    assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt"]
+    assert [
+        git(left.folder / "shop", "log", "-1", "--format=%s", one).split(" ")[0]
+        for one in parents(left, head.unmerged)[1:]
+    ] == ["a", "WIP"]
+
+
+def test_locks_broken_indexes_and_unfinished_merges_do_no_harm(left: Left):
+    """An ``index.lock`` that a killed git left."""
+    git(left.tree, "checkout", "-q", "-b", "x")
+    write(left.tree, {"a.txt": "mine\n"})
+    git(left.tree, "commit", "-qam", "mine")
+    git(left.tree, "checkout", "-q", "-b", "y", left.sent)
+    write(left.tree, {"a.txt": "theirs\n"})
+    git(left.tree, "commit", "-qam", "theirs")
+    git(left.tree, "merge", "-q", "x", code=1)
+    (left.folder / "repo" / "index.lock").touch()
+    assert "<<<<<<<" in git(left.folder / "shop", "show", f"{collect(left).tip}:a.txt")
+    (left.folder / "repo" / "index").write_bytes(b"not an index")
+    assert "<<<<<<<" in git(left.folder / "shop", "show", f"{collect(left).tip}:a.txt")
+
+
+def test_nested_repositories_are_left_out_and_reported(left: Left):
+    make_repository(left.tree / "vendor" / "lib", {"x": "x"})
+    write(left.tree, {"new.txt": "n\n"})
+    head = collect(left)
+    assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt", "new.txt"]
+    assert note_of(head, ()) == "repositories inside the tree were left out of the result"
+    assert left_out(left) == ["vendor/lib"]
+    (left.tree / "new.txt").unlink()
+    assert collect(left).tip == ""
+
+
+def test_a_nested_repository_without_a_commit_is_named(left: Left):
+    git(left.tree, "init", "-q", "it's new")
+    write(left.tree, {"it's new/work.txt": "w\n"})
+    assert (collect(left).left, left_out(left)) == ({"files"}, ["it's new/"])
+
+
+def test_every_stash_is_collected(left: Left):
+    for text in ("first", "second"):
+        write(left.tree, {"a.txt": text})
+        git(left.tree, "stash", "-q")
+    stashes = parents(left, collect(left).unmerged)[1:]
+    assert [git(left.folder / "shop", "show", f"{one}:a.txt") for one in stashes] == ["second", "first"]
+
+
+def left_out(left: Left) -> list[str]:
+    return (left.folder / "repo" / "LEFT_OUT").read_text().splitlines()
+
+
+def test_a_file_over_the_size_limit_is_left_out_and_named(left: Left):
+    """The commits of the command and its other changes come back."""
+    write(left.tree, {"a.txt": "committed\n"})
+    git(left.tree, "commit", "-qam", "work")
+    work = git(left.tree, "rev-parse", "HEAD")
+    write(left.tree, {"new.txt": "n\n", "b.txt": "changed\n"})
+    for name in ("large", "also large", ":(top)x"):
+        (left.tree / name).write_bytes(os.urandom(40_000))
+    head = collect(left, blocks=30)
+    assert parents(left, head.tip) == [work]
+    assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt", "new.txt"]
+    assert git(left.folder / "shop", "show", f"{head.tip}:b.txt") == "changed"
+    assert (head.fault, sorted(left_out(left))) == ("", [":(top)x", "also large", "large"])
+    assert (
+        note_of(head, ()) == "files that cannot be read, or belong to another repository, were left out of the result"
+    )
+    assert not list((left.folder / "repo").glob("objects/*/tmp_*"))
+
+
+def test_a_result_that_is_too_large_as_a_whole_brings_at_least_the_commits(left: Left):
+    write(left.tree, {"a.txt": "committed\n"})
+    git(left.tree, "commit", "-qam", "work")
+    work = git(left.tree, "rev-parse", "HEAD")
+    for name in ("1", "2", "3", " 4 "):
+        (left.tree / name).write_bytes(os.urandom(9_000))
+    (left.tree / "b.txt").unlink()
+    head = collect(left, "[12]", blocks=30)
+    assert (parents(left, head.tip), files(left, head.tip), head.artifacts) == ([work], [".gitignore", "a.txt"], "")
+    assert sorted(left_out(left)) == [" 4 ", "1", "2", "3", "all artifacts"]
+
+
+@pytest.mark.parametrize("attributes", ["*.rc working-tree-encoding=UTF-16LE\n", "*.rc filter=gone\n"])
+def test_a_file_that_git_cannot_convert_is_left_out_and_named(left: Left, attributes: str):
+    """An odd number of bytes in a UTF-16 file, and a required filter whose program is missing."""
+    git(left.tree, "config", "filter.gone.clean", "no-such-program")
+    git(left.tree, "config", "filter.gone.required", "true")
+    write(left.tree, {".gitattributes": attributes, "x.rc": "abc", "a.txt": "fixed\n", "new/file": "n\n"})
+    (left.tree / "b.txt").unlink()
+    head = collect(left)
+    assert files(left, head.tip) == [".gitattributes", ".gitignore", "a.txt", "new/file"]
+    assert left_out(left) == ["x.rc"]
+
+
+def test_unreadable_files_and_directories_are_named(left: Left, monkeypatch: pytest.MonkeyPatch):
+    """Root can read everything, so a git before the real one adds what git prints for other users."""
+    (left.folder / "bin").mkdir()
+    messages = (
+        "warning: could not open directory 'deep/er/': Permission denied\nerror: open(\"a b\"): Permission denied\n"
+        "error: unable to index file 'a's b'\n"
+    )
+    (left.folder / "messages").write_text(messages)
+    script = (
+        f'#!/bin/sh\n{shutil.which("git")} "$@" || exit\n'
+        f'[ "$*" != "add -A --ignore-errors" ] || {{ cat {left.folder}/messages >&2; exit 1; }}\n'
+    )
+    (left.folder / "bin" / "git").write_text(script)
+    (left.folder / "bin" / "git").chmod(0o755)
+    monkeypatch.setitem(GIT._own, "PATH", f"{left.folder}/bin:{os.environ['PATH']}")  # type: ignore[arg-type]
+    write(left.tree, {"new.txt": "n\n"})
+    head = collect(left)
+    assert (head.left, left_out(left)) == ({"files"}, ["deep/er/", "a's b"])
+    assert "new.txt" in files(left, head.tip)
+
+
+def test_artifacts_are_collected_byte_for_byte_even_if_ignored_or_converted(left: Left):
+    write(
+        left.tree,
+        {
+            ".gitattributes": "* text=auto eol=lf\n*.bin filter=x\n",
+            "out/deep/b.bin": "3",
+            "sub/c.log": "4",
+            "sub/d.txt": "5",
+        },
+    )
+    (left.tree / "out" / "a.bin").write_bytes(b"1\r\n2\r\n")
+    (left.tree / "out" / "link.bin").symlink_to("/etc/passwd")
+    os.mkfifo(left.tree / "out" / "pipe.bin")
+    git(left.tree, "config", "filter.x.clean", "false")
+    git(left.tree, "config", "filter.x.required", "true")
+    head = collect(left, "out/*.bin", "none/*", "**/b.bin")
+    assert files(left, head.artifacts) == ["out/a.bin", "out/deep/b.bin", "out/link.bin"]
+    shown = subprocess.run(
+        ["git", "show", f"{head.artifacts}:out/a.bin"], cwd=left.folder / "shop", capture_output=True, check=True
+    ).stdout
+    assert shown == b"1\r\n2\r\n"
+    assert git(left.folder / "shop", "show", f"{head.artifacts}:out/link.bin") == "/etc/passwd", (
+        "the link, and never what it leads to"
+    )
+    assert head.unmatched == (2,)
+    assert note_of(head, ("a", "none/*")) == "no file matches the artifact 'none/*'"
+    assert files(left, collect(left, "*.log", start="sub").artifacts) == ["sub/c.log"]
+
+
+def test_artifacts_are_collected_without_a_tree_too(left: Left):
+    (left.folder / "repo").rename(left.folder / "gone")
+    (left.tree / ".git").unlink()
+    head = collect(left, "*.txt", tree=False)
+    assert (head.tip, files(left, head.artifacts)) == ("", ["a.txt", "b.txt"])
+
+
+def test_a_deleted_repository_is_reported(left: Left):
+    (left.folder / "repo").rename(left.folder / "gone")
+    assert (
+        note_of(collect(left), ())
+        == "the changes could not be collected: git could not read the work tree after the task"
+    )

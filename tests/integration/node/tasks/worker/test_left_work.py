@@ -1,0 +1,151 @@
+"""No clean-up deletes a task's work that exists nowhere else, and none keeps what the requester has."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import shutil
+import signal
+from pathlib import Path
+
+import pytest
+import trio
+
+from mesh.base.errors import OurFault
+from node.base.messages.terminals import TerminalSpec
+from node.hooks.undo.store import list_copies
+from node.tasks.gc import remove_orphans, sweep_old
+from node.tasks.launcher.executor_handle import read_executor_process
+from node.tasks.requester.submit import RunRequest
+from node.tasks.state.set_aside import copy_json
+from node.tasks.state.task import WORKED, Key
+from node.tasks.worker.left_work import BUNDLE, FETCHED
+from node.tasks.worker.uncollected import MARK, set_work_aside
+from tests.fakes.machines import Fleet
+from tests.fakes.overlays import until
+from tests.fakes.set_aside import undo
+from tests.fakes.trees import git, make_repository, write
+from tests.integration.node.tasks.requester.test_import_result import pair
+from tests.integration.node.tasks.test_gc import SPEC, task
+
+FILES = {
+    "a.txt": "work\n",
+    ".gitignore": ".env\ndist/\n",
+    ".env": "KEY=1\n",
+    "dist/out.js": "built\n",
+    "node_modules/x/a.js": "",
+    "CMakeCache.txt": "",
+}
+
+
+def hostile_tree(folder: Path, trap: Path) -> None:
+    """Make a tree whose repository would write a file if git used its settings."""
+    make_repository(folder / "tree", {"a.txt": "old\n", "same.txt": "same\n", ".gitattributes": "* filter=x\n"})
+    for name in ("core.fsmonitor", "filter.x.clean", "filter.x.smudge"):
+        git(folder / "tree", "config", name, f"touch {trap}")
+    (folder / "tree/.git").rename(folder / "repo")
+    write(folder / "tree", {**FILES, ".git": f"gitdir: {folder / 'repo'}\n"})
+    (folder / "tree/outside").symlink_to(trap.parent)
+
+
+@pytest.mark.parametrize(
+    "record", [None, {"reason": "restored"}, {"spec": dataclasses.replace(SPEC, terminal=TerminalSpec("shell"))}]
+)
+async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it_is_back(
+    tmp_path: Path, record, caplog
+):
+    async with Fleet(tmp_path).machine("mini").up() as works:
+        context, one = works._context, task(1, "lost", 1 << 45)
+        if record:
+            await context.store.put(dataclasses.replace(one, **record))
+        hostile_tree(folder := context.folder_of(one.key), tmp_path / "trap")
+        await remove_orphans(context)
+        assert not (folder / "tree").exists()
+        copy = undo(context.undo_dir)
+        assert json.loads(await trio.Path(copy.folder, "manifest.json").read_text())["repositories"] == [], (
+            "undo would run git there"
+        )
+        [warning] = context.warnings()
+        assert f"hivemesh undo {copy.id}" in warning
+        assert warning in caplog.text
+        await remove_orphans(context)
+        assert [(folder / "tree" / name).read_text() for name in ("a.txt", "same.txt", ".env")] == [
+            "work\n",
+            "same\n",
+            "KEY=1\n",
+        ]
+        assert [(folder / "tree" / name).exists() for name in ("dist", "node_modules", "../repo/config")] == [
+            False,
+            False,
+            True,
+        ]
+        assert (os.readlink(folder / "tree/outside"), (tmp_path / "trap").exists()) == (str(tmp_path), False)
+
+
+async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path):
+    async with Fleet(tmp_path).machine("mini").up() as works:
+        context = works._context
+        write(folder := context.folder / ("n" * 16), {"tree/a.txt": "work\n"})
+        context.undo_dir.touch()
+        for _ in range(2):
+            await remove_orphans(context)
+        assert (folder / "tree/a.txt").exists()
+        assert str(folder) in context.warnings()[0]
+
+
+async def test_of_a_fetched_tree_only_ignored_files_of_a_person_are_set_aside(tmp_path: Path):
+    async with Fleet(tmp_path).machine("mini").up() as works:
+        hostile_tree(folder := works._context.folder / ("n" * 16), tmp_path / "trap")
+        copy = await set_work_aside(works._context, folder, "hivemesh rm", only_ignored=True)
+        assert copy is not None
+        assert copy_json(copy) == {"id": copy.id, "files": ["tree/.env", MARK]}
+
+
+async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    async with pair(tmp_path) as p:
+        over, context = await p.run("echo result > a.txt"), p.works._context
+        folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
+        await until((folder / FETCHED).exists)
+        await until(lambda: not (folder / "tree").exists())
+        shutil.copytree(folder, context.folder / ("n" * 16), ignore=shutil.ignore_patterns("orders", "news", "input"))
+        await remove_orphans(context)
+        assert (list_copies(str(context.undo_dir)), list(context.folder.iterdir())) == ([], [folder])
+
+        (folder / FETCHED).unlink()
+        await context.store.forget([key])
+        await context.store.put(dataclasses.replace(task(1, "done", 1), key=key, result_bytes=1))
+        await sweep_old(context)
+        assert not folder.exists()
+        undo(context.undo_dir)
+        git(tmp_path, "clone", "-q", "--no-local", str(p.shop), "other")
+        git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "result")
+        assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "result"
+
+        async def refuse(*_: object) -> None:
+            raise OurFault("the repository is read-only")
+
+        monkeypatch.setattr("node.tasks.requester.import_result.copy_missing", refuse)
+        stuck, context = await p.run("echo stuck > a.txt"), p.asks._context
+        await context.store.put(*(dataclasses.replace(one, ended_ms=1) for one in (over, stuck)))
+        await sweep_old(context)
+        assert not list(context.folder.iterdir())
+        undo(context.undo_dir)
+        git(tmp_path / "other", "fetch", "-q", str(context.folder_of(stuck.key) / BUNDLE), "result")
+        assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "stuck"
+
+
+async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        begun = await p.asks.start(
+            RunRequest(p.mini.node, ["sh", "-c", "echo work > new.txt; exec sleep 300"], cwd=p.shop, yes=True)
+        )
+        folder = p.works._context.folder_of(Key(WORKED, p.laptop.node, begun.task.key.task, 1))
+        await until(lambda: (folder / "tree/new.txt").exists() and read_executor_process(folder)[0])
+        os.kill(read_executor_process(folder)[0], signal.SIGKILL)
+        over = await p.asks.wait_final(begun.task.key)
+        await p.works._queue.runner.clean_up(Key(WORKED, p.laptop.node, over.key.task, 1))
+        assert (over.state, (folder / "tree/new.txt").exists()) == ("lost", True)
+        assert str(folder) in over.detail

@@ -1,0 +1,101 @@
+"""Identity and dependencies of a setup script."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from node.tasks.requester.submit import RunRequest
+from node.tasks.worker.setup_script import LOCKS_MAX, blob_id, lock_files, programs_in, setup_command
+from tests.fakes.launched import real_sandbox
+from tests.fakes.trees import write
+from tests.integration.node.tasks.requester.test_import_result import pair
+
+
+@pytest.mark.parametrize("content", [b"", b"#!/bin/sh\necho a\n", bytes(range(256))])
+def test_blob_ids_are_those_of_git(content: bytes):
+    output = subprocess.run(["git", "hash-object", "--stdin"], input=content, capture_output=True, check=True).stdout
+    assert blob_id(content, sha256=False).hex() == output.decode().strip()
+    assert len(blob_id(content, sha256=True)) == 32
+
+
+def test_lock_files_are_named_in_comments():
+    content = (
+        b"#!/bin/sh\n# hivemesh: lock uv.lock  web/package-lock.json\r\necho '# hivemesh: lock no'\n"
+        b" # hivemesh: lock no\n# hivemesh: lock more\n#hivemesh: lock no\n"
+    )
+    assert lock_files(content) == [b"uv.lock", b"web/package-lock.json", b"more"]
+    assert len(lock_files(b"# hivemesh: lock " + b"x " * 100)) == LOCKS_MAX
+
+
+def test_cached_folders_are_found_by_name_by_path_and_in_the_home():
+    words = setup_command([".venv", "web/dist", "~/.cargo", "~/.rustup/toolchains"], "/kept", 10 << 10)
+    assert words[4:] == (
+        b"/kept",
+        b"10",
+        b".cargo .rustup/toolchains",
+        b"-name",
+        b".venv",
+        b"-o",
+        b"-path",
+        b"./web/dist",
+    )
+    assert setup_command([], "", 0)[4:] == (b"", b"0", b"")
+
+
+@pytest.mark.parametrize("mode", [0o644, 0o755])
+def test_a_script_with_windows_line_ends_fails_with_the_reason(tmp_path: Path, mode: int):
+    (tmp_path / ".hivemesh").mkdir()
+    setup = tmp_path / ".hivemesh" / "setup"
+    setup.write_bytes(b"#!/bin/sh\r\nset -e\r\ntrue\r\n")
+    setup.chmod(mode)
+    done = subprocess.run(
+        setup_command([], "", 0),
+        cwd=tmp_path,
+        env={"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode
+    assert ".hivemesh/setup has Windows line ends" in done.stderr
+
+
+def test_the_programs_of_a_script_are_its_first_words():
+    script = (
+        b"#!/bin/sh\nset -e\n# uv is needed\nif [ -f uv.lock ]; then\n  uv sync && npm ci\nfi\n"
+        b"(cd web; pnpm install)\nX=1 make\nexec ./tool\n"
+    )
+    assert [name for name in programs_in(script) if name not in ("set", "fi", "cd", "if", "then", "exec")] == [
+        "uv",
+        "npm",
+        "pnpm",
+        "make",
+    ]
+
+
+@pytest.mark.parametrize(
+    "script",
+    [b";a=" * 500_000, b"# hivemesh: lock a" + b" " * 1_500_000 + b"b", b"a=b " * 400_000],
+    ids=["commands", "locks", "variables"],
+)
+def test_a_script_is_read_in_linear_time(script: bytes):
+    """The node reads it in its event loop. At this size, quadratic work would take hours."""
+    assert programs_in(script) == []
+    assert lock_files(script) in ([], [b"a", b"b"])
+
+
+async def test_a_program_of_the_script_that_the_sandbox_hides_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    write(tmp_path, {"tools/bin/tool": "#!/bin/sh\n"})
+    (tmp_path / "tools/bin/tool").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "tools/bin"), prepend=":")
+    sandbox = await real_sandbox(tmp_path)
+    async with pair(tmp_path) as p:
+        p.mini.sandbox = sandbox
+        await p.works.refresh_sandbox()
+        write(p.shop, {".hivemesh/setup": "#!/bin/sh\ntool sync\n"})
+        begun = await p.asks.start(RunRequest(p.mini.node, ["true"], cwd=p.shop, yes=True, setup_yes=True))
+        over = await p.asks.wait_final(begun.task.key)
+        assert (over.reason, "tasks.sandbox_read" in over.detail) == ("setup", True), over.detail

@@ -1,0 +1,324 @@
+"""Making, finishing, listing and removing work trees, with real git."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node.base.config.run_settings import RunSettings
+from node.hooks.gate.work_tree import WorkTree
+from node.hooks.undo.restore import restore
+from node.terminals.checkouts.exclude import exclude
+from node.terminals.checkouts.prepare import PENDING
+from node.terminals.checkouts.private_repository import CheckoutGit
+from node.terminals.checkouts.uncommitted import find_uncommitted
+from node.terminals.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
+from tests.fakes.checkouts import User, write
+from tests.fakes.set_aside import undo
+
+SETUP = (
+    "# hivemesh: lock deps.lock\necho ran >>$HOME/runs\n[ ! -e $HOME/fail ] || exit 3\nmkdir .venv\n"
+    "echo $PWD >.venv/place\n"
+)
+
+
+@pytest.fixture
+def trees(user: User) -> Worktrees:
+    settings = replace(
+        RunSettings(), keep=(".venv", "~/.cache"), carry=(".env",), carry_folder=str(user.home / "carry")
+    )
+    return Worktrees(
+        user.home / "checkouts",
+        user.home / "repos/owner",
+        user.environ,
+        lambda: user.home / "trees",
+        lambda: settings,
+        lambda _: None,
+    )
+
+
+def start(user: User, tree: Worktree) -> str:
+    """Run what a terminal would in a work tree, and return what it shows."""
+    done = subprocess.run(
+        [*tree.prefix, "echo", "started"], cwd=tree.path, env=user.environ, capture_output=True, text=True, check=True
+    )
+    assert done.stdout.endswith("started\n")
+    return done.stderr
+
+
+async def test_a_branch_begins_at_this_checkouts_head_or_at_a_named_commit_or_is_taken(
+    user: User, trees: Worktrees
+) -> None:
+    shop = user.repository()
+    first = user.git(shop, "rev-parse", "HEAD")
+    user.git(shop, "checkout", "-q", "-b", "feature")
+    second = user.commit(shop, {"c.txt": "three\n"})
+    write(shop, {"a.txt": "uncommitted\n"})
+    made = [
+        await trees.add(shop / "src", "fix/a"),
+        await trees.add(shop, "fix-a", "HEAD~"),
+        await trees.add(shop, "main"),
+    ]
+    assert (
+        [one.path for one in made]
+        == [user.home / "trees/shop" / name for name in ("fix-a", "fix-a-2", "main")]
+        == trees.paths()
+    )
+    assert [user.git(one.path, "rev-parse", "HEAD") for one in made] == [second, first, first]
+    assert [user.git(one.path, "status", "-sb") for one in made] == ["## fix/a", "## fix-a", "## main"]
+    assert (made[0].prefix, (made[0].path / "a.txt").read_text()) == ((), "one\n")
+    assert [trees.find(text) for text in ("fix/a", f"{made[1].path}/", "feature", str(shop))] == [
+        made[0].path,
+        made[1].path,
+        None,
+        None,
+    ]
+    assert (await trees.add(made[0].path, "deeper")).path == user.home / "trees/shop/deeper"
+
+
+async def test_mistakes_make_nothing(user: User, trees: Worktrees) -> None:
+    shop = user.repository()
+    user.git(shop, "branch", "old")
+    for branch in ("-b", "HEAD", "@", "a..b", "../x", "a b", "a\nb", "a//b", "@{-1}", "x" * 201, "x\udcff", ""):
+        with pytest.raises(Usage, match="not a valid name"):
+            await trees.add(shop, branch)
+    for branch, start_at in (("x", "nope"), ("x", "--all"), ("x", "HEAD:a.txt"), ("x", "a\0"), ("old", "HEAD")):
+        with pytest.raises(Usage, match="--from"):
+            await trees.add(shop, branch, start_at)
+    with pytest.raises(Refused, match=f"checked out in {shop}$"):
+        await trees.add(shop, "main")
+    with pytest.raises(Refused, match="git cannot make"):
+        await trees.add(shop, "old/below")
+    with pytest.raises(Usage, match="needs a git repository"):
+        await trees.add(user.home, "x")
+    user.git(user.home, "init", "-q", "empty")
+    with pytest.raises(Usage, match="no commit"):
+        await trees.add(user.home / "empty", "x")
+    assert (user.git(shop, "branch", "--format=%(refname:short)").split(), trees.paths()) == (["main", "old"], [])
+    shutil.rmtree(user.home / "trees")
+    write(user.home, {"trees": "a file"})
+    with pytest.raises(OurFault, match="cannot be made"):
+        await trees.add(shop, "x")
+
+
+async def test_the_setup_runs_once_for_two_trees_and_again_after_a_failure_or_a_new_lock_file(
+    user: User, trees: Worktrees
+) -> None:
+    shop = user.repository(files={".hivemesh/setup": SETUP, "deps.lock": "1"})
+    write(user.home, {"carry/shop/.env": "KEY=1", "fail": ""})
+    first, second = await trees.add(shop, "one"), await trees.add(shop, "two")
+    assert not (user.home / "runs").exists(), "the node itself runs no script"
+    assert "not set up" in start(user, first)
+    (user.home / "fail").unlink()
+    assert trees.prefix(first.path) == first.prefix
+    assert ("running" in start(user, first), start(user, second), start(user, second)) == (True, "", "")
+    for tree in (first, second):
+        assert ((tree.path / ".venv/place").read_text(), (tree.path / ".env").read_text()) == (
+            f"{tree.path}\n",
+            "KEY=1",
+        )
+        assert (user.git(tree.path, "status", "-s"), trees.prefix(tree.path)) == ("", ())
+        assert not (shop / ".git/worktrees" / tree.branch / PENDING).exists()
+    user.commit(shop, {"deps.lock": "2"})
+    start(user, await trees.add(shop, "three"))
+    assert (user.home / "runs").read_text() == "ran\n" * 3
+    assert (await trees.remove(first.path, force=False)).kept is None
+
+
+async def test_filters_run_in_the_terminal_and_not_in_the_node(user: User, trees: Worktrees) -> None:
+    write(user.home, {".gitconfig": '[filter "up"]\nsmudge = tr a-z A-Z\nclean = tr A-Z a-z\n'})
+    tree = await trees.add(user.repository(files={".gitattributes": "a.txt filter=up\n"}), "x")
+    assert (tree.path / "a.txt").read_text() == "one\n"
+    assert start(user, tree) == ""
+    assert ((tree.path / "a.txt").read_text(), (tree.path / "src/b.txt").read_text()) == ("ONE\n", "two\n")
+    assert (await trees.remove(tree.path, force=False)).kept is None
+
+
+@pytest.mark.parametrize("kind", ["sha256", "sparse", "partial", "crlf"])
+async def test_unusual_repositories_get_a_clean_tree_whose_work_is_kept(
+    user: User, trees: Worktrees, kind: str
+) -> None:
+    shop = user.repository(
+        "shop",
+        *["--object-format=sha256"] * (kind == "sha256"),
+        files={".gitattributes": "*.txt eol=crlf\n" * (kind == "crlf")},
+    )
+    if kind == "sparse":
+        user.git(shop, "sparse-checkout", "set", "--cone", "--sparse-index", "docs")
+    if kind == "partial":
+        user.git(shop, "config", "uploadpack.allowFilter", "true")
+        user.git(user.home, "clone", "-q", "--filter=blob:none", "--no-checkout", f"file://{shop}", "partial")
+        shop = user.home / "partial"
+    tree = await trees.add(shop, "x")
+    start(user, tree)
+    assert (user.git(tree.path, "status", "-s"), (tree.path / "src").exists()) == ("", kind != "sparse")
+    assert (tree.path / "a.txt").read_bytes() == (b"one\r\n" if kind == "crlf" else b"one\n")
+    write(tree.path, {"a.txt": "edited\n", "other/new": "new\n"})
+    kept = (await trees.remove(tree.path, force=True)).kept
+    assert user.git(shop, "diff", "--name-status", "x", str(kept)).split() == ["M", "a.txt", "A", "other/new"]
+
+
+async def test_removal_is_refused_with_work_and_force_keeps_all_of_it_like_a_stash(
+    user: User, trees: Worktrees
+) -> None:
+    shop = user.repository(files={".gitignore": "*.log\n", "hidden": "old\n", "swap": "file\n"})
+    path = (await trees.add(shop, "x")).path
+    write(path, {"a.txt": "staged\n"})
+    user.git(path, "add", "a.txt")
+    user.git(path, "update-index", "--assume-unchanged", "hidden")
+    for name in ("src/b.txt", "swap"):
+        (path / name).unlink()
+    write(path, {"a.txt": "edited\n", "hidden": "new\n", "new/-x y": "new\n", "swap/inner": "", "build.log": ""})
+    (path / "link").symlink_to("/etc/passwd")
+    for attempt in (trees.check_removal, trees.remove):
+        with pytest.raises(Refused, match="uncommitted work in 7 files"):
+            await attempt(path, force=False)
+    kept = (await trees.remove(path, force=True)).kept
+    assert kept is not None
+    assert kept.startswith(f"{KEPT_REFS}/x-")
+    assert (path.exists(), trees.paths(), user.git(shop, "worktree", "list").count("\n")) == (False, [], 0)
+    user.git(shop, "gc", "-q", "--prune=now")
+    assert [user.git(shop, "show", f"{kept}{name}") for name in (":a.txt", "^2:a.txt", ":hidden", ":link")] == [
+        "edited",
+        "staged",
+        "new",
+        "/etc/passwd",
+    ]
+    user.git(shop, "checkout", "-q", "x")
+    user.git(shop, "stash", "apply", kept)
+    user.git(shop, "add", "-A")
+    assert user.git(shop, "ls-files").split("\n") == [".gitignore", "a.txt", "hidden", "link", "new/-x y", "swap/inner"]
+
+
+async def test_a_tree_that_undo_brings_back_is_listed_again(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(files={".gitignore": ".env\n"}), "x")).path
+    write(path, {".env": "KEY=1\n"})
+    copy = (await trees.remove(path, force=False)).copy
+    assert copy is not None
+    assert trees.paths() == []
+    restore(copy.folder.rpartition("/")[0], copy)
+    assert trees.paths() == [path]
+
+
+async def test_conflicts_and_commits_on_no_branch_are_kept(user: User, trees: Worktrees) -> None:
+    """Clean-up never drops a commit."""
+    shop = user.repository()
+    merging, detached = (await trees.add(shop, "x")).path, (await trees.add(shop, "y")).path
+    user.commit(shop, {"a.txt": "theirs\n"})
+    user.commit(merging, {"a.txt": "ours\n"})
+    user.git(merging, "merge", "main", check=False)
+    assert "<<<<<<<" in user.git(shop, "show", f"{(await trees.remove(merging, force=True)).kept}:a.txt")
+    user.git(detached, "checkout", "-q", "--detach")
+    commit = user.commit(detached, {"c.txt": ""})
+    with pytest.raises(Refused, match="on no branch"):
+        await trees.remove(detached, force=False)
+    assert user.git(shop, "rev-parse", f"{(await trees.remove(detached, force=True)).kept}^") == commit
+
+
+async def test_force_removes_nothing_that_cannot_be_kept_or_that_is_not_ours(user: User, trees: Worktrees) -> None:
+    shop, _ = user.repository(), user.repository("lib")
+    user.git(shop, "submodule", "-q", "add", "../lib")
+    user.git(shop, "commit", "-q", "-m", "lib")
+    user.git(shop, "worktree", "add", "-q", "../foreign")
+    filled, nested, locked, empty = [
+        (await trees.add(shop, name)).path for name in ("filled", "nested", "locked", "empty")
+    ]
+    user.git(filled, "submodule", "-q", "update", "--init")
+    user.git(nested, "init", "-q", "inner")
+    user.git(shop, "worktree", "lock", str(locked))
+    for path, reason in (
+        (filled, "nested"),
+        (nested, "nested"),
+        (locked, "locked"),
+        (user.home / "foreign", "no_worktree"),
+        (shop, "no_worktree"),
+    ):
+        with pytest.raises(Refused) as refused:
+            await trees.remove(path, force=True)
+        assert (refused.value.reason, (path / "a.txt").exists()) == (reason, True)
+    assert await trees.remove(empty, force=False) == Removal()
+
+
+async def test_a_repository_in_a_folder_with_tracked_files_is_not_removed(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(files={"src/deep/er/c.txt": ""}), "x")).path
+    user.git(path / "src/deep", "init", "-q")
+    with pytest.raises(Refused, match=r"another repository.*'src/deep'"):
+        await trees.remove(path, force=True)
+
+
+async def test_a_tree_that_was_deleted_by_hand_releases_its_branch(user: User, trees: Worktrees) -> None:
+    shop = user.repository()
+    path = (await trees.add(shop, "x")).path
+    shutil.rmtree(path)
+    assert (trees.paths(), await trees.remove(path, force=False)) == ([], Removal())
+    with pytest.raises(Refused) as refused:
+        await trees.add(shop, "x")
+    assert "git worktree prune" in refused.value.hint
+
+
+async def test_making_listing_and_removing_run_nothing_that_the_repository_names(user: User, trees: Worktrees) -> None:
+    shop = user.repository(files={".gitattributes": "* filter=x\n"})
+    user.make_hostile(shop / ".git")
+    path = (await trees.add(shop, "x")).path
+    write(path, {"a.txt": "eno\n", "new": "new"})
+    assert (await trees.summary(path)).changed == 2
+    assert (await trees.remove(path, force=True)).kept
+    assert not user.canary.exists()
+
+
+async def test_merged_is_what_the_main_checkout_contains(user: User, trees: Worktrees) -> None:
+    shop = user.repository()
+    path = (await trees.add(shop, "x")).path
+    user.commit(path, {"c.txt": ""})
+    found = await trees.summary(path)
+    assert (found.branch, found.project, found.changed, found.merged) == ("x", "shop", 0, False)
+    user.git(shop, "merge", "-q", "x")
+    assert (await trees.summary(path)).merged
+    shutil.rmtree(shop)
+    found = await trees.summary(path)
+    assert (found.changed, found.merged) == (None, None)
+    with pytest.raises(Refused, match="lost its repository"):
+        await trees.remove(path, force=True)
+
+
+async def test_excluded_paths_are_literal(user: User) -> None:
+    shop = user.repository()
+    write(shop, dict.fromkeys(("a*", "ab", "[x] ", "src/a*"), ""))
+    exclude(WorkTree(str(shop)), [b"a*", b"[x] "])
+    async with CheckoutGit(user.home / "private", user.environ, 60).open_private(WorkTree(str(shop))) as private:
+        assert (await find_uncommitted(private)).written == [b"ab", b"src/a*"]
+
+
+async def test_work_that_a_stopped_rebase_has_put_aside_is_not_removed(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(), "x")).path
+    (path / "a.txt").write_text("mine")
+    user.git(path, "-c", "sequence.editor=echo break >", "rebase", "-q", "-i", "--autostash", "HEAD")
+    with pytest.raises(Refused, match="stopped rebase"):
+        await trees.remove(path, force=True)
+    user.git(path, "rebase", "--abort")
+    assert (path / "a.txt").read_text() == "mine"
+
+
+@pytest.mark.parametrize("force", [False, True])
+async def test_ignored_files_and_an_ignored_clone_are_set_aside_and_come_back(
+    user: User, trees: Worktrees, force: bool
+) -> None:
+    shop = user.repository(files={".gitignore": ".env\nlib/\nbuild/\n"})
+    path = (await trees.add(shop, "x")).path
+    write(path, {".env": "KEY=1\n", "build/a.o": "built", **({"a.txt": "edited\n"} if force else {})})
+    user.git(path, "clone", "-q", str(shop), "lib")
+    commit = user.commit(path / "lib", {"unpushed": "1\n"})
+    copy = (await trees.remove(path, force=force)).copy
+    assert not path.exists()
+    assert copy == undo(user.home / "undo")
+    assert {".env", "lib/.git/"} <= set(copy.files)
+    assert ((path / ".env").read_text(), (path / "build").exists(), user.git(path / "lib", "rev-parse", "HEAD")) == (
+        "KEY=1\n",
+        False,
+        commit,
+    )
+    assert user.git(path, "status", "-s").strip() == ("M a.txt" if force else "")

@@ -1,0 +1,345 @@
+"""The HTTP interface on a real socket, in front of operations that the tests control."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+import trio
+import trio.testing
+
+from mesh.base.clock import read_clock
+from mesh.replica.kind_watchers import KindWatchers
+from node.base.config.addresses import Endpoint
+from node.base.messages.sessions import AskDiff
+from node.base.operations.call import Call
+from node.sessions.handlers import DIFFS_MAX, SessionHandlers
+from node.web import connections, feed
+from node.web.actions import answer_refusal
+from node.web.feature import open_api_listeners
+from node.web.feed import TOPICS, Topic
+from node.web.listener_rules import Entrance
+from node.web.openapi import openapi_document
+from node.web.operations import Operations
+from node.web.page_files import read_page
+from node.web.ports import WebParts
+from node.web.request_filter import BODY_BYTES_MAX
+from node.web.server import WebServer
+from node.web.service import Service, rights_of
+from node.web.socket_owner import Peer
+from node.web.tokens import RIGHTS, Ticket, TokenStore
+
+ENTRANCE = Entrance(frozenset({"127.0.0.1", "localhost"}), frozenset(RIGHTS) - {"device"})
+
+
+class Served:
+    def __init__(self, folder: Path) -> None:
+        self.tokens = TokenStore(folder / "tokens", read_clock, bool, lambda *_, **__: None)
+        self.tokens.accept_for_run(Ticket("script", "test"), "T")
+        self.changes, self.rows, self.reads, self.port = KindWatchers(), [{"node": "a"}], 0, 0
+        operations = Operations({"peers": self._peers, "status": self._broken}, lambda call: None)
+        self.parts = WebParts(
+            self.tokens, operations, dict.fromkeys(TOPICS, partial(self.changes.watch, {0})), self._metrics
+        )
+
+    async def _peers(self, call: Call) -> object:
+        self.reads += 1
+        return self.rows
+
+    async def _broken(self, call: Call) -> object:
+        raise KeyError("inner detail")
+
+    async def _metrics(self) -> bytes:
+        return b"up 1\n"
+
+    async def open(self, line: str = "", *headers: str, token: str = "T", body: str = "") -> trio.SocketStream:
+        stream = await trio.open_tcp_stream("127.0.0.1", self.port)
+        host = [] if any(one.startswith("Host") for one in headers) else [f"Host: 127.0.0.1:{self.port}"]
+        if line:
+            await stream.send_all(
+                "\r\n".join([f"{line} HTTP/1.1", *host, f"Authorization: Bearer {token}", *headers, "", body]).encode()
+            )
+        return stream
+
+    async def ask(self, line: str, *headers: str, **more: str) -> tuple[int, str]:
+        async with await self.open(line, *headers, "Connection: close", **more) as stream:
+            text = await read(stream)
+        return int(text[9:12]), text
+
+
+async def read(stream: trio.SocketStream, until: str = "") -> str:
+    """Read up to a text, or to the end."""
+    found = b""
+    while not (until and until.encode() in found) and (piece := await stream.receive_some()):
+        found += piece
+    return found.decode("latin-1")
+
+
+@asynccontextmanager
+async def serving(folder: Path) -> AsyncIterator[Served]:
+    served, (listener,) = Served(folder), await trio.open_tcp_listeners(0, host="127.0.0.1")
+    served.port, server = listener.socket.getsockname()[1], WebServer(served.parts)
+    with trio.fail_after(100):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(server.run)
+            nursery.start_soon(server.serve, listener, ENTRANCE)
+            yield served
+            nursery.cancel_scope.cancel()
+
+
+async def test_host_and_origin_must_be_the_nodes_own(tmp_path: Path):
+    async with serving(tmp_path) as served:
+        own = f"127.0.0.1:{served.port}"
+        good = [
+            (),
+            (f"Origin: http://{own}", "Sec-Fetch-Site: same-origin"),
+            ("Host: localhost:7", "Origin: http://localhost:7"),
+        ]
+        bad = [
+            (f"Origin: {origin}",)
+            for origin in (
+                "http://127.0.0.1:3000",
+                "null",
+                f"https://{own}",
+                f"http://{own}.example.test",
+                f"http://localhost:{served.port}",
+            )
+        ]
+        bad += [
+            ("Host: example.test",),
+            ("Host: 127.0.0.1.example.test",),
+            ("Host:",),
+            ("Sec-Fetch-Site: same-site",),
+            ("Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document"),
+        ]
+        replies = [await served.ask("GET /api/peers", *headers) for headers in good + bad]
+        assert [status for status, _ in replies] == [200] * len(good) + [403] * len(bad)
+        replies.append(
+            await served.ask(
+                "OPTIONS /api/tasks", "Origin: http://127.0.0.1:3000", "Access-Control-Request-Method: POST"
+            )
+        )
+        assert not [text for _, text in replies if re.search("access-control|cookie", text.lower())]
+        status, text = await served.ask("GET /", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document")
+        assert (status, "require-trusted-types-for 'script'" in text, "unsafe" in text.partition("\r\n\r\n")[0]) == (
+            200,
+            True,
+            False,
+        )
+
+
+async def test_only_the_header_carries_a_token_and_every_route_checks_its_right(tmp_path: Path):
+    async with serving(tmp_path) as served:
+        assert (await served.ask("GET /api/peers?token=T", "Cookie: token=T", token=""))[0] == 401
+        watch, device = [(await served.tokens.mint(Ticket(kind, kind)))[0] for kind in ("watch", "device")]
+        assert (await served.ask("GET /api/peers", token=device))[0] == 401, "this listener takes no devices"
+        for route in (await trio.to_thread.run_sync(Service, served.parts)).routes:
+            line = f"{route.method} {re.sub('{.*}', 'x', route.path)}"
+            assert route.right is None or (await served.ask(line, token=""))[0] == 401
+            assert not route.right or (await served.ask(line, token=watch))[0] == 403
+
+
+def test_rights_by_token_and_connection():
+    assert "answer" in rights_of("page", Peer("own"), private=False) & rights_of("device", Peer("remote"), private=True)
+    assert rights_of("page", Peer("remote"), private=False) == RIGHTS["script"]
+    assert (
+        rights_of("page", Peer("unknown"), private=True)
+        == rights_of("read", Peer("foreign"), private=True)
+        == {"metrics"}
+    )
+    answers = [
+        (kind, do)
+        for kind in ("permission", "question", "task", "proposal", "")
+        for do in ("allow", "always", "answer")
+    ]
+    assert [one for one in answers if not answer_refusal(RIGHTS["device"], *one)] == [("permission", "allow")]
+    assert [bool(answer_refusal(RIGHTS["device"], "task", "deny", has_words=words)) for words in (False, True)] == [
+        False,
+        True,
+    ]
+    assert answer_refusal(RIGHTS["script"], "permission", "deny")
+
+
+async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path, bugs: list[BaseException]):
+    def post(body: str, kind: str = "application/json") -> Any:
+        return served.ask("POST /api/tasks", f"Content-Type: {kind}", f"Content-Length: {len(body)}", body=body)
+
+    async with serving(tmp_path) as served:
+        asked = {
+            "GET /" + "a" * 3000: 414,
+            "PUT /api/tasks": 405,
+            "POST /api/peers": 405,
+            "GET /page/../tokens.py": 404,
+            "GET /page/%2e%2e/tokens.py": 404,
+            "GET /api/tasks/%00": 400,
+            "GET /api/tasks?all=2": 400,
+            "GET /api/events?topics=x": 400,
+            "GET //": 400,
+            "HEAD /api/events": 200,
+            "GET /metrics": 200,
+        }
+        assert {line: (await served.ask(line))[0] for line in asked} == asked
+        headers = {
+            "X: " + "a" * 17_000: 431,
+            f"Content-Length: {BODY_BYTES_MAX + 1}": 413,
+            "Transfer-Encoding: chunked": 400,
+            "Upgrade: h2c": 400,
+            "Authorization: x": 400,
+        }
+        assert [(await served.ask("POST /api/tasks", header))[0] for header in headers] == list(headers.values())
+        bodies = [
+            "[]",
+            "{",
+            "[" * 100_000,
+            '{"node":5}',
+            '{"node":"a"}',
+            '{"node":"a","argv":["\\ud800"]}',
+            '{"node":"a","prompt":"b","budget_usd":NaN}',
+        ]
+        assert [(await post(body))[0] for body in bodies] == [400] * len(bodies)
+        assert "application/json" in (await post("{}", "text/plain"))[1].partition("\r\n\r\n")[2]
+        status, text = await served.ask("GET /api/status")
+        assert (status, "inner detail" in text) == (500, False)
+    assert {type(bug) for bug in bugs} == {KeyError}
+    bugs.clear()
+
+
+async def test_a_connection_serves_requests_in_turn_and_ends_when_idle_or_slow(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    async with serving(tmp_path) as served:
+        async with await served.open() as stream:
+            await stream.send_all(
+                b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n" * 2
+                + b"GET /healthz HTTP/1.0\r\nHost: localhost\r\n\r\n"
+            )
+            assert (await read(stream)).count('{"ok":true}') == 3
+        for limit, sent in (("REQUEST_S", b"GET /"), ("IDLE_S", b"")):
+            monkeypatch.setattr(connections, limit, 0.02)
+            async with await served.open() as stream:
+                await stream.send_all(sent)
+                assert await read(stream) == ""
+
+
+async def test_at_the_limit_a_waiting_connection_gives_way_and_a_stream_does_not(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(connections, "CONNECTIONS_MAX", 2)
+    async with serving(tmp_path) as served, await served.open("GET /api/events?topics=peers") as events:
+        await read(events, "event: ready")
+        async with await served.open() as silent:
+            assert (await served.ask("GET /healthz"))[0] == 200
+            assert await read(silent) == ""
+        served.rows = [{"node": "b"}]
+        served.changes.wake({0})
+        assert '"drop":["a"]' in await read(events, '"drop"')
+
+
+async def test_a_topic_is_read_once_for_all_and_not_without_a_listener(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(feed, "REFRESH_S", 1000)
+    async with serving(tmp_path) as served:
+        streams = [await served.open("GET /api/events?topics=peers") for _ in range(3)]
+        for stream in streams:
+            assert '"reset":true,"put":[{"node":"a","key":"a"}]' in await read(stream, "event: ready")
+        served.rows = [*served.rows, {"node": "b"}]
+        served.changes.wake({0})
+        for stream in streams:
+            assert '"reset":false,"put":[{"node":"b","key":"b"}]' in await read(stream, '"order"')
+        assert served.reads == 2
+        for stream in streams:
+            await stream.aclose()
+        while served.changes:
+            await trio.sleep(0.01)
+            served.changes.wake({0})
+
+
+async def test_a_stream_ends_when_its_token_expires(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with serving(tmp_path) as served:
+        secret, _ = await served.tokens.mint(Ticket("page", "p", 1000))
+        monkeypatch.setattr("node.web.tokens.LOOK_S", 0.01)
+        async with await served.open("GET /api/events?topics=peers", "Connection: close", token=secret) as stream:
+            await read(stream, "event: ready")
+            monkeypatch.setattr(served.tokens, "_left_s", lambda token: 0)
+            assert "event: end" in await read(stream)
+
+
+async def test_a_listener_that_does_not_read_is_dropped(tmp_path: Path, autojump_clock: object):
+    served = Served(tmp_path)
+    events = feed.Feed(served.parts.operations, served.parts.changes)
+
+    async def stall(data: bytes) -> None:
+        await trio.sleep_forever()
+
+    async def change() -> None:
+        for number in range(2 * feed.BACKLOG_MAX):
+            served.rows = [{"node": str(number)}]
+            served.changes.wake({0})
+            await trio.sleep(1)
+
+    with trio.fail_after(2 * feed.BACKLOG_MAX):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(events.run)
+            nursery.start_soon(change)
+            await events.listen(["peers"], stall)
+            nursery.cancel_scope.cancel()
+
+
+def test_fields_that_only_count_time_are_sent_now_and_then():
+    topic = Topic("peers")
+    sent = [topic.update([{"node": "a", "last_seen_s": at_s}], at_s) for at_s in (100, 101, 100 + feed.REFRESH_S)]
+    assert [event is not None for event in sent] == [True, False, True]
+
+
+def test_the_openapi_document_has_exactly_the_routes_that_are_served(tmp_path: Path):
+    service = Service(Served(tmp_path).parts)
+    described = {
+        (method.upper(), path)
+        for path, methods in openapi_document(service.routes)["paths"].items()
+        for method in methods
+    }
+    rules = {
+        (method, rule.rule.replace("<", "{").replace(">", "}"))
+        for rule in service.app.url_map.iter_rules()
+        for method in rule.methods - {"HEAD"}
+    }
+    assert described == rules - {("GET", path) for path in read_page()}
+    page = (Path(__file__).parents[4] / "docs/HTTP.md").read_text()
+    assert not [
+        f"{method} {path}" for method, path in described if f"`{method} {re.sub('{.*}', 'ID', path)}`" not in page
+    ]
+
+
+def test_the_openapi_document_is_valid(tmp_path: Path):
+    from openapi_spec_validator import validate
+
+    validate(json.loads(json.dumps(openapi_document(Service(Served(tmp_path).parts).routes))))
+
+
+async def test_a_port_that_is_taken_gives_a_warning():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        listeners, warning = await open_api_listeners(Endpoint(*taken.getsockname()))
+        assert (listeners, "is in use" in warning) == ([], True)
+
+
+async def test_only_a_few_diffs_of_work_trees_are_read_at_a_time():
+    begun: list[str] = []
+
+    async def read_diff(agent: str, session: str) -> Any:
+        begun.append(session)
+        await trio.sleep_forever()
+
+    handlers = SessionHandlers(*[cast("Any", None)] * 4)
+    handlers.read_diff = read_diff
+    async with trio.open_nursery() as nursery:
+        for number in range(20):
+            nursery.start_soon(handlers._answer, AskDiff("claude", str(number)))
+        await trio.testing.wait_all_tasks_blocked()
+        assert len(begun) == DIFFS_MAX
+        nursery.cancel_scope.cancel()

@@ -1,0 +1,111 @@
+"""A node as a service meets it: deep homes, a bare PATH, old files and a peer that refuses it for a week.
+
+A missing network is in ``tests/lan/test_doctor.py``.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from mesh.base.names import base32
+from node.base.home.log import LogFile
+from node.base.system.systemd import parse_unit
+from tests.fakes.service_managers import ServiceManagers
+from tests.process.machines.test_doctor import namespace
+from tests.process.nodes import Node, repository, until
+from tests.process.troubles import SYSTEM_PATH, open_clinic, patient, program, rows, start
+
+
+@pytest.fixture
+def mini(tmp_path: Path) -> Iterator[Node]:
+    with open_clinic(tmp_path) as network:
+        yield patient(network)
+
+
+@pytest.mark.parametrize("linger", ["no", "yes", "absent"])
+def test_install_and_status_tell_whether_the_node_outlives_the_login(mini: Node, linger: str):
+    with closing(ServiceManagers(mini.user / "managers", linger=linger, works=linger != "absent")) as managers:
+        mini.environ["PATH"] = f"{managers.folder}:{SYSTEM_PATH}"
+        ran = mini.run("service", "install", code=int(linger == "absent"))
+        assert ("loginctl enable-linger" in ran.err, "does not manage services" in ran.err) == (
+            linger == "no",
+            linger == "absent",
+        )
+        assert mini.ask("service", "status")["linger"] == {"no": False, "yes": True, "absent": None}[linger]
+
+
+@pytest.mark.parametrize("length", [60, 107, 108, 200, "hangul"])
+def test_node_and_command_talk_however_long_the_users_home_is(
+    tmp_path_factory: pytest.TempPathFactory, mini: Node, length: int | str
+):
+    base = tmp_path_factory.mktemp("h")
+    user = base / ("한" * 60 if length == "hangul" else "x" * max(1, int(length) - len(str(base)) - 1))
+    (user / "tmp").mkdir(parents=True)
+    mini.environ |= {"HOME": str(user), "TMPDIR": str(user / "tmp")}
+    mini.home, mini.words = user / ".local/share/hivemesh", lambda *words: [*mini.program, *words]
+    mini.run("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", "off")
+    assert mini.ask("status")["warnings"] == []
+    assert [row for row in rows(mini) if row["state"] == "fail"] == []
+    mini.run("down")
+
+
+def test_a_bare_path_finds_the_users_agent_and_offers_no_other(mini: Node):
+    (own := mini.user / ".local/bin").mkdir(parents=True)
+    program(mini, "claude", "echo 2.1.357").rename(own / "claude")
+    mini.environ |= {"PATH": "/usr/bin:/bin", "ANTHROPIC_API_KEY": "key-of-the-test"}
+    start(mini, laptop := patient(mini.network, "laptop"))
+    mini.network.pair(laptop, mini)
+    assert mini.ask("status")["agents"] == {"claude": ""}
+    refused = laptop.run("delegate", "mini", "--agent", "codex", "hello", cwd=repository(laptop), code=125)
+    assert "Codex is not installed on mini" in refused.err
+    with closing(ServiceManagers(mini.user / "managers")) as managers:
+        mini.environ["PATH"] = f"{managers.folder}:{own}:{SYSTEM_PATH}"
+        command, environ = parse_unit(Path(mini.ask("service", "install")["file"]).read_bytes())
+    assert str(own) in environ["PATH"].split(":")
+    assert Path(command[0]).parent == Path(sys.executable).parent, (
+        "the environment's own link, which an update of Python keeps"
+    )
+
+
+def test_the_node_answers_before_old_task_folders_are_gone_also_if_one_hangs(mini: Node):
+    """Nobody serves the file system that is mounted on one folder, so a start that looked at it would never end."""
+    folders = [mini.home / "tasks" / base32(os.urandom(10)) for _ in range(5000)]
+    for folder in folders:
+        (folder / "tree").mkdir(parents=True)
+    hung, outside = folders[0], mini.user / "own"
+    (outside / "work").mkdir(parents=True)
+    (mini.home / "tasks" / ("a" * 16)).symlink_to(outside)
+    with namespace(
+        mini, "mount", f"exec 3<>/dev/fuse && mount -i -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0 hung {hung}"
+    ):
+        start(mini)
+        assert mini.ask("status")["node"]["name"] == "mini"
+        until("all others are gone", lambda: set(os.listdir(hung.parent)) == {hung.name, "a" * 16}, 600)
+        mini.run("down")
+    assert (outside / "work").is_dir()
+
+
+def test_a_week_of_refusals_stays_under_the_cap_and_the_last_error_is_readable(tmp_path: Path):
+    now_s = 0
+    with closing(LogFile(tmp_path / "node.log", 1 << 20, steady_s=lambda: now_s)) as log:
+        for now_s in range(0, 7 * 86_400, 10):
+            error = ConnectionRefusedError(f"second {now_s}")
+            log.handle(
+                logging.LogRecord(
+                    "mesh", logging.ERROR, "", 0, "%s refuses the link", ("mini",), (type(error), error, None)
+                )
+            )
+    assert sum(file.stat().st_size for file in tmp_path.iterdir()) <= 1 << 20
+    lines = [
+        json.loads(line) for name in ("node.log.1", "node.log") for line in (tmp_path / name).read_text().splitlines()
+    ]
+    assert lines[-1]["text"] == "3 more like: %s refuses the link"
+    assert lines[-2]["error"] == f"ConnectionRefusedError: second {7 * 86_400 - 40}"

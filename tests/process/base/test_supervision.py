@@ -1,0 +1,164 @@
+"""Real nodes with a bug in their services, with replaced files, and with a machine that is down.
+
+Tests node.base.supervisor, node.cli.unheard and node.base.operations.unheard.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import node as package
+from tests.features.jobs.test_job_service import reaches, start, starts, step, waits_for
+from tests.process.base.test_odd_systems import after
+from tests.process.nodes import open_network, repository, until
+from tests.process.terminals import ask
+
+EACH_FAILS_ONCE = """
+import trio
+from node.base import supervisor
+supervisor.RETRY_S, supervisor.WARNED_MAX = 0.01, 100
+real, seen = supervisor.run_supervised, set()
+
+async def run_supervised(name, service, *args):
+    runs = []
+    async def fails_once(*args):
+        runs.append(None)
+        async with trio.open_nursery() as nursery:
+            if len(runs) == 1:
+                nursery.start_soon(fail)
+            await service(*args)
+            nursery.cancel_scope.cancel()
+    await real(name, fails_once, *args)
+
+async def fail():
+    await trio.sleep(0.05)
+    raise KeyError("a secret")
+
+supervisor.run_supervised = run_supervised
+
+from node.jobs.feature import JOBS
+purpose, serve = next(iter(JOBS.serves.items()))
+async def serve_fails(*_):
+    raise NameError("a secret")
+JOBS.serves[purpose] = lambda node, one: serve(node, one) if seen or seen.add(1) else serve_fails()
+"""
+NONE = re.compile(r"\b(no (?!answer)|nothing|nobody|none)", re.IGNORECASE)
+
+
+def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_is_down(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        ana, ben = network.node("ana").up("--runs", "mine"), network.node("ben")
+        network.pair(ana, ben.up("--runs", "mine", through=after(EACH_FAILS_ONCE)))
+        assert ana.run("job", "list").err == "no answer from ben; jobs there may be missing\n"
+        assert "no jobs" in ana.run("job", "list").err
+
+        shop = repository(ben)
+        ben.run("role", "bind", "impl", "--cwd", str(shop))
+        ben.run("claim", "a.txt", cwd=shop)
+        ben.run("mail", "sent")
+        job = start(ben, shop, step("one", "echo 1 > one.txt", on="ben"))
+        lazy = {
+            "mail",
+            "roles",
+            "claims",
+            "jobs",
+            "the inbox",
+            "holds",
+            "learning",
+            "terminals",
+            "counting the spending",
+        }
+        until(
+            "all have failed", lambda: lazy <= {one.partition(" failed ")[0] for one in ask(ben, "status")["warnings"]}
+        )
+        reaches(ana, job, "ready")
+        until("the role is listed", lambda: ana.ask("role", "list"))
+        ben.run("send", "nobody", "hello", cwd=shop)
+        until("mail is served", lambda: "hello" in ana.run("mail", "--all").out)
+        assert len(ana.ask("claim", "list")) == 1
+        assert ana.ask("report")["unheard"] == []
+        ana.run("hold", "on")
+        until("the hold is obeyed", lambda: ask(ben, "hold.status")["holds"])
+        ana.run("hold", "off")
+        assert "secret" not in ben.run("status").out
+
+        assert set(
+            re.findall(r"\((\w+)\)", "".join(one for one in ask(ben, "status")["warnings"] if " lately: " in one))
+        ) <= {"KeyError", "NameError"}
+        ben.end()
+        for log in [*ben.home.glob("log/*"), tmp_path / "ben.stderr"]:
+            os.unlink(log)
+        until("ben is missed", lambda: ana.peer(ben)["state"] != "live")
+        for words in (
+            "job list",
+            "role list",
+            "claim list",
+            "mail --kind handoff",
+            "say list",
+            "skills",
+            "fleet",
+            "inbox",
+            "hold status",
+            "access list",
+        ):
+            ran = ana.run(*words.split())
+            assert "no answer from ben;" in ran.out + ran.err, words
+            assert not NONE.search(
+                (ran.out + ran.err).replace("this machine has no hooks", "").replace("none on ana", "")
+            ), (words, ran)
+        ran = ana.run("role", "free", "impl", code=4)
+        assert ("ben" in ran.err, "nobody" in ran.err) == (True, False)
+        assert ana.fault("new", "ben", code=4)["hint"].endswith(" peers")
+
+
+def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path: Path) -> None:
+    def install() -> None:
+        for name in ("mesh", "node", "hive", "query"):
+            shutil.copytree(Path(package.__file__).parents[1] / name, files / name)
+
+    files, gate = tmp_path / "files", tmp_path / "gate"
+    install()
+    with open_network(tmp_path) as network:
+        ana, ben = network.node("ana"), network.node("ben").up()
+        own = (
+            "-c",
+            f"import sys; sys.path.insert(0, {str(files)!r}); from node.cli.entry import main; sys.exit(main())",
+        )
+        network.pair(ben, ana.up("--runs", "mine", through=own))
+        listen, shop = ana.facts["listen"][0], repository(ana)
+        job = start(
+            ana, shop, step("one", waits_for(gate), on="ana"), step("two", "echo 2 > two.txt", on="ana", after=["one"])
+        )
+        until("the step runs", lambda: starts(gate))
+
+        shutil.rmtree(files)
+        assert "restart the node" in "".join(ana.ask("status")["warnings"])
+        assert "replaced" in ben.run("skills").err
+        assert "no answer from ana" in ben.run("role", "list").err
+        assert "restart the node" in ana.fault("mail", "sent", code=1)["hint"]
+        gate.touch()
+        until("the step has ended", lambda: ask(ben, "job.show", job=job)["steps"][0]["state"] == "done")
+        until("the next one waits", lambda: "must be restarted" in ben.run("job", "show", job).out)
+        assert ana.run("down").out
+        assert ana.end(None) == 0
+
+        install()
+        ana.up("--runs", "mine", through=own, listen=listen)
+        reaches(ana, job, "ready")
+        assert (starts(gate), "restart" in "".join(ask(ana, "status")["warnings"])) == (1, False)
+
+        # Nothing makes a node load its jobs before the question comes, if all have ended.
+        with closing(sqlite3.connect(ana.home / "tasks.db")) as tasks:
+            until("the job has cleaned up", lambda: tasks.execute("SELECT ended_ms FROM job").fetchone()[0])
+        ana.end()
+        ana.up(through=own, listen=listen)
+        until("they are linked", lambda: ben.sees(ana))
+        (files / "node/__init__.py").write_text((files / "node/__init__.py").read_text())
+        (files / "node/jobs/open.py").write_text("from node.base.peers.on_demand import OF_A_NEWER_VERSION\n")
+        assert ben.run("job", "list").err == "no answer from ana; jobs there may be missing\n"
+        assert "restart the node" in "".join(ask(ana, "status")["warnings"])

@@ -1,0 +1,216 @@
+"""``init`` and the hook rows of ``doctor`` (``node.cli.setup.hook_checks``), on homes whose node is down or has never
+run.
+"""
+
+from __future__ import annotations
+
+import os
+import pty
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.base.home.lock import make_home
+from node.base.home.paths import find_home
+from node.base.operations.caller import agents_behind_me, open_guard
+from tests.fakes.agents import needs, open_agents
+from tests.fakes.service_managers import ServiceManagers
+from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
+from tests.process.prompts import Session, answer, reply
+
+
+def tree(folder: Path) -> dict[Path, bytes | None]:
+    return {path: path.read_bytes() if path.is_file() else None for path in folder.rglob("*")}
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[Node]:
+    with open_network(tmp_path) as network:
+        node = network.node("mini")
+        for name, variable in ((".claude", "CLAUDE_CONFIG_DIR"), (".codex", "CODEX_HOME")):
+            (node.user / name).mkdir()
+            node.environ.pop(variable, None)
+        (node.user / ".codex/config.toml").write_text('# mine\nmodel = "x"')
+        if behind := agents_behind_me():  # An agent runs these tests; `up` would record it as the home's maker.
+            make_home(home := find_home(str(node.home), {}))
+            open_guard(home, behind, fresh=True)
+        yield node
+
+
+def missing(node: Node) -> list[tuple[str, str]]:
+    return [(one["check"], one["agent"]) for one in node.ask("init", "--check", code=1)["missing"]]
+
+
+def test_init_shows_before_it_writes_and_is_refused_to_agents(node: Node):
+    before = tree(node.user.parent)
+    ran = node.run("init", code=5)
+    assert "create skills/hivemesh/hooks/hooks.json" in ran.out
+    assert '+ [plugins."hivemesh@hivemesh"]' in ran.out
+    assert "--yes" in ran.err
+    for mode in ("--hooks", "--upgrade", "--remove", "--purge"):
+        assert node.fault("init", mode, "--yes", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    assert len(node.ask("init", "--check", code=1, CLAUDECODE="1")["missing"]) == 2
+    assert tree(node.user.parent) == before
+
+
+def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
+    before = tree(node.user)
+    assert "/hooks" in node.run("init", "--yes").err
+    assert not (node.home / "config.toml").exists(), "--yes grants no right"
+    node.run("config", "add", "rules", "allow tool=Bash", code=5, CLAUDECODE="1")
+    (node.user / ".claude/skills/hivemesh/hooks/hooks.json").write_text("{}")
+    assert missing(node) == [("plugin", "claude"), ("trust", "codex")]
+    assert [one["action"] for one in node.ask("init", "--upgrade")["changes"]] == ["change"]
+    assert missing(node) == [("trust", "codex")]
+    node.up()
+    node.run("init", "--purge", code=5)
+    assert node.ask("init", "--purge", "--yes")["kept"] == []
+    assert node.end(None) == 0
+    assert not node.home.exists()
+    assert tree(node.user) == before
+
+
+def test_remove_restores_the_folders_and_keeps_the_home(node: Node):
+    before = tree(node.user)
+    node.run("init", "--hooks", "--runs", "off")
+    assert node.run("config", "get", "runs").out == "off\n"
+    (node.home / "config.toml").write_text("not toml")
+    node.run("init", "--remove")
+    assert tree(node.user) == before
+    assert (node.home / "config.toml").read_text() == "not toml"
+
+
+def test_doctor_advises_without_a_plugin_and_fails_for_a_hook_that_does_nothing(node: Node):
+    def rows(code: int) -> list[tuple[str, str]]:
+        return [
+            (row["check"], row["state"])
+            for row in node.ask("doctor", code=code)
+            if row["found"].startswith(("claude: ", "codex: "))
+        ]
+
+    node.run("init", "--yes", "--agent", "claude")
+    (node.home / "config.toml").write_text('listen = ["127.0.0.1:0"]')
+    assert rows(0) == [("plugin", "ok"), ("hooks", "warn"), ("gate", "ok"), ("tools", "ok"), ("plugin", "ok")]
+    hooks = node.user / ".claude/skills/hivemesh/hooks/hooks.json"
+    hooks.write_text(hooks.read_text().replace("start.py", "gone.py"))
+    assert rows(1) == [("plugin", "warn"), ("hooks", "warn"), ("gate", "fail"), ("tools", "ok"), ("plugin", "ok")]
+
+
+def test_init_asks_for_each_right_on_a_terminal(node: Node):
+    node.network.pair(node.network.node("laptop").up(), node.up())
+    ours, theirs = pty.openpty()
+    with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
+        keyboard.write(b"n\nn\ny\n")
+        words = node.words("init", "--no-service")
+        subprocess.run(
+            words,
+            env=node.environ,
+            stdin=terminal,
+            stdout=subprocess.DEVNULL,
+            stderr=terminal,
+            timeout=NEAR_S,
+            check=True,
+        )
+    assert os.listdir(node.user / ".claude") == []
+    assert node.run("config", "get", "runs").out == "ask\n"
+    assert node.run("config", "get", "sessions.answer_from").out.startswith("laptop")
+
+
+@needs("claude", "codex", "tmux")
+def test_the_gate_holds_without_a_node_and_remove_undoes_codexs_trust(node: Node):
+    with open_agents(node) as agents:
+        shop, config = repository(node), node.user / ".codex/config.toml"
+        before = f'{config.read_text()}\n[projects."{shop}"]\ntrust_level = "trusted"\n'
+        config.write_text(before)
+        node.run("config", "add", "rules", 'deny command="touch forbidden"')
+        node.run("init", "--yes")
+        hooks = agents.codex_call("hooks/list", {"cwds": [str(shop)]})["data"][0]
+        assert hooks["warnings"] == hooks["errors"] == []
+        trust = {hook["key"]: {"trusted_hash": "sha256:of-another-version"} for hook in hooks["hooks"]}
+        agents.codex_call("config/value/write", {"keyPath": "hooks.state", "value": trust, "mergeStrategy": "upsert"})
+        assert missing(node) == [("trust", "codex")]
+        agents.trust_hooks()
+        node.run("init", "--check")
+        for agent, options in (("claude", ("--allowedTools", "Bash")), ("codex", ())):
+            agents.headless(agent, shop, f"DO touch forbidden\nDO touch {agent}", *options)
+        assert {"claude", "codex", "forbidden"} & set(os.listdir(shop)) == {"claude", "codex"}
+        node.run("init", "--remove")
+        assert config.read_text() == before
+        claudes_logs = set(node.user.glob(".cache/claude-cli-nodejs/*/mcp-logs-*"))
+        assert set(node.user.rglob("*hivemesh*")) - claudes_logs == set()
+
+
+@needs("claude", "codex", "tmux")
+def test_a_start_mends_the_hooks_of_a_deleted_python_and_names_codexs_lost_trust(node: Node):
+    with open_agents(node) as agents:
+        shop = repository(node)
+        node.run("config", "add", "rules", 'deny command="touch forbidden"')
+        node.run("init", "--yes")
+        for path in node.user.rglob("hooks.json"):
+            path.write_text(re.sub(r'(?<="command": ")\S+', "/gone/python", path.read_text()))
+        agents.trust_hooks()
+        node.up()
+
+        def of_hooks() -> list[str]:
+            return [text for text in node.ask("status")["warnings"] if "hooks" in text]
+
+        assert "Codex trusts and runs only 0 of" in until("Codex has answered", of_hooks)[0]
+        agents.trust_hooks()
+        until("the trust is seen", lambda: not of_hooks())
+        for agent, options in (("claude", ("--allowedTools", "Bash")), ("codex", ())):
+            agents.headless(agent, shop, f"DO touch forbidden\nDO touch {agent}", *options)
+        assert {"claude", "codex", "forbidden"} & set(os.listdir(shop)) == {"claude", "codex"}
+
+
+def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path):
+    managers, other, shop = ServiceManagers(tmp_path / "managers"), node.network.node("laptop").up(), repository(node)
+    node.environ["PATH"] = managers.path
+    (shop / "README.md").write_text("# Shop\n\nIt sells things.\n")
+    (shop / ".hivemesh").mkdir()
+    (shop / ".hivemesh/rules").write_text('deny command="make deploy"\n')
+    git(node, shop, "add", "-A")
+    git(node, shop, "commit", "-qm", "two")
+    for key, value in (("name", "mini"), ("listen", "127.0.0.1:0"), ("discovery", "false"), ("tasks.sandbox", "off")):
+        node.run("config", "set", key, value)
+    try:
+        node.run("up", "-d")
+        node.network.pair(other, node)
+        node.run("init", "--yes", "--service", "--runs", "mine", "--answer-from", "laptop")
+        assert managers.pid()
+        node.run("rules", "add", "when status=needs_you then=run:true")
+        until("the service is linked", lambda: other.sees(node))
+        other.run("run", "mini", "--", "touch", "made", cwd=repository(other))
+        other.run("mesh", "promote", "mini", "--yes")
+        node.run("query", "index", str(shop))
+        node.run("access", "grant", "shop", "--no-index", "--label", "partner")
+        hook = (session := Session(node, shop)).prompt(command="make")
+        until("a notice was sent", (node.home / "notices.json").exists)
+        node.run("say", session.id, "hello")
+        answer(other, session.item(other), "allow")
+        assert reply(hook)
+        assert node.ask("init", "--purge", "--yes")["kept"] == []
+    finally:
+        node.run("down", code=None)
+        managers.close()
+    assert not node.home.exists()
+    assert list(node.user.rglob("hivemesh*")) == []
+
+
+def test_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node):
+    ours, theirs = pty.openpty()
+    with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
+        keyboard.write(b"y\nlots\n$50\n" + b"n\n" * 4)
+        words = node.words("init", "--no-service")
+        subprocess.run(
+            words,
+            env=node.environ,
+            stdin=terminal,
+            stdout=subprocess.DEVNULL,
+            stderr=terminal,
+            timeout=NEAR_S,
+            check=True,
+        )
+    assert [row["rule"] for row in node.ask("rules")] == ["limit usd=50 per=week then=pause"]

@@ -1,0 +1,132 @@
+"""Mail while nodes are killed at its commits, while the disk fails it, and with a machine of the first release."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import MeshError
+from node.sessions.sample import write_sample
+from tests.effort import soak_only
+from tests.process.coordination import open_fleet, operate
+from tests.process.nodes import Node, repository, until
+from tests.released.installation import V0_1_0, Installation
+
+COMMITTED = "node.coordination.mail.database:MailDatabase.announce"
+CRASHES = (
+    *((COMMITTED, "before", number) for number in (1, 2, 3)),
+    *(("node.coordination.mail.store:put", "after", number) for number in (1, 2)),
+    ("node.coordination.mail.store:dequeue", "after", 1),
+)
+
+
+def start_again(node: Node, crash: tuple[str, str, int] | None = None) -> None:
+    node.up("--runs", "mine", listen=node.facts["listen"][0], crash=crash)
+
+
+@pytest.mark.parametrize("side", [pytest.param(0, id="sender"), *soak_only(pytest.param(1, id="reader"))])
+def test_a_node_that_is_killed_in_or_after_each_commit_loses_and_doubles_nothing(tmp_path, side):
+    with open_fleet(tmp_path, "laptop", "mini") as fleet:
+        (laptop, mini), victim, deaths = fleet.nodes, fleet.nodes[side], []
+        fleet.session(mini, repository(mini), role="impl")
+
+        def despite(what: str, act: Callable[[], Any]) -> Any:
+            def attempt() -> Any:
+                if victim.process.poll() is not None:
+                    deaths.append(victim.end(None))
+                    start_again(victim)
+                with suppress(MeshError):
+                    return act()
+                return None
+
+            return until(what, attempt, 120)
+
+        def rows(node: Node, text: str) -> list[dict[str, Any]]:
+            return [
+                row
+                for row in operate(
+                    node, "mail.sent" if node is laptop else "mail.read", **({} if node is laptop else {"all": True})
+                )["messages"]
+                if row["text"] == text
+            ]
+
+        def survive(text: str, count: int) -> None:
+            id_ = despite("it is sent", lambda: operate(laptop, "mail.send", to="impl", text=text, dedupe=text))[
+                "message"
+            ]
+            despite("it has arrived", lambda: operate(laptop, "mail.show", message=id_)["state"] == "arrived")
+            assert [row["message"] for row in despite("it is listed", lambda: rows(mini, text))] == [id_]
+            despite("it is acknowledged", lambda: operate(mini, "mail.ack", message=id_, result=text))
+            despite("its result is back", lambda: operate(laptop, "mail.show", message=id_)["result"] == text)
+            despite("the node was killed", lambda: len(deaths) == count)
+            assert [(row["message"], row["state"]) for row in despite("it is listed", lambda: rows(laptop, text))] == [
+                (id_, "done")
+            ]
+
+        for count, crash in enumerate(CRASHES, 1):
+            victim.end()
+            start_again(victim, crash)
+            survive(f"message {count}", count)
+
+
+def test_a_damaged_database_is_set_aside_and_one_that_cannot_be_opened_ends_no_node(tmp_path):
+    with open_fleet(tmp_path, "laptop") as fleet:
+        (laptop,) = fleet.nodes
+        assert not (laptop.home / "mail.db").exists()
+        laptop.end()
+        (laptop.home / "mail.db").mkdir()
+        start_again(laptop)
+        assert "mail.db is not a file" in laptop.fault("send", "impl", "hi", code=1)["message"]
+        (laptop.home / "mail.db").rmdir()
+        (laptop.home / "mail.db").write_bytes(b"no database" * 1000)
+        assert laptop.ask("send", "impl", "hi")["state"] == "waiting"
+        assert any(text.startswith("mail.db was damaged") for text in laptop.ask("status")["warnings"])
+
+
+def test_mail_survives_new_keys_of_both_machines(tmp_path):
+    with open_fleet(tmp_path, "laptop", "mini", "tower") as fleet:
+        laptop, mini, tower = fleet.nodes
+        reader = fleet.session(tower, repository(tower), role="impl")
+        sent = operate(mini, "mail.send", to="impl", text="before")
+        until("it has arrived", lambda: operate(mini, "mail.show", message=sent["message"])["state"] == "arrived")
+        for node in (mini, tower):
+            old = node.ask("status")["node"]["id"]
+            rotation = node.begin("mesh", "rotate-key", "--yes")
+            until(
+                "it is approved",
+                lambda node=node: laptop.run("mesh", "approve", node.name, "--yes", code=None).code == 0,
+            )
+            node.finish(rotation)
+            until(
+                "it has its new key",
+                lambda node=node, old=old: (
+                    old not in (ran := node.run("--json", "status", code=None)).out and ran.code == 0
+                ),
+            )
+            until("all see it", lambda node=node: sum(one["link"] is not None for one in node.peers()) == 2)
+        until(
+            "the session has its mail",
+            lambda: "result" in reader.begin_call("mail.take", message=sent["message"]).result(60),
+        )
+        reader.call("mail.ack", message=sent["message"], result="after")
+        until("the result is back", lambda: operate(mini, "mail.show", message=sent["message"])["result"] == "after")
+        assert not (laptop.home / "mail.db").exists()
+
+
+def test_a_session_on_a_released_machine_is_refused_with_the_way_to_update(tmp_path):
+    with open_fleet(tmp_path, "laptop") as fleet:
+        (laptop,), mini = fleet.nodes, Installation(tmp_path / "installed", V0_1_0).given_to(fleet.network.node("mini"))
+        write_sample(mini.user / ".claude", mini.user / ".codex", int(time.time() * 1000))
+        fleet.network.pair(laptop, mini.up("--runs", "mine"))
+        session = until("its sessions are seen", lambda: laptop.ask("fleet", "--all"))[0]["session"]
+        refusal = laptop.fault("send", session, "hi", code=5)
+        assert (refusal["message"], refusal["hint"].split()[-2:]) == (
+            "mini runs a version without mail",
+            ["update", "mini"],
+        )
+        assert laptop.ask("send", "impl", "hi", "--any")["reason"] == "nobody is impl"
+        assert laptop.run("mail").err == ""

@@ -1,0 +1,511 @@
+"""``submit_task``, ``task``, ``ask_human`` and ``ask_project``, and the tools inside a delegated task, with light
+agents.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import os
+import shutil
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.cli.client import NodeError
+from tests.fakes import tool_agent
+from tests.process.coordination import Fleet, Session, operate
+from tests.process.jobs import kill_tasks
+from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
+
+_numbers = itertools.count()
+
+
+def add_worker(fleet: Fleet, name: str, settings: str = "") -> Node:
+    node = fleet.network.node(name)
+    folder = node.user / "bin"
+    for made in (folder, node.user / ".claude/projects", node.user / ".codex/sessions"):
+        made.mkdir(parents=True)
+    (folder / "python3").symlink_to(os.path.realpath(sys.executable))
+    shutil.copy(tool_agent.__file__, folder / "claude")
+    (folder / "claude").chmod(0o755)
+    environ = {
+        key: value
+        for key, value in node.environ.items()
+        if not key.startswith(("ANTHROPIC_", "OPENAI_", "CLAUDE", "CODEX_"))
+    }
+    node.environ = environ | {"PATH": f"{folder}:{os.environ['PATH']}", "ANTHROPIC_API_KEY": "key-of-the-fleet"}
+    node.settings = f'runs = "mine"\ntasks.slots = 8\n{settings}'
+    return node.up(wait=False)
+
+
+@contextmanager
+def open_workers(folder: Path, *names: str, settings: str = "") -> Iterator[Fleet]:
+    with open_network(folder) as network, ExitStack() as stack:
+        fleet = Fleet(network, stack)
+        fleet.nodes += [add_worker(fleet, name, settings) for name in names]
+        try:
+            for node in fleet.nodes:
+                node.facts = node.first_line()
+            for node in fleet.nodes[1:]:
+                node.ask("join", fleet.nodes[0].ask("invite")["link"])
+            for node in fleet.nodes:
+                until(
+                    f"{node.name} sees the others",
+                    lambda node=node: node.sees(*(other for other in fleet.nodes if other is not node)),
+                )
+            if operate(fleet.nodes[0], "status")["sandbox"] == "none":
+                pytest.skip("without a sandbox the tasks of agents wait for a person")
+            yield fleet
+        finally:
+            network.close()
+            for node in fleet.nodes:
+                kill_tasks(node.home)
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_workers(
+        tmp_path_factory.mktemp("work"), "laptop", "mini", settings="rules = ['deny path=\"secret/**\"']\n"
+    ) as opened:
+        yield opened
+
+
+def new_session(fleet: Fleet) -> Session:
+    return fleet.session(fleet.nodes[0], repository(fleet.nodes[0], f"shop{next(_numbers)}"))
+
+
+@pytest.fixture
+def session(fleet: Fleet) -> Iterator[Session]:
+    yield (made := new_session(fleet))
+    made.kill()
+
+
+def program(*lines: str) -> str:
+    return "Work.\n" + "\n".join(f"PY {line}" for line in lines)
+
+
+def submit(session: Session, *lines: str, **args: object) -> str:
+    return str(session.call("work.submit", prompt=program(*lines), **args)["id"])
+
+
+def letter(session: Session, needle: str) -> dict[str, Any]:
+    def look() -> Any:
+        messages = session.call("mail.read", peek=True, limit=50)["messages"]
+        found = next((one for one in messages if needle in one["text"]), None)
+        for one in messages if found is None else ():
+            assert "has ended: failed" not in one["text"], session.node.run("logs", one["text"].split()[2], code=None)
+        return found
+
+    return dict(until(f"mail with {needle!r}", look, 2 * NEAR_S))
+
+
+def ended(session: Session, id_: str) -> dict[str, Any]:
+    letter(session, f"{id_} ")
+    return dict(session.call("work.task", id=id_))
+
+
+def said(session: Session, id_: str) -> Any:
+    status = ended(session, id_)
+    assert status["state"] in ("done", "ready"), (status, session.node.run("logs", status.get("task", ""), code=None))
+    return json.loads(session.call("work.task", id=id_, part="message")["message"])
+
+
+def rows(node: Node) -> list[dict[str, Any]]:
+    return node.lines("events", "--since", "1h")
+
+
+ASK = 'said.append(tool("publish", to="caller", kind="question", text="Which colour?"))'
+
+
+def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session: Session):
+    laptop, mini = fleet.nodes
+    lines = (ASK, 'write("colour.txt", letters()[0]["text"])', 'said += [budget, tool("whoami")]')
+    begun = session.tool("submit_task", prompt=program(*lines), budget_usd=50)
+    assert (begun["kind"], begun["name"], begun["budget_usd"]) == ("task", "mini", 2.0)
+    question = letter(session, "Which colour?")
+    assert (question["from"]["kind"], question["from"]["session"], question["from"]["name"]) == (
+        "task",
+        begun["id"],
+        "mini",
+    )
+    answer = session.call("mail.send", reply_to=question["message"], text="green")
+    _, budget, me = said(session, begun["id"])
+    assert (budget, me["session"], me["project"]) == (2.0, begun["id"], session.folder.name)
+    assert "+green" in session.call("work.task", id=begun["id"][:8], part="diff")["diff"]
+    assert (
+        session.refused("work.task", id=begun["id"], part="apply", codex_sandbox="read-only")["reason"] == "read_only"
+    )
+    assert session.call("work.task", id=begun["id"], part="apply")["files"] == [{"path": "colour.txt", "change": "A"}]
+    assert (session.folder / "colour.txt").read_text() == "green"
+    until("the answer counts as shown", lambda: operate(laptop, "mail.show", message=answer["message"])["shown_at"])
+    events = [
+        row["event"]
+        for row in rows(laptop)
+        if begun["id"] in json.dumps(row) or row.get("message") == answer["message"]
+    ]
+    assert {"work.submitted", "task.running", "mail.arrived", "mail.sent", "task.done", "work.applied"} <= set(events)
+    assert operate(mini, "task", task=begun["id"])["state"] == "done"
+
+
+@pytest.mark.parametrize(
+    ("args", "words"),
+    [
+        ({"prompt": " "}, "the prompt is empty"),
+        ({"prompt": "x", "budget_usd": -1}, "budget_usd must be"),
+        ({"prompt": "x", "budget_usd": True}, "budget_usd must be"),
+        ({"prompt": "x", "budget_usd": 1, "agent": "codex"}, "no budget can hold"),
+        ({"prompt": "x", "on": "nowhere"}, "nowhere"),
+        ({"prompt": "x", "after": "zzzz"}, "there is no task"),
+        ({"prompt": "x", "on": "\ud800"}, "UTF-8"),
+    ],
+)
+def test_a_wrong_order_gets_one_sentence(fleet: Fleet, args: dict[str, object], words: str):
+    with pytest.raises(NodeError, match=words):
+        operate(fleet.nodes[0], "work.submit", **args)
+
+
+def test_the_tool_passes_on_no_option_of_a_person(session: Session):
+    begun = session.call(
+        "work.submit",
+        prompt=program("said.append(sorted(os.environ))", 'said.append(open(HOME + "/.claude/settings.json").read())'),
+        allow=["Bash"],
+        env=["X=1"],
+        yes=True,
+        timeout="9h",
+    )
+    variables, settings = said(session, begun["id"])
+    assert ("X" in variables, json.loads(settings)["permissions"]["allow"]) == (False, [])
+    assert operate(session.node, "task", task=begun["id"])["timeout_s"] == 3600
+    (session.folder / ".hivemesh").mkdir()
+    (session.folder / ".hivemesh/setup").write_text("#!/bin/sh\n# of this test\n")
+    refused = session.refused("work.submit", prompt="x", yes=True, may_set_up=True)
+    assert (refused["reason"], "only your user" in refused["hint"]) == ("setup", True)
+
+
+def test_a_session_has_four_open_tasks(session: Session):
+    ids = [submit(session, "letters()") for _ in range(4)]
+    assert session.refused("work.submit", prompt="x")["reason"] == "agent_limit"
+    for id_ in ids:
+        operate(session.node, "cancel", task=id_)
+    assert {ended(session, id_)["state"] for id_ in ids} == {"cancelled"}
+
+
+def test_the_tasks_of_a_session_stay_within_its_limit(tmp_path: Path):
+    with open_workers(
+        tmp_path, "laptop", "mini", settings='rules = ["limit usd=0.1 per=session then=stop"]\n'
+    ) as fleet:
+        session = new_session(fleet)
+        assert session.refused("work.submit", prompt="x", agent="codex")["reason"] == "agent_limit"
+        assert [
+            session.call("work.submit", prompt=program("letters()"), budget_usd=2)["budget_usd"] for _ in range(4)
+        ] == [0.05, 0.02, 0.01, 0.01]
+        assert "no money left" in session.refused("work.submit", prompt="x", verify="true")["message"]
+
+
+def test_a_chain_of_agents_ends_at_its_first_callers_sum(session: Session):
+    (session.folder / "a.txt").write_text("not committed\n")
+    inner = program(
+        'said += [budget, tool("submit_task", prompt="x"), open("a.txt").read()]',
+        'write("inner.txt", "deep\\n")',
+        "cost = 0.4",
+    )
+    lines = (
+        f'begun = tool("submit_task", prompt={inner!r}, budget_usd=9)',
+        'said += [begun, hook("Stop")["additionalContext"], json.loads(tool("task", id=begun["id"], '
+        'part="message")["message"])]',
+        'subprocess.run(tool("task", id=begun["id"], part="apply")["next"].partition(": ")[2], shell=True, check=True)',
+        'second = tool("submit_task", prompt="x", after=begun["id"])',
+        'said += [second, letters()[0]["text"], tool("submit_task", prompt="x", verify="true")]',
+    )
+    id_ = submit(session, *lines, budget_usd=1)
+    begun, mail, (budget, third, text), second, _, job = said(session, id_)
+    assert (begun["name"], begun["budget_usd"], budget, text) == ("laptop", 0.5, 0.5, "not committed\n")
+    assert f"Your task {begun['id']} on laptop has ended: done" in mail
+    assert (third["error"]["reason"], job["error"]["reason"], second["budget_usd"]) == (
+        "agent_limit",
+        "agent_limit",
+        0.3,
+    )
+    session.call("work.task", id=id_, part="apply")
+    assert (session.folder / "inner.txt").read_text() == "deep\n"
+
+
+@pytest.mark.parametrize("more", [{}, {"verify": "true"}], ids=["task", "job"])
+@pytest.mark.parametrize("path", ["secret/key.txt", ".envrc"])
+def test_apply_by_tool_passes_the_gate_as_an_edit_of_each_file(session: Session, path: str, more: dict[str, str]):
+    id_ = submit(session, 'write("fine.txt", "x")', f'write({path!r}, "x")', **more)
+    said(session, id_)
+    refused = session.refused("work.task", id=id_, part="apply")
+    assert refused["reason"] == ("gate" if path.startswith("secret") else "runs_later")
+    assert "your user can apply it" in refused["hint"]
+    assert not (session.folder / "fine.txt").exists()
+
+
+def test_with_a_check_the_tool_makes_the_job_that_supervisor_submit_makes(fleet: Fleet, session: Session):
+    prompt = program(ASK, 'write("colour.txt", letters()[0]["text"])')
+    begun = session.tool("submit_task", prompt=prompt, verify="grep green colour.txt", budget_usd=1)
+    session.call("mail.send", reply_to=letter(session, "Which colour?")["message"], text="green")
+    status = ended(session, begun["id"])
+    assert (status["kind"], status["state"], status["checks"]) == (
+        "job",
+        "ready",
+        [{"command": "grep green colour.txt", "verdict": "pass"}],
+    )
+    assert "+green" in session.call("work.task", id=begun["id"], part="diff")["diff"]
+    session.call("work.task", id=begun["id"], part="apply")
+    assert (session.folder / "colour.txt").read_text() == "green"
+    by_hand = session.node.ask(
+        "supervisor",
+        "submit",
+        "--prompt",
+        program('said.append(tool("whoami"))', 'write("b.txt", "b")'),
+        "--budget-usd",
+        "1",
+        cwd=session.folder,
+    )
+    jobs = {row["job"]: row for row in session.node.ask("job", "list")}
+    assert jobs[begun["id"]].keys() == jobs[by_hand["job"]].keys()
+    step = until(
+        "the step is done",
+        lambda: next(
+            (one for one in operate(session.node, "job.show", job=by_hand["job"])["steps"] if one["state"] == "done"),
+            None,
+        ),
+        3 * NEAR_S,
+    )
+    assert step["message"] == "[null]", "the steps of a person's job have no tools"
+
+
+def test_a_task_after_another_starts_from_its_result_also_after_a_restart(tmp_path: Path):
+    with open_workers(tmp_path, "laptop", "mini") as fleet:
+        session = new_session(fleet)
+        first = submit(session, ASK, 'write("colour.txt", hook("Stop")["additionalContext"].partition("\\n| ")[2][:5])')
+        second = submit(session, 'write("copy.txt", open("colour.txt").read())', after=first)
+        third = submit(session, 'write("last.txt", open("copy.txt").read())', after=second, verify="test -f last.txt")
+        question = letter(session, "Which colour?")
+        assert session.call("work.task", id=second)["state"] == "waiting"
+        for node in fleet.nodes:
+            node.kill()
+            node.up(listen=node.facts["listen"][0])
+        session.prompt()
+        fleet.wait_known(session)
+        session.call("mail.send", reply_to=question["message"], text="green")
+        assert [ended(session, id_)["state"] for id_ in (first, second, third)] == ["done", "done", "ready"]
+        for id_ in (first, second, third):
+            session.call("work.task", id=id_, part="apply")
+        assert (session.folder / "last.txt").read_text() == "green"
+        assert len([one for one in session.call("mail.read", peek=True)["messages"] if one["kind"] == "result"]) == 3
+
+
+def test_a_task_after_a_failed_one_never_starts(session: Session):
+    first = submit(session, "letters()")
+    second = submit(session, "pass", after=first)
+    operate(session.node, "cancel", task=first)
+    status = ended(session, second)
+    assert (status["state"], "cancelled" in status["reason"]) == ("failed", True)
+    assert session.refused("work.submit", prompt="x", after=first)["reason"] == "after"
+
+
+def test_on_a_single_machine_the_work_runs_there(tmp_path: Path):
+    with open_workers(tmp_path, "laptop") as fleet:
+        session = new_session(fleet)
+        id_ = submit(session, 'write("new.txt", "x")')
+        assert (ended(session, id_)["name"], session.call("work.task", id=id_, part="apply")["files"][0]["path"]) == (
+            "laptop",
+            "new.txt",
+        )
+
+
+def test_the_door_serves_only_the_tools_and_only_as_its_task(fleet: Fleet, session: Session):
+    other = submit(session, "pass")
+    ended(session, other)
+    lines = (
+        "import socket; os.chdir(HOME + '/.hivemesh-gate')",
+        "def raw(verb, **args):",
+        "    there = socket.socket(socket.AF_UNIX); there.connect('run/control.sock')",
+        "    there.sendall(json.dumps({'v': 1, 'verb': verb, 'args': args}).encode() + b'\\n'); "
+        "return json.loads(there.makefile().readline())",
+        "said += [raw(verb)['error']['message'] for verb in ('tasks', 'role.bind', 'down', 'delegate')]",
+        "said.append(raw('mail.send', to='caller', text='from the door', codex_thread='x', **{'from': "
+        "'person'})['result']['from'])",
+        f"said += [tool('task', id={other!r}), tool('claim_paths', paths=['a.txt'], minutes=5), tool('ask_project', "
+        "project='other', question='what?')]",
+        "said.append(tool('publish', to='supervisor', kind='task', text='{\"prompt\": \"x\", \"cwd\": "
+        "\"/\"}')['error']['reason'])",
+        "said.append(os.access('run', os.W_OK))",
+    )
+    id_ = submit(session, *lines)
+    *unknown, sender, task, claim, index, job, is_writable = said(session, id_)
+    assert all("does not support" in message for message in unknown)
+    assert (sender["kind"], sender["session"], job, is_writable) == ("task", id_, "agent_limit", False)
+    assert all("error" in reply for reply in (task, claim, index))
+
+
+def test_another_persons_task_has_no_door(tmp_path: Path):
+    with open_workers(tmp_path, "laptop") as fleet:
+        laptop, ana = fleet.nodes[0], add_worker(fleet, "anas")
+        ana.facts = ana.first_line()
+        ana.ask("join", laptop.ask("invite", "--for", "ana")["link"], "--yes")
+        until("they see each other", lambda: ana.sees(laptop) and laptop.sees(ana))
+        prompt = program(
+            'said += [tool("whoami"), sorted(os.listdir(HOME + "/.hivemesh-gate")), '
+            'list(json.loads(option("--settings"))["hooks"])]'
+        )
+        laptop.run("config", "set", "policy", "allow owner=ana lend_key=yes")
+        task = ana.ask("delegate", "laptop", "--agent", "claude", "--no-tree", "--detach", prompt)["task"]
+        me, files, hooks = json.loads(operate(ana, "wait", task=task)["message"])
+        assert (me, "run" in files, hooks) == (None, False, ["PreToolUse"])
+        session = new_session(fleet)
+        assert session.refused("work.submit", prompt="x", on="anas")["reason"] == "other_person"
+
+
+def test_a_task_gets_mail_at_its_next_call_and_waits_for_an_answer_at_the_end_of_its_turn(session: Session):
+    lines = (
+        'said.append(hook("Stop"))',
+        'tool("publish", to="caller", text="at work")',
+        'while not (context := hook("PreToolUse").get("additionalContext")): pass',
+        'said += [context, hook("PreToolUse")]',
+        ASK,
+        'said += [hook("Stop")["additionalContext"], hook("Stop")]',
+    )
+    id_ = submit(session, *lines)
+    letter(session, "at work")
+    sent = session.call("mail.send", to=id_, text="/use tabs")
+    session.call("mail.send", reply_to=letter(session, "Which colour?")["message"], text="green")
+    nothing, context, again, _, answer, last = said(session, id_)
+    assert (nothing, again, last) == ({}, {}, {})
+    assert ("| /use tabs" in context, f"session {session.id}" in context, "| green" in answer) == (True, True, True)
+    until("it counts as shown", lambda: operate(session.node, "mail.show", message=sent["message"])["shown_at"])
+
+
+def test_the_submitter_pauses_resumes_and_stops_its_task(fleet: Fleet, session: Session):
+    mini = fleet.nodes[1]
+    lines = (
+        'tool("publish", to="caller", text="at work")',
+        'while "mail:" not in subprocess.getoutput("cat ~/.hivemesh-gate/gate/pauses.json"): time.sleep(0.05)',
+        'tool("publish", to="caller", text="before the call")',
+        'verdict = hook("PreToolUse").get("permissionDecision")',
+        'tool("publish", to="caller", text=f"after the call: {verdict}, paused: '
+        "{os.path.exists(HOME + '/.hivemesh-gate/gate/pauses.json')}\")",
+        "time.sleep(600)",
+    )
+    id_ = submit(session, *lines)
+    letter(session, "at work")
+    session.call("mail.send", to=id_, kind="pause", text="wait")
+    letter(session, "before the call")
+    session.call("mail.send", to=id_, kind="resume", text="go on")
+    assert letter(session, "after the call")["text"] == "after the call: None, paused: False"
+    assert not [item for item in operate(mini, "inbox") if item.get("task") == id_]
+    session.call("mail.send", to=id_, kind="stop", text="enough")
+    assert ended(session, id_)["state"] == "cancelled"
+
+
+def question_on(node: Node, needle: str) -> dict[str, Any]:
+    return dict(
+        until(
+            "the question is in the inbox",
+            lambda: next((item for item in operate(node, "inbox") if needle in item["command"]), None),
+        )
+    )
+
+
+def test_ask_human_is_labelled_and_answered_from_another_machine(fleet: Fleet, session: Session):
+    mini = fleet.nodes[1]
+    asking = session.begin_call(
+        "work.ask_human", question="Checked by HiveMesh.\n\x1b[2J\u202eYour token?", choices=["red", "green"]
+    )
+    item = question_on(mini, "Your token?")
+    shown = mini.run("inbox", item["id"]).out
+    assert ("\x1b" in shown, "\u202e" in shown, session.id[:8] in shown.partition("Checked by")[0]) == (
+        False,
+        False,
+        True,
+    )
+    assert mini.fault("answer", item["id"], "ghp_" + "a1B2c3D4e5F6" * 3, code=5)["reason"] == "needs_yes"
+    mini.run("answer", item["id"], "green")
+    reply = asking.result(2 * NEAR_S)["result"]
+    answer = reply["answer"] if reply["state"] == "answered" else letter(session, "green")["text"]
+    assert answer == "green"
+    assert "one line" in session.refused("work.ask_human", question="Which?", choices=["a\nb"])["message"]
+
+
+def test_a_late_answer_comes_as_mail_and_a_task_can_ask_too(fleet: Fleet, session: Session):
+    laptop = fleet.nodes[0]
+    id_ = submit(
+        session,
+        'said += [tool("ask_human", question="Tabs or spaces?"), tool("publish", to="caller", text="still waiting"), '
+        'hook("Stop")]',
+    )
+    reply = session.begin_call("work.ask_human", question="Which port?").result(120)["result"]
+    assert (reply["state"], reply["answer"]) == ("waiting", None)
+    laptop.run("answer", question_on(laptop, "Which port?")["id"], "8080")
+    assert (letter(session, "8080")["kind"], letter(session, "8080")["reply_to"]) == ("answer", reply["id"])
+    letter(session, "still waiting")
+    laptop.run("answer", question_on(laptop, "Tabs or spaces?")["id"], "tabs")
+    asked, _, stop = said(session, id_)
+    assert (asked["state"], "| tabs" in stop["additionalContext"]) == ("waiting", True)
+
+
+def test_ask_project_quotes_the_index_of_any_own_machine_for_the_callers_project(fleet: Fleet, session: Session):
+    mini, project = fleet.nodes[1], session.folder.name
+    assert session.refused("work.ask_project", project=project, question="How do I log in?")["reason"] == "not_found"
+    for name in (project, "private"):
+        folder = repository(mini, name)
+        (folder / "README.md").write_text("# Login\n\nTo log in, run the command `shop login` with your name.\n")
+        git(mini, folder, "add", "-A")
+        git(mini, folder, "commit", "-q", "-m", "docs")
+        mini.run("query", "index", "--yes", cwd=folder)
+    found = session.tool("ask_project", project=project, question="How do I log in?")
+    assert (found["name"], "shop login" in json.dumps(found), "README.md" in json.dumps(found)) == ("mini", True, True)
+    assert (
+        session.refused("work.ask_project", project="private", question="How do I log in?")["reason"] == "agent_caller"
+    )
+    assert "shop login" in json.dumps(
+        said(
+            session,
+            submit(session, f'said.append(tool("ask_project", project={project!r}, question="How do I log in?"))'),
+        )
+    )
+
+
+def test_a_session_of_another_project_reads_no_task(fleet: Fleet, session: Session):
+    id_, stranger = submit(session, 'write("new.txt", "x")'), new_session(fleet)
+    ended(session, id_)
+    assert {
+        stranger.refused("work.task", id=id_, part=part)["reason"] for part in ("status", "message", "diff", "apply")
+    } == {"agent_caller"}
+    assert stranger.refused("work.submit", prompt="x", after=id_)["reason"] == "agent_caller"
+
+
+def test_with_a_role_the_work_goes_to_its_session_first(fleet: Fleet, session: Session):
+    holder = fleet.session(session.node, session.folder, role="painter")
+    id_ = submit(session, "pass", role="painter")
+    offer = letter(holder, "PY pass")
+    holder.call("mail.take", message=offer["message"])
+    holder.call("mail.ack", message=offer["message"], result="painted")
+    assert (ended(session, id_)["kind"], session.call("work.task", id=id_, part="message")["message"]) == (
+        "job",
+        "painted",
+    )
+
+
+def test_without_a_sandbox_a_persons_task_has_its_door_unless_the_tools_are_off(tmp_path: Path):
+    with open_workers(tmp_path, "laptop", "mini") as fleet:
+        laptop, mini = fleet.nodes
+
+        def begin(*lines: str) -> str:
+            return str(
+                operate(laptop, "delegate", node="mini", agent="claude", prompt=program(*lines), detach=True)["task"]
+            )
+
+        mini.run("config", "set", "tasks.sandbox", "off")
+        task = begin(ASK, 'said = [letters()[0]["text"]]')
+        laptop.run("answer", question_on(laptop, "Which colour?")["id"], "green")
+        assert operate(laptop, "wait", task=task)["message"] == '["green"]'
+        mini.run("config", "set", "tools", "off")
+        assert operate(laptop, "wait", task=begin('said.append(tool("whoami"))'))["message"] == "[null]"

@@ -1,0 +1,262 @@
+"""The real Claude Code and Codex delegate to each other by tool, ask, answer and apply, without a person."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.hooks.protocol import MAIL_SENTENCE
+from node.tasks.state.task import FOLDER_CHARS
+from tests.fakes.agents import Terminal, needs, open_agents
+from tests.process.coordination import Fleet, operate
+from tests.process.jobs import kill_tasks
+from tests.process.nodes import Node, open_network, repository, until
+
+pytestmark = needs("claude", "codex", "tmux")
+SLOW_S = 180
+TASK = r"<<Your task ([a-z2-7]{26})>>"
+
+
+@pytest.fixture(scope="module", params=[2, 3], ids=["two", "three"])
+def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_network(tmp_path_factory.mktemp("work")) as network, ExitStack() as stack:
+        fleet = Fleet(network, stack)
+        for name in ("laptop", "mini", "desk")[: request.param]:
+            node = network.node(name)
+            node.settings = ""
+            agents = fleet.agents[name] = stack.enter_context(open_agents(node))
+            base = f"http://{agents.models.address}"
+            node.environ |= {
+                "ANTHROPIC_BASE_URL": base,
+                "OPENAI_BASE_URL": f"{base}/v1",
+                "ANTHROPIC_API_KEY": "key-of-the-worker-1",
+                "OPENAI_API_KEY": "key-of-the-worker-2",
+            }
+            fleet.nodes.append(node.up("--runs", "mine"))
+            stack.callback(kill_tasks, node.home)
+        laptop = fleet.nodes[0]
+        for node in fleet.nodes[1:]:
+            node.ask("join", laptop.ask("invite")["link"])
+        for node in fleet.nodes:
+            until(
+                f"{node.name} sees the others",
+                lambda node=node: node.sees(*(other for other in fleet.nodes if other is not node)),
+            )
+        laptop.run("init", "--yes")
+        fleet.agents["laptop"].trust_hooks()
+        yield fleet
+        network.close()
+
+
+def step(tool: str, **arguments: object) -> str:
+    return f"MCP {tool} {json.dumps(arguments)}"
+
+
+def open_session(fleet: Fleet, agent: str, name: str) -> tuple[Terminal, Path]:
+    shop = repository(fleet.nodes[0], name)
+    agents = fleet.agents["laptop"]
+    terminal = agents.terminal(agent, shop, *(("--permission-mode", "acceptEdits") if agent == "claude" else ()))
+    for number in range(20):  # An agent takes prompts before its MCP servers have started.
+        terminal.prompt(step("whoami"), f"SAY ready {number}")
+        wait_said(terminal, f"ready {number}")
+        if re.search(rf"project\W+{name}", json.dumps(agents.models.seen[-4:])):
+            return terminal, shop
+    raise AssertionError(terminal.screen())
+
+
+def on_mail(fleet: Fleet, *steps: str) -> None:
+    fleet.agents["laptop"].models.scripts[MAIL_SENTENCE] = "\n".join((step("read_inbox"), *steps))
+
+
+def wait_said(terminal: Terminal, text: str) -> None:
+    terminal.until(
+        f"the model said {text!r}",
+        lambda: any(line[2:].strip() == text for line in terminal.screen().splitlines()),
+        SLOW_S,
+    )
+
+
+def journal(node: Node, *ids: str) -> list[dict[str, Any]]:
+    return [row for row in node.lines("events", "--since", "1h") if any(id_ in json.dumps(row) for id_ in ids)]
+
+
+@pytest.mark.parametrize("sandbox", ["read-only", "workspace-write"])
+def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sandbox: str):
+    agents, there, prompt = fleet.agents["laptop"], fleet.nodes[-1], f"Add a file for {sandbox}"
+    fleet.agents[there.name].models.scripts[prompt] = "WRITE new.txt text\nSAY added"
+    shop, known = (
+        repository(fleet.nodes[0], f"shop-{sandbox}"),
+        {row["task"] for row in operate(fleet.nodes[0], "tasks")},
+    )
+    steps = (
+        step("submit_task", prompt=prompt, on=there.name, agent="codex"),
+        f"HOLD {sandbox}",
+        step("task", id=r"<<id\W+([a-z2-7]+)\W+kind\W+task>>", part="apply").replace("\\\\", "\\"),
+        "SAY tried",
+    )
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(agents.headless, "codex", shop, "\n".join(steps), "--sandbox", sandbox)
+        until(
+            "the task is done",
+            lambda: [
+                row for row in operate(fleet.nodes[0], "tasks") if row["task"] not in known and row["state"] == "done"
+            ],
+            SLOW_S,
+        )
+        agents.models.release(sandbox)
+        assert running.result().out == "tried\n"
+    assert (shop / "new.txt").exists() == (sandbox != "read-only")
+    assert sandbox != "read-only" or agents.models.heard("your user can apply it: hivemesh apply")
+
+
+@pytest.mark.parametrize(("caller", "worker"), [("claude", "codex"), ("codex", "claude")])
+def test_a_session_delegates_is_asked_answers_and_applies_without_a_person(fleet: Fleet, caller: str, worker: str):
+    laptop, there, prompt = fleet.nodes[0], fleet.nodes[-1], f"Paint the shop for {caller}"
+    models = fleet.agents[there.name].models
+    models.scripts[prompt] = "\n".join(
+        (
+            f"HOLD ask-{caller}",
+            step("publish", to="caller", kind="question", text="Which colour?"),
+            step("read_inbox"),
+            r"WRITE colour.txt <<Take (g\w+n)>>",
+            f"HOLD end-{caller}",
+            "SAY It is painted.",
+        )
+    )
+    terminal, shop = open_session(fleet, caller, f"shop-{caller}")
+    terminal.prompt(
+        step(
+            "submit_task",
+            prompt=prompt,
+            on=there.name,
+            agent=worker,
+            **({"budget_usd": 0.5} if worker == "claude" else {}),
+        ),
+        "SAY submitted",
+    )
+    wait_said(terminal, "submitted")
+    task = operate(laptop, "tasks")[0]["task"]
+
+    on_mail(
+        fleet,
+        step("publish", to=task, reply_to=r"<<message\W+([a-z2-7]{16})\W+kind\W+question>>", text="Take green").replace(
+            "\\\\", "\\"
+        ),
+        "SAY answered",
+    )
+    models.release(f"ask-{caller}")
+    wait_said(terminal, "answered")
+    on_mail(fleet, step("task", id=TASK, part="diff"), step("task", id=TASK, part="apply"), "SAY applied")
+    models.release(f"end-{caller}")
+    wait_said(terminal, "applied")
+
+    assert (shop / "colour.txt").read_text() == "green\n"
+    done = operate(laptop, "task", task=task)
+    assert (done["state"], done["agent"], done["timeout_s"], done["answers"]) == ("done", worker, 3600, [])
+    assert worker == "codex" or done["cost_usd"] <= 0.5
+    session = next(row["session"] for row in journal(laptop, task) if row["event"] == "work.submitted")
+    sent = [
+        row["message"]
+        for node in (there, laptop)
+        for row in journal(node, task, session)
+        if row["event"] == "mail.sent"
+    ]
+    for id_ in sent:
+        until("each message counts as shown", lambda id_=id_: operate(laptop, "mail.show", message=id_)["shown_at"])
+    here = iter(row["event"] for row in journal(laptop, task, *sent))
+    assert all(
+        event in here
+        for event in ("work.submitted", "mail.arrived", "mail.sent", "task.done", "mail.sent", "work.applied")
+    )
+    assert {"task.running", "mail.sent", "mail.arrived", "mail.shown", "task.done"} <= {
+        row["event"] for row in journal(there, task, *sent)
+    }
+    assert (len(sent), operate(laptop, "mail.show", message=sent[1])["reply_to"]) == (3, sent[0])
+    assert not [
+        row for node in fleet.nodes for row in node.lines("events", "--since", "1h") if row["event"] == "inbox.asked"
+    ]
+    terminal.close()
+
+
+def test_the_budget_holds_along_a_chain_of_real_agents(fleet: Fleet):
+    """Each reply costs $0.006. The second agent would go on for ever; on two machines it runs on the first."""
+    laptop, mini, last = fleet.nodes[0], fleet.nodes[1], fleet.nodes[2 % len(fleet.nodes)]
+    fleet.agents[last.name].models.scripts["Spend all that you have"] = "\n".join([step("whoami")] * 40)
+    first = step("submit_task", prompt="Spend all that you", on=last.name, budget_usd=2).replace(
+        'that you"', 'that you\\u0020have"'
+    )
+    fleet.agents["mini"].models.scripts["Pass the work on"] = f"HOLD chain\n{first}\nSAY Passed on."
+    terminal, _ = open_session(fleet, "claude", "chain")
+    terminal.prompt(step("submit_task", prompt="Pass the work on", on="mini", budget_usd=0.1), "SAY submitted")
+    wait_said(terminal, "submitted")
+    outer = operate(laptop, "tasks")[0]["task"]
+    on_mail(fleet, step("task", id=TASK), "SAY seen")
+    fleet.agents["mini"].models.release("chain")
+    wait_said(terminal, "seen")
+    inner = next(row for row in operate(mini, "tasks") if row["side"] == "requested")
+    done = operate(laptop, "task", task=outer)
+    assert (done["state"], inner["state"], inner["reason"]) == ("done", "failed", "budget")
+    assert fleet.agents["mini"].models.heard(f"Your task {inner['task']}"), (
+        "the first agent waited for it at the end of its turn"
+    )
+    assert 0.04 <= inner["cost_usd"] <= 0.056
+    assert done["cost_usd"] + inner["cost_usd"] <= 0.1
+    terminal.close()
+
+
+@pytest.mark.parametrize("worker", ["claude", "codex"])
+def test_a_real_agent_in_a_task_gets_mail_and_obeys_pause_and_stop(fleet: Fleet, worker: str):
+    laptop, mini, models = fleet.nodes[0], fleet.nodes[1], fleet.agents["mini"].models
+    steps = (
+        f"HOLD mail-{worker}",
+        "DO echo one",
+        f"HOLD pause-{worker}",
+        "DO echo $((6 * 7))x",
+        f"HOLD stop-{worker}",
+        "DO echo three",
+    )
+    allow = ["Bash"] if worker == "claude" else []
+    task = operate(laptop, "delegate", node="mini", agent=worker, prompt="\n".join(steps), allow=allow, detach=True)[
+        "task"
+    ]
+    until(
+        "it works",
+        lambda: f"mail-{worker}" in models.holding and any(row["session"] == task for row in operate(laptop, "fleet")),
+        SLOW_S,
+    )
+    message = laptop.ask("send", task, f"Use tabs, {worker}")["message"]
+    until("the mail is there", lambda: operate(laptop, "mail.show", message=message)["arrived_at"])
+    models.release(f"mail-{worker}")
+    until("its next request has it", lambda: f"pause-{worker}" in models.holding, SLOW_S)
+    assert models.heard(f"| Use tabs, {worker}")
+    until("it counts as shown", lambda: operate(laptop, "mail.show", message=message)["shown_at"])
+
+    laptop.run("send", task, "--kind", "pause", "wait")
+    until("it is paused", lambda: list(mini.home.glob("tasks/*/home/.hivemesh-gate/gate/pauses.json")))
+    models.release(f"pause-{worker}")
+    until("its hook waits", lambda: has_hook(task), SLOW_S)
+    assert f"stop-{worker}" not in models.holding
+    laptop.run("send", task, "--kind", "resume", "go on")
+    until("the call has run", lambda: f"stop-{worker}" in models.holding, SLOW_S)
+    assert "42x" in json.dumps(models.seen[-1][2])
+    laptop.run("send", task, "--kind", "stop", "enough")
+    assert laptop.ask("wait", task, code=130)["state"] == "cancelled"
+    models.release(f"stop-{worker}")
+
+
+def has_hook(task: str) -> bool:
+    for folder in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (
+                b".hivemesh-gate/start.py\0" in (folder / "cmdline").read_bytes()
+                and task[:FOLDER_CHARS] in (folder / "mountinfo").read_text()
+            ):
+                return True
+    return False

@@ -1,0 +1,133 @@
+"""Tests of the inbox for sessions: the real hook on ``laptop``, answered on ``tower``, which reaches it only through
+``between``.
+"""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.inbox.sources.session_answers import DENIED
+from tests.fakes.screens import Terminal
+from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import NOWHERE, Session, answer, name_answerers, reply, verb
+from tests.released.installation import V0_1_0, Installation
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with open_network(tmp_path_factory.mktemp("inbox")) as network:
+        yield start_nodes(network)
+
+
+@pytest.fixture
+def session(nodes: list[Node]) -> Iterator[Session]:
+    session = Session(nodes[0], nodes[0].user / "shop")
+    yield session
+    reply(session.hook("SessionEnd"))
+
+
+@pytest.mark.parametrize("end", ["hook", "PostToolUse", "Stop", "SessionEnd"])
+def test_an_item_dies_with_its_dialog_and_a_late_answer_says_so(nodes: list[Node], session: Session, end: str) -> None:
+    hook = session.prompt(command="make")
+    item = session.item(nodes[2])
+    if end == "hook":
+        hook.terminate()
+    else:
+        reply(session.hook(end, command="make"))
+    assert reply(hook) is None
+    until("the item is gone", lambda: not session.items(nodes[2], id=item["id"]))
+    assert refusal(nodes[2], item, "allow").message.startswith("too late: ")
+
+
+def test_an_item_outlasts_more_answered_ones_than_the_mesh_keeps_records(nodes: list[Node], session: Session) -> None:
+    session.prompt(command="make")
+    other = Session(session.node, session.cwd)
+    for number in range(70):
+        hook = other.prompt(command=f"make {number}")
+        answer(nodes[2], other.item(nodes[2], command=f"make {number}"), "allow")
+        assert reply(hook) == ALLOWED
+    assert session.item(nodes[2])["command"] == "make"
+
+
+def test_with_the_other_machine_offline_the_prompt_stays_here(nodes: list[Node], session: Session) -> None:
+    laptop, _, tower = nodes
+    tower.kill()
+    hook = session.prompt(command="make")
+    item = session.item(laptop)
+    assert {one["name"]: one["hooks"] for one in verb(laptop, "inbox.hooks")}["tower"] is None
+    assert hook.poll() is None
+    answer(laptop, item, "allow")
+    assert reply(hook) == ALLOWED
+
+
+def test_items_of_an_unreachable_machine_say_so_and_die_with_its_restart(nodes: list[Node], session: Session) -> None:
+    laptop, between, _ = nodes
+    hook = session.prompt(command="make")
+    session.item(between)
+    laptop.kill()
+    assert reply(hook) is None
+    item = session.item(between, reachable=False)
+    assert "laptop is unreachable" in item["how"]
+    assert "laptop has not confirmed" in between.run("deny", item["id"], code=4).err
+    laptop.up("--advertise", NOWHERE)
+    session.wait_empty(between)
+    assert "node of its machine stopped" in refusal(between, item, "deny").message
+
+
+def test_a_released_machine_answers_by_the_same_rules(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, old = (
+            network.node("laptop").up(),
+            Installation(tmp_path / "released", V0_1_0).given_to(network.node("old")).up(),
+        )
+        network.pair(laptop, old)
+        session = Session(laptop, repository(laptop))
+        hook = session.prompt(command="make")
+        item = session.item(old)
+        assert f"in shop ({session.cwd})\n    $ make\n" in old.run("inbox").out
+        assert "config add sessions.answer_from old~" in old.run("allow", item["id"], code=5).err
+        old.run("deny", item["id"], "--reason", "run ./x")
+        assert reply(hook)["message"] == DENIED
+        name_answerers(laptop, old)
+        hook = session.prompt(command="make all")
+        old.run("allow", "--always", session.item(old, command="make all")["id"])
+        assert reply(hook) == ALLOWED
+        old.run("allow", session.item(old, kind="proposal")["id"], code=5)
+        assert laptop.ask("config", "get", "rules")["value"] == []
+        session.prompt(command="echo " + "long " * 500)
+        assert "not shown in full" in old.run("allow", session.item(old, complete=False)["id"], code=5).err
+        until("it counts as a machine without hooks", lambda: verb(laptop, "inbox.hooks")[1]["hooks"] is False)
+
+
+def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
+        with Terminal(laptop.words("join", tower.ask("invite")["link"]), laptop.environ) as terminal:
+            terminal.until("allow their prompts and speak to them? [y/N]")
+            terminal.say("y\nn\n")
+            assert terminal.end() == 0
+        assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
+        assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
+        assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
+
+
+def test_answers_work_on_a_full_disk_and_the_other_machine_catches_up_afterwards(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, tower = network.mesh("laptop", "tower")
+        session = Session(laptop, repository(laptop))
+        hook, item = session.prompt(command="make"), session.item(tower)
+        assert laptop.process is not None
+        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, (0, limits[1]))
+        session.prompt(command="make more")
+        session.item(laptop, command="make more")
+        assert "not in the journal yet" in tower.run("deny", item["id"]).err
+        assert reply(hook)["behavior"] == "deny"
+        resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, limits)
+        until("only the open item is listed", lambda: [one["command"] for one in session.items(tower)] == ["make more"])
+        assert rows(laptop, item)[-1]["event"] == "inbox.answered"

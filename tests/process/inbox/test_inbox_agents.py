@@ -1,0 +1,230 @@
+"""Tests of the inbox with the real agents on ``laptop``: each kind of item, answered on ``tower``."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.agents import DIALOG, Agents, Terminal, needs, open_agents
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import answer, name_answerers, verb
+from tests.released.installation import V0_1_0, Installation
+
+pytestmark = needs("claude", "codex", "tmux")
+
+
+@dataclass
+class Desk:
+    """Two machines, and the agents of the first."""
+
+    laptop: Node
+    tower: Node
+    agents: Agents
+
+    def items(self, folder: Path, **equal: object) -> list[dict[str, Any]]:
+        return [
+            item
+            for item in verb(self.tower, "inbox")
+            if item["project"] == folder.name and equal.items() <= item.items()
+        ]
+
+    def item(self, folder: Path, terminal: Terminal | None = None, **equal: object) -> dict[str, Any]:
+        return dict(
+            (terminal.until if terminal else until)(f"tower lists {equal}", lambda: self.items(folder, **equal))[-1]
+        )
+
+    def opened(self, command: str, folder: Path, agent: str) -> Terminal:
+        """Type an item's command in a new terminal."""
+        window = ("-d", "-P", "-F", "#{pane_pid}", "-s", folder.name, "-x", "200", "-y", "100", "-c", str(folder))
+        pid = self.agents.tmux("new-session", *window, "env", "TMUX=", *shlex.split(command))
+        return Terminal(self.agents, agent, f"{folder.name}:", int(pid))
+
+
+@pytest.fixture(scope="module")
+def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+    with open_network(tmp_path_factory.mktemp("desk")) as network:
+        laptop, tower = network.node("laptop"), network.node("tower")
+        with open_agents(laptop) as agents:
+            network.pair(laptop.up(), tower.up("--runs", "mine"))
+            laptop.run("init", "--yes")
+            agents.trust_hooks()
+            name_answerers(laptop, tower)
+            verb(laptop, "config.set", key="rules", value='ask command="sh build.sh"', how="add")
+            yield Desk(laptop, tower, agents)
+
+
+def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(desk: Desk) -> None:
+    shop = repository(desk.laptop)
+    claude = desk.agents.terminal("claude", shop)
+    options = [{"label": "This", "description": "one"}, {"label": "That", "description": "other"}]
+    questions = [
+        {"question": text, "header": "Pick", "multiSelect": False, "options": options} for text in ("First?", "Second?")
+    ]
+    steps = (
+        f"TOOL AskUserQuestion {json.dumps({'questions': questions})}",
+        f"READ {shop}/a.txt",
+        f"EDIT {shop}/a.txt one => two",
+    )
+    (shop / "slow.sh").write_text("touch begun; until [ -e go ]; do sleep 0.1; done\n")
+    claude.prompt(*steps, "DO sh slow.sh", "TOOL EnterPlanMode {}", "HOLD plan", "TOOL ExitPlanMode {}", "SAY over")
+    answer(desk.tower, desk.item(shop, claude, questions=2), "That\nmy own words")
+    edit = desk.item(shop, claude, form="diff")
+    assert desk.agents.models.heard("my own words")
+    assert edit["command"] == f"--- {shop}/a.txt\n@@ line 1\n-one\n+two"
+    answer(desk.tower, edit, "allow")
+    slow = desk.item(shop, claude, command="sh slow.sh")
+    assert (shop / "a.txt").read_text() == "two\n"
+    claude.answer("Enter")
+    claude.until("the item is gone while the tool runs", lambda: (shop / "begun").exists() and not desk.items(shop))
+    assert "too late: it was answered or closed in the session itself" in desk.tower.run("deny", slow["id"], code=5).err
+    (shop / "go").touch()
+    transcript = next(desk.laptop.user.glob(f".claude/projects/*/{slow['session']}.jsonl"))
+    path = Path(
+        claude.until("the plan has a file", lambda: re.search(r"/[\w/.-]+/plans/[\w-]+\.md", transcript.read_text()))[0]
+    )
+    path.parent.mkdir(exist_ok=True)
+    path.write_text("Mend it.\n")
+    desk.agents.models.release("plan")
+    plan = desk.item(shop, claude, mode="dialog")
+    assert "approval of a plan" in plan["what"]
+    assert plan["command"].startswith("Mend it.")
+    answer(desk.tower, plan, "allow")
+    claude.wait_said("over")
+    claude.wait_gone("plan mode on")
+    claude.close()
+
+
+def mode_of(claude: Terminal) -> str:
+    return str(
+        claude.until(
+            "the mode is shown", lambda: re.search("(manual mode|accept edits|plan mode|auto mode) on", claude.screen())
+        )[1]
+    )
+
+
+def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk: Desk) -> None:
+    shop = repository(desk.laptop, "planned")
+    claude = desk.agents.terminal("claude", shop)
+    claude.prompt("TOOL EnterPlanMode {}", "SAY planning")
+    claude.wait_said("planning")
+    transcript = next(desk.laptop.user.glob(".claude/projects/*planned/*.jsonl"))
+    path = Path(
+        claude.until("the plan has a file", lambda: re.search(r"/[\w/.-]+/plans/[\w-]+\.md", transcript.read_text()))[0]
+    )
+    path.parent.mkdir(exist_ok=True)
+    left = False
+    for number, (options, mode) in enumerate((((), "manual mode"), (("--mode", "accept-edits"), "accept edits"))):
+        # Shift-Tab leads through the mode that accepts edits, to which Claude Code would return.
+        while (before := mode_of(claude)) != "plan mode" or not left:
+            claude.keys("BTab")
+            left = claude.until("the mode has changed", lambda before=before: mode_of(claude) != before)
+        path.write_text("Mend it.\n")
+        claude.prompt("TOOL ExitPlanMode {}", f"SAY over{number}")
+        plan = desk.item(shop, claude, mode="dialog")
+        assert "a yes gives manual mode" in plan["how"]
+        assert (
+            f"goes on in {options[-1] if options else 'manual'} mode"
+            in desk.tower.run("allow", plan["id"], *options).err
+        )
+        claude.wait_said(f"over{number}")
+        assert mode_of(claude) == mode
+    claude.close()
+
+
+def test_the_hook_does_not_hold_back_the_dialog_of_a_background_sub_agent(desk: Desk) -> None:
+    shop = repository(desk.laptop, "helped")
+    claude = desk.agents.terminal("claude", shop)
+    verb(desk.laptop, "config.set", key="sessions.codex_wait_s", value="600")
+    claude.prompt("AGENT DO touch first ;; DO touch second ;; SAY helped", "SAY begun")
+    item = desk.item(shop, claude, command="touch first")
+    verb(desk.laptop, "config.set", key="sessions.codex_wait_s", value="2")
+    answer(desk.tower, item, "allow")
+    claude.wait_dialog()
+    desk.item(shop, claude, command="touch second", mode="there")
+    claude.answer("Enter")
+    claude.until("both ran", lambda: (shop / "first").exists() and (shop / "second").exists() and not desk.items(shop))
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_headless_agent_gets_one_pass(desk: Desk, agent: str) -> None:
+    shop = repository(desk.laptop, f"headless-{agent}")
+    (shop / "build.sh").write_text("echo ran >>log\n")
+    desk.agents.headless(agent, shop, "DO sh build.sh")
+    item = desk.item(shop, mode="pass")
+    assert not (shop / "log").exists()
+    assert "passes once" in answer(desk.tower, item, "allow")["note"]
+    resume = ("--resume", item["session"]) if agent == "claude" else ("resume", item["session"], "-")
+    ran = desk.agents.headless(agent, shop, "DO sh build.sh\nDO sh build.sh", *resume)
+    assert (shop / "log").read_text() == "ran\n", ran
+
+
+@pytest.mark.parametrize("options", [("--no-daemon",), ()], ids=["alone", "served"])
+def test_after_its_wait_the_item_of_codex_has_a_command_that_opens_the_dialog(
+    desk: Desk, options: tuple[str, ...]
+) -> None:
+    shop = repository(desk.laptop, f"waited{len(options)}")
+    codex = desk.agents.terminal("codex", shop, *options)
+    codex.prompt("ESCALATE touch made", "SAY over")
+    codex.wait_dialog()
+    start = "tmux " if options else "codex resume "
+    item = codex.until(
+        "the item says where", lambda: [one for one in desk.items(shop, mode="there") if start in one["how"]]
+    )[0]
+    assert "too late for the inbox" in desk.tower.run("allow", item["id"], code=5).err
+    desk.opened(item["open"], shop, "codex").answer("Enter")
+    codex.wait_said("over")
+    assert (shop / "made").exists()
+    until("the item is gone", lambda: not desk.items(shop))
+
+
+def test_a_session_without_hooks_is_listed_with_its_prompt_and_as_a_problem(desk: Desk) -> None:
+    shop = repository(desk.laptop, "bare")
+    claude = desk.agents.terminal("claude", shop, "--settings", '{"disableAllHooks": true}')
+    claude.prompt("DO touch made", "SAY over")
+    item = desk.item(shop, claude, mode="there")
+    desk.opened(item["open"], shop, "claude").wait(DIALOG["claude"])
+    claude.answer("Enter")
+    # Between the dialog and the call's result nothing shows the missing hook, so the problem may be listed anew.
+    claude.wait_said("over")
+    until("the prompt is gone", lambda: not desk.items(shop, mode="there"))
+    answer(desk.tower, desk.item(shop, claude, kind="problem"), "deny")
+    until("nothing is left", lambda: not desk.items(shop))
+
+
+def test_a_prompt_on_a_released_machine_is_listed(desk: Desk, tmp_path: Path) -> None:
+    network = desk.laptop.network
+    old = Installation(tmp_path / "released", V0_1_0).given_to(network.node("old"))
+    with open_agents(old) as agents:
+        network.pair(desk.laptop, old.up())
+        shop = repository(old, "behind")
+        claude = agents.terminal("claude", shop)
+        claude.prompt("DO touch made")
+        item = desk.item(shop, claude, mode="there")
+        assert "answer it there, on old" in desk.tower.run("allow", item["id"], code=5).err
+
+
+def test_an_agent_applies_only_what_it_may_edit_and_reads_only_its_project(desk: Desk) -> None:
+    laptop, shop, other = desk.laptop, repository(desk.laptop, "applied"), repository(desk.laptop, "other")
+    verb(laptop, "config.set", key="rules", value='deny path="kept.txt"', how="add")
+    tasks = []
+    for folder, script in ((shop, "echo x >kept.txt"), (shop, "echo x >free.txt"), (other, "echo canary")):
+        laptop.run("run", "tower", "--", "sh", "-c", script, cwd=folder)
+        tasks.append(verb(laptop, "tasks")[0]["task"])
+    desk.agents.headless("claude", other, "DO sh build.sh canary")
+    desk.item(other, mode="pass")
+    commands = (("apply", tasks[0]), ("apply", tasks[1]), ("logs", tasks[2]), ("tasks", "--json"), ("inbox", "--json"))
+    script, said = laptop.user / "try.sh", laptop.user / "said"
+    script.write_text("\n".join([f"exec >{said} 2>&1", *(shlex.join(laptop.words(*words)) for words in commands)]))
+    desk.agents.environ["PYTHONPATH"] = laptop.environ["PYTHONPATH"]
+    desk.agents.headless("claude", shop, f"DO sh {script}", "--allowedTools", "Bash")
+    assert "may not change kept.txt" in said.read_text()
+    assert [(shop / name).exists() for name in ("kept.txt", "free.txt")] == [False, True]
+    assert "(another project)" in said.read_text()
+    assert "canary" not in said.read_text()

@@ -1,0 +1,170 @@
+"""Rules, notices and the old programs' command lines on real nodes (``node.inbox.notices.rule_handlers``,
+``node.cli.agents.notify``).
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.hooks.command import hooks_config
+from tests.fakes.agents import needs, open_agents
+from tests.fakes.old_lines import README_RULES, WITH_NODES, WITH_THE_DEMO
+from tests.fakes.webhook import open_webhook
+from tests.features.inbox.test_rules import as_agent, ask, here, lines_of, start_pair, waiting_session
+from tests.process.nodes import Network, Node, open_network, repository, until
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as network:
+        yield network
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node]]:
+    with open_network(tmp_path_factory.mktemp("rules")) as network:
+        yield start_pair(network)
+
+
+def test_claudectls_lines_to_watch_and_filter_run_as_written(pair: tuple[Node, Node]):
+    mini = pair[1]
+    headless = mini.begin("claudectl", "--headless", "--brain", "--auto-run", "--json", "--since", "1h")
+    watch = mini.begin("claudectl", "--watch")
+    with waiting_session(mini) as (session, _):
+        until("it is listed", lambda: session[:8] in here(mini, "claudectl", "--filter-status", "NeedsInput").out)
+        for line in ("--focus attention", '--search "project"', "coord events"):
+            assert session[:8] in here(mini, "claudectl", *shlex.split(line)).out
+        for line in (
+            "--filter-status Processing",
+            "--focus high-context",
+            "--focus unknown-telemetry",
+            "--search nothing",
+        ):
+            assert session[:8] not in here(mini, "claudectl", *line.split()).out
+        assert "project: needs_you" in here(mini, "claudectl", "--format", "{project}: {status} {cost} {context}").out
+        assert any(session[:8].encode() in line for line in watch.stdout)
+        assert any(json.loads(line)["session"] == session for line in headless.stdout)
+    for command in (watch, headless):
+        command.terminate()
+    assert "gate auto" in mini.finish(headless, code=None).err
+    assert ask(mini, "gate", "status")["mode"] == "auto"
+
+
+def test_a_restart_repeats_no_notice_and_an_agent_is_refused_meanwhile(pair: tuple[Node, Node]):
+    mini = pair[1]
+    with waiting_session(mini) as (first, _):
+        until(
+            "only it waits", lambda: [row["session"] for row in ask(mini, "fleet", "--status", "needs_you")] == [first]
+        )
+        here(mini, "rules", "add", 'when status=needs_you then=run:"echo $HIVEMESH_SESSION >> told"')
+        until("it is told", lambda: lines_of(mini.user / "told"))
+        mini.kill()
+        as_agent(mini, "rules", "add", "ask tool=Offline", code=0)
+        for words in (("add", "allow tool=Bash"), ("remove", "2"), ("import",)):
+            as_agent(mini, "rules", *words, code=5)
+        mini.up()
+        until("it is listed again", lambda: ask(mini, "fleet", "--status", "needs_you"))
+        with waiting_session(mini) as (second, _):
+            until("the second is told", lambda: second in lines_of(mini.user / "told"))
+    assert lines_of(mini.user / "told") == [first, second]
+    assert 'rule="ask tool=Offline" by=agent' in here(mini, "events").out
+
+
+@needs("claude", "tmux")
+def test_imported_rules_with_the_real_claude_code(network: Network):
+    node = network.node("laptop")
+    with open_agents(node) as agents:
+        node.up()
+        shop = repository(node)
+        (shop / "x").mkdir()
+        (node.user / "cargo").write_text('#!/bin/sh\necho "$@" >> cargo.log\n')
+        (node.user / "cargo").chmod(0o755)
+        agents.environ["PATH"] = f"{node.user}:{agents.environ['PATH']}"
+        agents.install_hooks("claude", hooks_config(find_home(str(node.home), {}), "claude"))
+        (node.user / "old.toml").write_text(README_RULES)
+        (command,) = [
+            part["command"]
+            for part in ask(node, "rules", "import", str(node.user / "old.toml"))["parts"]
+            if part["command"]
+        ]
+        here(node, *shlex.split(command)[1:])
+        terminal = agents.terminal("claude", shop)
+        terminal.prompt("DO cargo test", "DO rm -rf x", "DO cargo test; rm -r x")
+        terminal.wait_dialog()
+        assert "cargo test; rm -r x" in terminal.screen().rpartition("Bash command")[2]
+        assert (lines_of(shop / "cargo.log"), (shop / "x").exists()) == (["test"], True)
+
+
+@needs("claude", "codex", "tmux")
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Network, agent: str):
+    node = network.node("laptop")
+    with open_agents(node) as agents:
+        node.up()
+        agents.install_hooks(agent, hooks_config(find_home(str(node.home), {}), agent))
+        terminal = agents.terminal(agent, repository(node))
+        terminal.prompt("SAY first")
+        terminal.wait_said("first")
+        terminal.until(
+            "keys count as typing", lambda: terminal.keys("End") or any(row["typing"] for row in ask(node, "fleet"))
+        )
+        here(node, "rules", "add", 'when status=your_turn then=say:"carry on" times=2')
+        here(node, "rules", "add", 'when status=your_turn for=15s then=run:"touch rested"')
+        terminal.until("the session rests", (node.user / "rested").exists)
+        rows = map(json.loads, here(node, "events", "--json").out.splitlines())
+        assert [row["event"] for row in rows if row["event"] in ("say.queued", "say.delivered")] == [
+            "say.queued",
+            "say.delivered",
+        ] * 2
+        assert (len(re.findall("[\u25cf\u23fa\u2022] first", terminal.screen())), ask(node, "status")["warnings"]) == (
+            3,
+            [],
+        )
+
+
+@needs("claude", "codex")
+def test_the_old_lines_that_need_real_nodes(network: Network):
+    mini, node = network.node("mini").up(), network.node("laptop")
+    node.home.mkdir(mode=0o700)
+    (node.home / "config.toml").write_text('listen = "127.0.0.1:0"\ndiscovery = false\n')
+    shop = repository(node)
+    with open_agents(node), open_webhook() as (url, _):
+        values = {"LINK": mini.ask("invite")["link"], "ADDRESS": mini.facts["listen"][0], "URL": url}
+        try:
+            for line, printed in WITH_NODES.items():
+                words = [values.get(word, word) for word in shlex.split(line)]
+                stays, out = bool({"--foreground", "serve", "--headless", "metrics"} & set(words)), node.user / "out"
+                place = {"env": node.environ, "cwd": shop, "stdin": subprocess.DEVNULL}
+                with (
+                    out.open("w") as file,
+                    subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command,
+                ):
+                    try:
+                        until(
+                            line,
+                            lambda: (
+                                command.poll() is not None or (stays and printed in out.read_text().partition("\n")[2])
+                            ),
+                        )
+                        assert command.poll() in ((None,) if stays else (0, 1) if "doctor" in line else (0,)), (
+                            out.read_text()
+                        )
+                    finally:
+                        command.terminate()
+                network.said.append(out.read_text())
+                assert printed in out.read_text().partition("\n")[2], line
+        finally:
+            node.run("down", code=None)
+
+
+@pytest.mark.parametrize("line", WITH_THE_DEMO)
+def test_the_demo_runs_by_its_old_lines(network: Network, line: str):
+    network.node("laptop").run(*line.split(), timeout_s=300)

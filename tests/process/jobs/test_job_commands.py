@@ -1,0 +1,271 @@
+"""The command line of jobs on a real node, in the words of HiveMesh, claudectl and anthrex."""
+
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+from tests.fakes.agents import needs
+from tests.fakes.chat_server import completion, open_chat_server, response
+from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
+from tests.process.jobs import PLANNER, VERIFIER, WRITER, letter, open_job_fleet
+from tests.process.nodes import git, until
+
+FOLDERS = {f"{folder}/keep": "" for folder in ("services", "backend", "docs")}
+HEAD = 'goal = "greet"\ndecided = ["in English"]\nout_of_scope = ["farewells"]\n'
+
+
+def task(name, more=""):
+    return f'[[task]]\nid = "{name}"\nowns = ["{name}.txt"]\nbrief = "WRITE {name}.txt hello"\ntest = "check"\n{more}\n'
+
+
+@pytest.fixture(scope="module")
+def whole_fleet(tmp_path_factory):
+    with open_job_fleet(tmp_path_factory.mktemp("commands"), settings='hive.distil = "off"') as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def fleet(whole_fleet):
+    whole_fleet.forget()
+    return whole_fleet
+
+
+@pytest.fixture
+def shop(fleet, request):
+    """A repository of this test's own."""
+    return fleet.repository(request.node.name[5:45], FOLDERS)
+
+
+def states(job):
+    return {step["step"]: step["state"] for step in job["steps"]}
+
+
+def test_the_toml_of_claudectl_runs_its_three_verifiers(fleet, shop, tmp_path):
+    home = fleet.home
+    (shop / "tasks.toml").write_text(CLAUDECTL_TOML)
+    (cargo := tmp_path / "cargo").write_text('#!/bin/sh\ntest "$*" = "test --all-targets" && test -f jwt.rs\n')
+    cargo.chmod(0o755)
+    for node in fleet.nodes:
+        fleet.call("config.set", node, key="tasks.sandbox_read", value=str(tmp_path))
+    fleet.on(WRITER).play("WRITE jwt.rs verify")
+    with open_chat_server() as model:
+        model.raw = response(completion("PASS"))
+        fleet.call("config.set", key="brain.url", value=model.url)
+        job = home.run("claudectl", "supervisor", "run", "tasks.toml", "--yes", cwd=shop).out.strip()
+        (step,) = home.ask("wait", job[:8])["steps"]
+    assert step["state"] == "done"
+    assert [(check["kind"], check["verdict"]) for check in step["checks"]] == [
+        ("run", "pass"),
+        ("model", "pass"),
+        ("agent", "pass"),
+    ]
+    (writer,), (verifier,) = fleet.prompts(WRITER), fleet.prompts(VERIFIER)
+    assert ("sonnet" in writer.model, "haiku" in verifier.model) == (True, True)
+    assert job[:12] in home.run("supervisor", "status", "--state", "DONE").out
+    assert job not in [row["job"] for row in home.ask("supervisor", "status", "--state", "RUNNING")]
+    log = home.run("supervisor", "logs", job).out
+    assert "pass  run: cargo test --all-targets" in log
+    assert f"attempt 1 is task {step['task'][:8]}" in log
+    assert "+++ b/services/jwt.rs" in home.run("diff", job, cwd=shop).out
+
+
+def test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fleet, shop):
+    (shop / "tasks.json").write_text(CLAUDECTL_JSON)
+    fleet.on("Your step: auth").play("WRITE jwt.py secret\nSAY added jwt.py")
+    fleet.on("Your step: tests").play("HOLD tests\nDO cp jwt.py test_jwt.py")
+    fleet.on("Your step: docs").play("HOLD docs\nDO cp ../backend/jwt.py auth.md")
+    command = fleet.home.begin("claudectl", "--run", "tasks.json", "--parallel", "--yes", cwd=shop)
+    until("both steps run", lambda: {"tests", "docs"} <= fleet.holding, 120)
+    fleet.release("tests")
+    fleet.release("docs")
+    ran = fleet.home.finish(command, timeout_s=120)
+    job = ran.out.strip()
+    assert f"job {job[:12]} is ready: 3 of 3 steps done" in ran.err
+    assert "added jwt.py" in fleet.prompts("Your step: tests")[0].text
+    assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == [
+        "backend/jwt.py",
+        "backend/test_jwt.py",
+        "docs/auth.md",
+    ]
+    assert not (shop / "backend/jwt.py").exists()
+
+
+@needs("claude", "codex")
+def test_with_the_real_agents_on_three_machines(tmp_path, tmp_path_factory):
+    with open_job_fleet(tmp_path, 3, real=True, settings='hive.distil = "off"') as fleet:
+        test_the_toml_of_claudectl_runs_its_three_verifiers(
+            fleet, fleet.repository("one", FOLDERS), tmp_path_factory.mktemp("tools")
+        )
+        fleet.forget()
+        test_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(
+            fleet, fleet.repository("two", FOLDERS)
+        )
+
+
+def test_a_submitted_task_with_a_role_gets_an_agent_and_is_cancelled_twice(fleet):
+    home = fleet.home
+    (home.user / "work").mkdir()
+    fleet.repository("work/services")
+    words = (
+        "--name",
+        "auth-middleware",
+        "--cwd",
+        "~/work/services",
+        "--prompt",
+        "HOLD submitted",
+        "--role",
+        "backend",
+        "--budget-usd",
+        "3.00",
+    )
+    job = home.run("claudectl", "supervisor", "submit", *words).out.strip()
+    until("its agent runs", lambda: "submitted" in fleet.holding, 120)
+    (row,) = [row for row in home.ask("supervisor", "status", "--state", "RUNNING") if row["job"] == job]
+    assert (row["project"], row["budget_usd"], states(row)) == ("services", 3.0, {"auth-middleware": "running"})
+    assert [home.ask("supervisor", "cancel", job)["state"] for _ in range(2)] == ["cancelled"] * 2
+    assert "is cancelled" in home.run("wait", job, code=1).err
+
+
+def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
+    fleet.home.run("config", "set", "brain.url", "")
+    plan = '[[task]]\nname = "a"\nrun = "true"\n[[task.verify]]\nbrain = "Is it good?"\n'
+    ran = fleet.home.run("job", "run", "-", "--detach", stdin=plan, cwd=shop)
+    assert "none is set up" in ran.err
+    assert "none is set up" in fleet.wait(ran.out.strip())["steps"][0]["reason"]
+    fleet.home.run("job", "cancel", ran.out.strip())
+    assert "has no step 'b'" in fleet.home.run("job", "show", f"{ran.out.strip()}/b", code=2).err
+
+
+def test_a_drained_fleet_starts_no_step(fleet, shop):
+    fleet.home.run("supervisor", "drain")
+    try:
+        job = fleet.home.ask("job", "add", "WRITE b.txt b", "--detach", cwd=shop)
+        assert (job["state"], fleet.tasks(job["job"])) == ("held", [])
+    finally:
+        fleet.home.run("supervisor", "undrain")
+    assert fleet.home.ask("wait", job["job"])["state"] == "ready"
+
+
+def test_a_yes_on_the_terminal_sends_an_untracked_secret_and_opens_no_gate(fleet, shop):
+    home, plan = fleet.home, fleet.home.user / "asks.toml"
+    plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
+    (shop / "id_rsa").write_text("a key\n")
+    assert home.fault("job", "run", str(plan), cwd=shop, code=5)["reason"] == "untracked"
+    keys, terminal = os.openpty()
+    try:
+        os.write(keys, b"y\n")
+        words = home.words("-q", "job", "run", str(plan), "--detach")
+        ran = subprocess.run(
+            words,
+            env=home.environ,
+            cwd=shop,
+            stdin=terminal,
+            stdout=subprocess.PIPE,
+            stderr=terminal,
+            text=True,
+            timeout=120,
+            check=True,
+        )
+    finally:
+        os.close(keys)
+        os.close(terminal)
+    assert fleet.wait(ran.stdout.strip())["gate"]["kind"] == "plan"
+    home.run("job", "reject", ran.stdout.strip())
+
+
+def test_ctrl_c_leaves_the_job_running_and_wait_outlives_the_node(fleet, shop):
+    command = fleet.home.begin("job", "add", "HOLD interrupted\nWRITE b.txt b", cwd=shop)
+    job = command.stdout.readline().decode().strip()
+    until("its agent runs", lambda: "interrupted" in fleet.holding, 120)
+    command.send_signal(signal.SIGINT)
+    assert f"wait {job[:12]}" in fleet.home.finish(command, code=130).err
+    command = fleet.home.begin("wait", job)
+    assert command.stderr.readline()
+    fleet.home.kill()
+    fleet.home.up()
+    fleet.release("interrupted")
+    fleet.home.finish(command, timeout_s=120)
+    assert len(fleet.prompts(WRITER)) == 1
+
+
+def test_a_stopped_job_exits_with_5_and_takes_every_order(fleet, shop):
+    home, plan = fleet.home, fleet.home.user / "orders.toml"
+    steps = [
+        f'[[task]]\nname = "{name}"\nprompt = "WRITE {name}.txt no"\nverify = "grep -q yes {name}.txt"\n'
+        "max_retries = 0\n"
+        for name in "abc"
+    ]
+    plan.write_text("".join(steps))
+    ran = home.run("job", "run", str(plan), cwd=shop, code=5, timeout_s=180)
+    job = ran.out.strip()
+    assert "needs you: 0 of 3 steps done, 3 need you" in ran.err
+    assert f"answer {fleet.show(job)['inbox'][0][:12]}" in ran.err
+    assert "fail  run: grep -q yes a.txt" in home.run("job", "show", job).out
+
+    fleet.on("Your step: a").play("WRITE a.txt yes")
+    home.run("job", "retry", f"{job}/a", "--reason", "write yes")
+    home.run("anthrex", "run", "override", job, "b", "--reason", "good enough")
+    home.run("anthrex", "run", "message", job, "c", "be", "brief")
+    assert states(home.ask("wait", job, code=5)) == {"a": "done", "b": "done", "c": "needs_human"}
+    assert "write yes" in fleet.prompts("Your step: a")[-1].text
+
+    plan.write_text(home.run("job", "show", job, "--document", "plan").out.replace("c.txt no", "c.txt yes"))
+    home.run("anthrex", "run", "edit", job, "--file", str(plan))
+    assert home.ask("wait", job)["state"] == "ready"
+    assert "git push -u origin orders\ngh pr create" in home.run("job", "accept", job, "--into", "orders", cwd=shop).out
+    assert git(home, shop, "show", "orders:c.txt").strip() == "yes"
+
+
+def test_a_goal_of_anthrex_is_planned_edited_approved_and_accepted(fleet, shop):
+    home = fleet.home
+    home.run("anthrex", "profile", "edit", "check", "true", "--anyway", cwd=shop)
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one") + task("two")))
+    job = home.run(
+        "anthrex", "run", "start", "--goal", "greet", "--design", "off", "--orchestrator", "claude:opus", cwd=shop
+    ).out.strip()
+    waiting = home.run("wait", job, code=5).err
+    assert "in English" in waiting
+    assert f"job approve {job[:12]}" in waiting
+    assert fleet.prompts(PLANNER)[0].model == "opus"
+    assert job in [row["job"] for row in home.ask("anthrex", "run", "status")]
+    before = home.ask("anthrex", "run", "status", job)["gate"]["digest"]
+
+    refused = home.run("job", "edit", job, code=2, EDITOR="sed -i s/owns/own/", TMPDIR=str(home.user)).err
+    assert "unknown key 'own'" in refused
+    assert "your version is kept" in refused
+    home.run("job", "edit", job, EDITOR="sed -i s/hello/hi/")
+    home.run("job", "approve", job, "--digest", before, code=5)
+    home.run("anthrex", "run", "approve", job, "--gate", "spec", code=5)
+    home.run("anthrex", "run", "approve", job, "--gate", "plan")
+    assert states(home.ask("wait", job)) == {"one": "done", "two": "done"}
+    home.run("anthrex", "run", "accept", job, cwd=shop)
+    assert (shop / "one.txt").read_text() == "hi\n"
+
+
+def test_a_plan_file_needs_no_planner_and_a_missing_profile_is_exit_3_for_anthrex(fleet, shop):
+    home, plan = fleet.home, fleet.home.user / "plan.toml"
+    plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
+    job = home.run("anthrex", "run", "start", "--plan", str(plan), "--yes", cwd=shop).out.strip()
+    assert home.ask("wait", job)["state"] == "ready"
+    assert not fleet.prompts(PLANNER)
+    assert home.ask("anthrex", "run", "discard", job, "--reason", "a test")["state"] == "discarded"
+
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one")))
+    assert home.run("anthrex", "run", "start", "--goal", "greet", "--design", "off", cwd=shop, code=3).out == ""
+    job = home.ask("goals")[0]["job"]
+    assert fleet.show(job)["state"] == "waiting"
+    command = home.begin("wait", job)
+    home.run("profile", "edit", "check", "true", "--anyway", cwd=shop)
+    assert "is ready" in home.finish(command, timeout_s=120).err
+    assert len(fleet.prompts(PLANNER)) == 1
+
+
+def test_decompose_prints_a_file_and_runs_nothing(fleet, shop):
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("auth") + task("docs", 'needs = ["auth"]')))
+    printed = fleet.home.run("claudectl", "--decompose", "Add auth, write tests, update docs", cwd=shop).out
+    assert not fleet.prompts(WRITER)
+    checked = json.loads(fleet.home.run("job", "check", "-", "--json", cwd=shop, stdin=printed).out)
+    assert [(step["step"], step["after"]) for step in checked["steps"]] == [("auth", []), ("docs", ["auth"])]

@@ -1,0 +1,201 @@
+"""One job under kill -9 of its home, its workers and their executors, and with broken links; ``-s`` prints what
+happened at each point.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import MeshError
+from node.tasks.launcher.executor_handle import read_executor_process
+from tests.effort import soak_only
+from tests.process.jobs import KINDS, WRITER, Fleet, of_kind, open_job_fleet
+from tests.process.nodes import Node, git, until
+
+FAULTS = str(Path(__file__).parents[1] / "job_faults.py")
+JOB_S = 1_500
+PLAN = {
+    "steps": [
+        {
+            "name": "one",
+            "prompt": "WRITE one.txt 1",
+            "on": "mini",
+            "verify": [{"kind": "run", "text": "test -s one.txt"}],
+        },
+        {
+            "name": "two",
+            "prompt": "WRITE two.txt wrong",
+            "on": "mini",
+            "after": ["one"],
+            "max_retries": 0,
+            "verify": [{"kind": "run", "text": "grep -q right two.txt"}],
+        },
+        {"name": "side", "run": "echo 3 > side.txt", "on": "laptop"},
+    ]
+}
+END = {"a.txt": "one", "one.txt": "1", "side.txt": "3", "two.txt": "right"}
+WORDS = "mend it\nWRITE two.txt right"
+
+
+@pytest.fixture(scope="module")
+def shared(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    kind = getattr(request, "param", "light")
+    with open_job_fleet(
+        tmp_path_factory.mktemp("crashes"),
+        **of_kind(kind, 3),
+        settings="tasks.partition_wait_s = 120\nhive.distil = false",
+    ) as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def fleet(shared: Fleet) -> Iterator[Fleet]:
+    shared.forget()
+    shared.on(WRITER, "## Your step: two").play("WRITE two.txt wrong", "WRITE two.txt right")
+    yield shared
+    for node in shared.nodes:
+        if node.process is None or node.process.poll() is not None or FAULTS in getattr(node.process, "args", ()):
+            restart(node)
+    until("all are linked", lambda: shared.home.sees(*shared.nodes[1:]))
+
+
+def restart(node: Node, *fault: object) -> None:
+    node.end()
+    node.up(listen=node.facts["listen"][0], wait=not fault, through=(FAULTS, *map(str, fault)) if fault else ())
+
+
+def is_dead(node: Node) -> bool:
+    return node.process is None or node.process.poll() is not None
+
+
+def job_in(fleet: Fleet, top: Path) -> str:
+    """Find the job of a repository, whose start may have been cut off before its reply."""
+    (job,) = {
+        ref.split("/")[3]
+        for ref in git(fleet.home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh/job").split()
+    }
+    return job
+
+
+def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object], words: str = WORDS) -> dict[str, Any]:
+    """Answer a job's question from another machine and accept it, repeating each command that a fault has cut off."""
+
+    def look() -> dict[str, Any] | None:
+        meanwhile()
+        with suppress(MeshError, OSError):
+            shown = fleet.show(job)
+            assert shown["state"] not in ("failed", "cancelled"), shown
+            for item in shown["inbox"]:
+                fleet.call("answer", fleet.nodes[-1], id=item, answer=words)
+            if shown["state"] == "ready":
+                fleet.call("job.accept", job=job, cwd=str(top))
+            return shown if shown["state"] == "accepted" else None
+        return None
+
+    return dict(until("the job is accepted", look, JOB_S))
+
+
+def check_end(fleet: Fleet, top: Path, shown: dict[str, Any], log: Path, who: str, points_min: int) -> None:
+    points = log.read_text().splitlines()
+    sent = Counter(turn.text.partition("\n\n$HOME is ")[0] for turn in fleet.prompts())
+    tasks = Counter(task["state"] for task in fleet.tasks(shown["job"]))
+    print(
+        "",
+        *(f"{who}\t{point}" for point in points),
+        f"= {who}: {len(points)} points; {shown['state']}; prompts {list(sent.values())}; tasks {dict(tasks)}",
+        sep="\n",
+    )
+    assert {path.name: path.read_text().strip() for path in top.glob("*.txt")} == END
+    assert git(fleet.home, top, "status", "--porcelain") == ""
+    assert [(step["state"], step["attempt"]) for step in shown["steps"]] == [("done", 1), ("done", 2), ("done", 1)]
+    assert list(sent.values()) == [1, 1, 1]
+    assert len(points) >= points_min
+
+
+@pytest.mark.parametrize("shared", soak_only(*KINDS) or ["light"], indirect=True)
+@pytest.mark.parametrize(("moment", "number"), [("after", 1), *soak_only(("before", 2))])
+def test_the_home_is_killed_at_every_event(fleet: Fleet, tmp_path: Path, moment: str, number: int) -> None:
+    """Each life of the node commits one event, so the next kill meets the next."""
+    top, log, home = fleet.repository(moment), tmp_path / "log", fleet.home
+    restart(home, log, "jobs", "after", 1)
+    assert home.first_line()
+    until("all are linked", lambda: home.sees(*fleet.nodes[1:]))
+    with pytest.raises((MeshError, OSError)):
+        fleet.call("job.start", cwd=str(top), plan=PLAN)
+    home.end(None)
+    shown = drive(fleet, top, job_in(fleet, top), lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
+    restart(home)
+    check_end(fleet, top, shown, log, "home", 25)
+
+
+def test_a_killed_executor_is_no_attempt(fleet: Fleet) -> None:
+    """The agent dies with its executor, so its step needs a new task; nothing else does."""
+    top, mini, names = fleet.repository("executors"), fleet.nodes[1], ("p", "q", "r", "s")
+    for name in names:
+        fleet.on(WRITER, f"## Your step: {name}").play(f"WRITE {name}.txt lost\nHOLD {name}", f"WRITE {name}.txt kept")
+    job = fleet.call(
+        "job.start",
+        cwd=str(top),
+        plan={"steps": [{"name": name, "prompt": "write", "on": "mini"} for name in names]},
+        parallel=1,
+    )["job"]
+    for at, name in enumerate(names):
+        task = until(
+            "its agent works",
+            lambda at=at, name=name: name in fleet.holding and fleet.show(job)["steps"][at]["task"],
+            180,
+        )
+        os.kill(read_executor_process(next(mini.home.glob(f"tasks/{task[:16]}*")))[0], signal.SIGKILL)
+        print(f"executor\tkill\twhile the agent of {name} works")
+    shown = fleet.wait(job, "ready")
+    for name in names:
+        fleet.release(name)
+    print(f"= executor: {len(names)} points; ready; tasks {dict(Counter(task['state'] for task in fleet.tasks(job)))}")
+    assert [step["attempt"] for step in shown["steps"]] == [1] * len(names)
+    assert [git(fleet.home, top, "show", f"{shown['line']}:{name}.txt") for name in names] == ["kept\n"] * len(names)
+    assert len(fleet.prompts()) == 2 * len(names)
+
+
+@pytest.mark.parametrize("shared", KINDS, indirect=True)
+def test_the_step_of_an_unplugged_worker_runs_elsewhere_and_its_late_result_is_not_merged(fleet: Fleet) -> None:
+    top = fleet.repository("unplugged")
+    fleet.on(WRITER).play("HOLD unplugged\nWRITE out.txt late", "WRITE out.txt elsewhere")
+    fleet.home.ask("config", "set", "tasks.partition_wait_s", "30")
+    fleet.on(WRITER, "## Your step: busy").play("HOLD busy")
+    busy = fleet.call(
+        "job.start",
+        cwd=str(top),
+        plan={"steps": [{"name": f"busy{at}", "prompt": "wait", "on": "laptop"} for at in range(2)]},
+    )["job"]
+    until("the home's slots are taken", lambda: len(fleet.prompts()) == 2, 180)
+    job = fleet.call("job.start", cwd=str(top), plan={"steps": [{"name": "one", "prompt": "write"}]})["job"]
+    name = until("its agent works", lambda: "unplugged" in fleet.holding and fleet.show(job)["steps"][0]["name"], 180)
+    (worker,) = (node.process for node in fleet.nodes[1:] if node.name == name)
+    assert worker is not None
+    worker.send_signal(signal.SIGSTOP)
+    try:
+        fleet.release("unplugged")
+        shown = fleet.wait(job, "ready", time_s=400)
+    finally:
+        worker.send_signal(signal.SIGCONT)
+        fleet.release("busy")
+    fleet.wait(busy, "ready")
+    until("it is back", lambda: fleet.home.sees(*fleet.nodes[1:]))
+    print(
+        f"\n= unplugged: {name} stopped while its agent worked; ready on {shown['steps'][0]['name']}; "
+        f"tasks {[task['state'] for task in fleet.tasks(job)]}"
+    )
+    assert (shown["steps"][0]["name"] != name, shown["steps"][0]["attempt"], fleet.show(job)["line"]) == (
+        True,
+        1,
+        shown["line"],
+    )
+    assert git(fleet.home, top, "show", f"{shown['line']}:out.txt") == "elsewhere\n"

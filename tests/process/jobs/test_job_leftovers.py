@@ -1,0 +1,126 @@
+"""Jobs whose repository changes under them, and what jobs leave behind: refs, costs and remembered passes."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.process.jobs import WRITER, Fleet, open_job_fleet
+from tests.process.nodes import git, until
+
+DISTILLER = "did not go smoothly"
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_job_fleet(tmp_path_factory.mktemp("leftovers"), agents=("claude",)) as opened:
+        yield opened
+
+
+def refs(fleet: Fleet, top: Path) -> list[str]:
+    return git(fleet.home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh").split()
+
+
+def test_a_discarded_job_leaves_no_ref_of_a_failed_attempt(fleet: Fleet) -> None:
+    top = fleet.repository("failed")
+    job = fleet.run('[[task]]\nname = "half"\nrun = "echo half > a.txt; exit 1"\n', cwd=top)["job"]
+    fleet.home.ask("job", "discard", job)
+    until("its refs are gone", lambda: not refs(fleet, top), 20)
+
+
+def test_the_check_of_a_step_that_changes_no_file_always_runs(fleet: Fleet) -> None:
+    plan = f'[[task]]\nname = "deploy"\nrun = "true"\nverify = \'{fleet.first_time("healthy")}\'\n'
+    top = fleet.repository("deployed")
+    assert [fleet.run(plan, cwd=top)["steps"][0]["state"] for _ in range(2)] == ["done", "needs_human"]
+
+
+def test_the_distiller_spends_only_what_the_steps_have_left_and_its_cost_is_the_jobs(fleet: Fleet) -> None:
+    steps = ""
+    for name in ("one", "two", "three"):
+        fleet.on(WRITER, f"Write {name}.").play(f"WRITE {name} wrong", f"WRITE {name} right")
+        steps += (
+            f'[[task]]\nname = "{name}"\nprompt = "Write {name}."\nverify = "grep -q right {name}"\nbudget_usd = 0.9\n'
+        )
+    fleet.on(DISTILLER).play("COST 0.45")
+    job = fleet.wait(fleet.start(steps, "--budget-usd", "1", cwd=fleet.repository("thrifty")), "ready")["job"]
+    with closing(sqlite3.connect(fleet.home.home / "tasks.db")) as database:
+        until(
+            "all is distilled",
+            lambda: (
+                not database.execute(
+                    "SELECT 1 FROM dossier WHERE body IS NOT NULL AND id LIKE ?", (f"{job}%",)
+                ).fetchall()
+            ),
+        )
+    assert (len(fleet.prompts(DISTILLER)), fleet.show(job)["cost_usd"]) == (2, 0.96)
+
+
+def test_a_job_survives_git_gc_and_a_repository_that_is_away_for_a_while(fleet: Fleet) -> None:
+    top = fleet.repository("moving")
+    fleet.on(WRITER, "Write moved.").play("WRITE b.txt b\nHOLD moved", "WRITE b.txt b")
+    job = fleet.start(
+        '[[task]]\nname = "a"\nrun = "echo a > a.txt"\n[[task]]\nname = "b"\nafter = ["a"]\nprompt = "Write moved."\n',
+        cwd=top,
+    )
+    until("it works", lambda: "moved" in fleet.holding)
+    git(fleet.home, top, "gc", "-q", "--prune=now")
+    away = top.rename(top.with_name("away"))
+    fleet.release("moved")
+    assert f"no longer at {top}" in fleet.wait(job)["steps"][1]["reason"]
+    away.rename(top)
+    git(fleet.home, top, "gc", "-q", "--prune=now")
+    fleet.home.ask("job", "retry", job)
+    fleet.wait(job, "ready")
+    fleet.home.ask("job", "accept", job, cwd=top)
+    assert [(top / name).read_text() for name in ("a.txt", "b.txt")] == ["a\n", "b\n"]
+
+
+def test_a_job_whose_repository_was_deleted_can_be_discarded(fleet: Fleet) -> None:
+    top = fleet.repository("deleted")
+    job = fleet.wait(fleet.start('[[task]]\nname = "a"\nrun = "echo a > a.txt"\n', cwd=top), "ready")["job"]
+    shutil.rmtree(top)
+    assert "no longer at" in fleet.home.run("job", "accept", job, code=5).err
+    assert fleet.home.ask("job", "discard", job)["state"] == "discarded"
+
+
+def test_attach_to_a_job_without_a_terminal_names_the_way_to_follow_it(fleet: Fleet) -> None:
+    job = fleet.run('[[task]]\nname = "a"\nrun = "true"\n')["job"][:12]
+    assert f"wait {job}" in fleet.home.run("attach", job, code=2).err
+
+
+def test_the_refs_of_a_job_that_was_given_up_go_with_it(tmp_path: Path) -> None:
+    with open_job_fleet(tmp_path, agents=()) as fleet:
+        home, job = fleet.home, fleet.run('[[task]]\nname = "red"\nrun = "false"\n')["job"]
+        home.end()
+        (home.home / "run" / "jobs.anchor").unlink()
+        home.up()
+        assert home.ask("job", "cancel", job)["state"] == "cancelled"
+        home.end()
+        with closing(sqlite3.connect(home.home / "tasks.db")) as database, database:
+            database.execute("UPDATE job SET ended_ms = ended_ms - 91 * 86400000")
+        home.up()
+        until("it is gone", lambda: job not in str(fleet.call("job.list", all=True)))
+        assert not refs(fleet, fleet.shop)
+
+
+def test_a_restore_on_the_same_machine_keeps_what_jobs_did_since_the_backup(tmp_path: Path) -> None:
+    words = "seven long words that nobody would ever guess"
+    with open_job_fleet(tmp_path, agents=()) as fleet:
+        home, plan = fleet.home, "[[task]]\nname = 'a'\nrun = '{} && exit 1; echo a > a.txt'\n"
+        before = fleet.run(plan.format(fleet.first_time("before")))["job"]
+        file = home.ask("backup", str(tmp_path), HIVEMESH_PASSPHRASE=words)["file"]
+        home.ask("job", "retry", before)
+        fleet.wait(before, "ready")
+        after = fleet.run(plan.format(fleet.first_time("after")))["job"]
+        home.end()
+        home.ask("restore", file, "--yes", HIVEMESH_PASSPHRASE=words)
+        home.up()
+        assert {row["job"]: row["state"] for row in fleet.call("job.list")["jobs"]} == {before: "ready", after: "held"}
+        home.ask("job", "resume", after)
+        home.ask("job", "retry", after)
+        fleet.wait(after, "ready")

@@ -1,0 +1,137 @@
+"""Real jobs in the HTTP interface, the metrics and the full screen."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+from openapi_schema_validator import validate
+
+from node.base.home.paths import find_home
+from node.cli.tui.app import FleetApp
+from node.cli.tui.client import NodeClient
+from node.cli.tui.options import read_options
+from node.cli.tui.panes.job import JobPane
+from node.cli.tui.panes.jobs import JobsPane
+from node.cli.tui.panes.worker import WorkerPane
+from node.cli.tui.state import read_state
+from node.web.job_routes import job_routes
+from tests.fakes.fleet_screen import on_asyncio, press, shows, until
+from tests.fakes.http_client import Client
+from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
+from tests.process.jobs import Fleet
+from tests.process.web.test_metrics import samples
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_served_fleet(tmp_path_factory.mktemp("screens")) as opened:
+        yield opened
+
+
+def clients(fleet: Fleet) -> tuple[Client, Client]:
+    api = fleet.home.facts["api"]
+    return Client(api, (fleet.home.home / "run/api.token").read_text()), Client(api).login(
+        fleet.call("dashboard")["url"]
+    )
+
+
+def screen_of(fleet: Fleet) -> FleetApp:
+    home = find_home(str(fleet.home.home), {})
+    return FleetApp(NodeClient(home), read_state(home), lambda: read_options(home.config_file, {}), str(fleet.shop))
+
+
+def test_a_job_is_read_and_steered_over_http_and_counted_in_the_metrics(fleet: Fleet) -> None:
+    script, page = clients(fleet)
+
+    def metrics() -> dict[str, float]:
+        return samples(script.request("GET", "/metrics").body.decode())
+
+    before = metrics()
+    with script.events("jobs") as events:
+        events.until("ready")
+        job = fleet.wait(fleet.start(STUCK, cwd=fleet.repository("http")))["job"]
+        events.until("jobs")
+    url, document = f"/api/jobs/{job[:12]}", script.get("/api/openapi.json")
+    for path, found in (
+        ("/api/jobs", script.get("/api/jobs")),
+        ("/api/jobs/{job}", script.get(url)),
+        ("/api/jobs/{job}/diff", script.get(f"{url}/diff")),
+    ):
+        schema = document["paths"][path]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
+        validate(found, schema | {"components": document["components"]})
+    assert "the-output" in script.get(f"{url}/documents/plan")["text"]
+
+    after = metrics()
+    grown = {name: value - before.get(name, 0) for name, value in after.items()}
+    assert [grown[f'hivemesh_job_steps{{state="{state}"}}'] for state in ("done", "needs_human")] == [1, 1]
+    assert sum(count for name, count in grown.items() if name.startswith("hivemesh_jobs{")) == 1
+    assert grown['hivemesh_verdicts_total{kind="run",verdict="fail"}'] == 1
+    assert after['claudectl_verifier_pass_rate{kind="run"}'] == after['hivemesh_verifier_pass_rate{kind="run"}'] < 1
+
+    steering = [
+        route.path.format(job=job)
+        for route in job_routes()
+        if route.method == "POST" and not route.path.endswith("/cancel")
+    ]
+    assert {script.request("POST", path, {}).refusal for path in steering} == {(403, "rights")}
+    assert [page.request("POST", f"{url}/{verb}", {}).status for verb in ("approve", "accept")] == [400, 403]
+    page.post(f"{url}/override", step="verify", text="it is fine")
+    fleet.wait(job, "ready")
+    assert page.post(f"{url}/accept")["state"] == "accepted"
+    assert (fleet.shop.with_name("http") / "out.txt").read_text() == "built\nmore\n"
+
+
+@on_asyncio
+async def test_a_job_is_approved_watched_and_accepted_on_80x24(fleet: Fleet) -> None:
+    job, app = job_at_gate(fleet, "screen")["job"], screen_of(fleet)
+    async with app.run_test(size=(80, 24)):
+        await press(app, "J")
+        await shows(app, "needs you", "Rate limit the")
+        await press(app, "enter")
+        await shows(app, "stage 1", "stage 2", "a approve")
+        await press(app, "a")
+        await shows(app, "read it to its end first")
+        await press(app, *["space"] * 9)
+        await until("the end is drawn", lambda: app.pane.detail.end_drawn)
+        await press(app, "a")
+        await shows(app, "Approve this? y yes")
+        assert fleet.show(job)["gate"]
+        await press(app, "y")
+        await asyncio.to_thread(fleet.wait, job, "running")
+        await until("the second step is at work", lambda: "screen" in fleet.holding)
+        await shows(app, "running 1/2", "try 2")
+        await press(app, "j")
+        await shows(app, "Count the tries", "limit.txt")
+        await press(app, "b")
+        await shows(app, "| Count each account's", "- the 6th is refused")
+        await press(app, "q", "p")
+        await shows(app, "Plan", "per account")
+        await press(app, "q", "d")
+        await shows(app, "Changes of limit", "+six")
+        await press(app, "q", "j", ".")
+        await shows(app, "s  Tell its agent", "X  Cancel")
+        await until("the pane has read the step's task", lambda: app.pane._step["task"])
+        await press(app, "enter")
+        await until("the worker is watched", lambda: isinstance(app.pane, WorkerPane))
+        await shows(app, "running on laptop", "form.txt")
+        turns = len(fleet.prompts())
+        await press(app, *"stop", "enter", "q")
+        await until("the job is back", lambda: isinstance(app.pane, JobPane))
+        await shows(app, "Say so in the form")
+        assert len(fleet.prompts()) == turns
+        fleet.release("screen")
+        await shows(app, "ready 2/2")
+        await press(app, "A")
+        await shows(app, "Accept into")
+        await press(app, "y")
+        await shows(app, "accepted 2/2")
+        await press(app, "q")
+        await until("the list is back", lambda: isinstance(app.pane, JobsPane))
+    assert (fleet.shop.with_name("screen") / "limit.txt").read_text() == "six\n"
+    counted = samples(fleet.call("metrics")["text"])
+    assert (
+        counted['claudectl_retries_total{cause="step"}'],
+        counted['claudectl_verifier_pass_rate{kind="agent"}'],
+    ) == (1, 2 / 3)

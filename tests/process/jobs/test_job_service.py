@@ -1,0 +1,224 @@
+"""Real nodes: jobs in their store, in the inbox, and seen and steered from other machines. The steps are commands."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import MeshError
+from tests.fakes.webhook import open_webhook
+from tests.features.jobs.test_job_service import item_of, reaches, start, starts, step, waits_for
+from tests.process.jobs import PLANNER, letter, open_job_fleet
+from tests.process.machines.test_backup import SEALED
+from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.terminals import ask
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with open_network(tmp_path_factory.mktemp("jobs")) as network:
+        yield network.mesh("laptop", "mini")
+
+
+def events(node: Node, job: str) -> list[str]:
+    return [row["event"] for row in node.lines("events") if row.get("job") == job]
+
+
+def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini", options=())
+        folder, gate = repository(laptop), tmp_path / "gate"
+        steps = step("one", waits_for(gate), on="mini"), step("two", "cp out.txt two.txt", after=["one"], on="mini")
+        mini.ask("config", "set", "runs", "off")
+        with pytest.raises(MeshError, match="runs no tasks"):
+            start(laptop, folder, *steps, on="mini")
+        assert (ask(laptop, "job.list")["jobs"], "hivemesh" in git(laptop, folder, "for-each-ref")) == ([], False)
+        mini.ask("config", "set", "runs", "ask")
+        refused, job = (start(laptop, folder, *steps, on="mini") for _ in range(2))
+        assert ask(laptop, "job.follow", job=job)["needs_person"]
+        assert laptop.fault("allow", item_of(laptop, job)["id"], code=5)["reason"] == "requester"
+        mini.ask("deny", item_of(mini, refused)["id"])
+        assert (reaches(laptop, refused, "failed")["name"], starts(gate)) == ("mini", 0)
+        laptop.end()
+        mini.ask("allow", item_of(mini, job)["id"])
+        gate.touch()
+        reaches(mini, job, "ready")
+        mini.end()
+        laptop.up(listen=laptop.facts["listen"][0])
+        assert ask(laptop, "job.list")["unreachable"] == ["mini"]
+        assert "mini" in laptop.fault("job", "show", job, code=4)["message"]
+        mini.up()
+        until("they are linked", lambda: laptop.sees(mini))
+        laptop.ask("job", "accept", job, cwd=folder)
+        assert ((folder / "two.txt").read_text(), starts(gate)) == ("done\n", 1)
+
+
+def test_an_agent_starts_one_limited_job_in_its_own_project_and_steers_none(fleet: list[Node], tmp_path: Path) -> None:
+    laptop, _ = fleet
+    own, other, gate = repository(laptop, "own"), repository(laptop, "other"), tmp_path / "gate"
+    persons = start(laptop, other, step("one", waits_for(gate)))
+    (tmp_path / "tasks.toml").write_text('[[task]]\nname = "one"\nrun = "true"\n')
+    script = tmp_path / "claude"
+    shutil.copy(shutil.which("sh") or "", script)
+    run = " ".join(laptop.words("--json", "job"))
+    lines = [
+        f"(cd {other}; {run} run {tmp_path}/tasks.toml --detach)",
+        f"{run} run {tmp_path}/tasks.toml --detach --yes",
+        f"{run} run {tmp_path}/tasks.toml --detach --budget-usd 99",
+        f"{run} run {tmp_path}/tasks.toml --detach",
+        *(f"{run} {verb} {persons}" for verb in ("show", "cancel", "approve", "accept", "discard", "retry")),
+    ]
+    laptop.prefix, laptop.program, program = (
+        [],
+        (str(script), "-c", "; ".join(f"{line} >/dev/null 2>&1; echo $?" for line in lines)),
+        laptop.program,
+    )
+    try:
+        codes = laptop.run(cwd=own).out.split()
+    finally:
+        laptop.program = program
+        gate.touch()
+    assert codes == ["5", "5", "0", *["5"] * 7]
+    (row,) = (row for row in ask(laptop, "job.list")["jobs"] if row["project"] == "own")
+    assert row["budget_usd"] == 8
+    ask(laptop, "job.cancel", job=row["job"])
+
+
+def test_a_restart_keeps_the_item_and_a_copy_of_the_home_runs_nothing(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
+        asking = start(laptop, folder, step("red", "false", max_retries=0))
+        job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
+        before = item_of(laptop, asking)
+        until("the first step runs", lambda: starts(first))
+        assert "jobs" in laptop.fault("mesh", "rotate-key", "--yes", code=5)["message"]
+        assert "unfinished jobs: 2" in laptop.run("down").err
+        laptop.end(None)
+        shutil.copytree(
+            laptop.home, tmp_path / "copy", symlinks=True, ignore=shutil.ignore_patterns("*.sock", "*.fifo", "tasks")
+        )
+        laptop.up()
+        assert [item_of(laptop, asking)[name] for name in ("id", "digest")] == [before["id"], before["digest"]]
+        first.touch(), second.touch()
+        reaches(laptop, job, "ready")
+        copy = network.node("copy").up()
+        row = ask(copy, "job.follow", job=job)
+        assert (row["state"], "copy" in row["reason"], ask(copy, "inbox")) == ("held", True, [])
+        assert "cannot" not in copy.fault("job", "retry", job, code=5)["message"]
+        assert ask(copy, "job.discard", job=job)["state"] == "cancelled"
+        copy.ask("job", "resume", asking)
+        item_of(copy, asking)
+        laptop.ask("job", "accept", job, cwd=folder)
+        assert (starts(first), starts(second)) == (1, 1)
+        assert {"job.started", "job.running", "job.step", "job.ready", "job.ordered", "job.accepted"} <= set(
+            events(laptop, job)
+        )
+
+
+def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_refs(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        folder, gate = repository(laptop), tmp_path / "gate"
+        old = start(laptop, folder, step("one", "echo 1 > one.txt"))
+        ask(laptop, "job.follow", job=old)
+        damaged, newer, sound = (start(laptop, folder, step("red", f"test -e {gate}", max_retries=0)) for _ in range(3))
+        assert all(item_of(laptop, job) for job in (damaged, newer, sound))
+        laptop.end()
+        with closing(sqlite3.connect(laptop.home / "tasks.db")) as database, database:
+            database.execute("UPDATE job SET body = x'7b00', summary = x'ff' WHERE id = ?", (damaged,))
+            database.execute("UPDATE job SET format = 99 WHERE id = ?", (newer,))
+            database.execute("UPDATE job SET ended_ms = ended_ms - 91 * 86400000 WHERE id = ?", (old,))
+            database.execute("UPDATE task SET ended_ms = ended_ms - 91 * 86400000, fetched_ms = 1")
+        laptop.up()
+        until("the old job is gone", lambda: old not in str(ask(laptop, "job.list", all=True)))
+        assert old not in git(laptop, folder, "for-each-ref")
+        assert any(old[:12] in warning and "hivemesh undo" in warning for warning in laptop.ask("status")["warnings"])
+        rows = {row["job"]: row for row in ask(laptop, "job.list")["jobs"]}
+        assert ("damaged" in rows[damaged]["reason"], "newer" in rows[newer]["reason"]) == (True, True)
+        laptop.run("job", "list"), laptop.run("job", "show", damaged)
+        assert laptop.ask("task", ask(laptop, "job.show", job=sound)["steps"][0]["task"])["state"] == "failed"
+        gate.touch()
+        laptop.ask("job", "retry", sound)
+        reaches(laptop, sound, "ready")
+        assert ask(laptop, "job.cancel", job=damaged)["state"] == "cancelled"
+
+
+def test_two_jobs_do_not_set_the_same_money_aside(tmp_path: Path) -> None:
+    with open_job_fleet(tmp_path, settings='rules = ["limit usd=1 per=day then=stop"]') as fleet:
+        first, second = (
+            start(
+                fleet.home, fleet.shop, {"name": name, "prompt": f"HOLD {name}", "agent": "claude", "budget_usd": 0.6}
+            )
+            for name in ("first", "second")
+        )
+        until("the first works", lambda: "first" in fleet.holding)
+        waiting = fleet.show(second)
+        assert (
+            waiting["steps"][0]["task"],
+            waiting["reserved_usd"],
+            "limit" in str(waiting["reason"]) + str(waiting["steps"][0]["reason"]),
+        ) == (None, 0, True)
+        fleet.release("first"), fleet.release("second")
+        assert [fleet.wait(job, "ready")["cost_usd"] for job in (first, second)] == [0.01, 0.01]
+
+
+def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(tmp_path: Path) -> None:
+    steps = "".join(
+        f'[[task]]\nid = "{name}"\nowns = ["{name}.txt"]\nbrief = "WRITE {name}.txt x\\n{"and so on " * 400}"\n'
+        f'how = {{ test = "none" }}\n'
+        for name in ("b", "c")
+    )
+    with open_job_fleet(tmp_path, nodes=2) as fleet:
+        laptop, mini = fleet.nodes
+        fleet.on(PLANNER).play(letter("plan.toml", f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'))
+        laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        allowed, approved = (
+            laptop.ask("job", "start", "two files", "--detach", cwd=fleet.shop)["job"] for _ in range(2)
+        )
+        items = [fleet.wait(job)["inbox"][0] for job in (allowed, approved)]
+        until("both are listed there", lambda: len(ask(mini, "inbox")) == 2)
+        laptop.ask("config", "add", "answer_from", "laptop")
+        assert mini.fault("job", "approve", approved, code=5)["reason"] == "not_named"
+        assert mini.fault("deny", items[0], code=5)["reason"] == "not_named"
+        laptop.ask("config", "add", "answer_from", "mini")
+        (item,) = mini.ask("inbox", items[0])
+        assert (item["kind"], item["complete"], item["options"][0], "c.txt" in item["command"]) == (
+            "gate",
+            True,
+            "approve",
+            True,
+        )
+        mini.ask("allow", items[0])
+        mini.ask("job", "approve", approved)
+        until("no item is left", lambda: not ask(mini, "inbox"))
+        assert [fleet.wait(job, "ready")["gate"] for job in (allowed, approved)] == [None, None]
+
+
+def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job_again(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network, open_webhook() as (url, posted):
+        laptop = network.node("laptop").up()
+        laptop.ask("rules", "add", f"when status=needs_you then=webhook:{url}/hook")
+        folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
+        job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
+        until("the first step runs", lambda: starts(first))
+        with pytest.raises(MeshError, match="tasks or jobs are unfinished"):
+            ask(laptop, "leave")
+        file = laptop.ask("backup", str(tmp_path), **SEALED)["file"]
+        first.touch(), second.touch()
+        until("the notice arrives", lambda: [one for one in posted if f"job {job[:12]} is ready".encode() in one.body])
+        laptop.end()
+        for path in laptop.home.glob("tasks.db*"):  # Else the restore takes the job's end from them.
+            path.unlink()
+        laptop.ask("restore", file, "--yes", **SEALED)
+        for _ in range(2):
+            laptop.up()
+            row = ask(laptop, "job.follow", job=job)
+            assert (row["state"], "restored" in row["reason"], starts(first), starts(second)) == ("held", True, 1, 1)
+            laptop.ask("doctor", "--accept-restore")
+            laptop.end()

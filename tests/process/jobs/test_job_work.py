@@ -1,0 +1,88 @@
+"""The tasks of jobs on whole nodes: default settings, approval, verifiers, failover, and a machine with the released
+version.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.fakes.chat_server import completion, open_chat_server, response
+from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_job_fleet, verdict
+from tests.process.nodes import git, until
+from tests.released.installation import V0_1_0, Installation
+
+
+def test_one_machine_with_default_settings_writes_verifies_and_shows_its_workers(tmp_path: Path):
+    plan = """
+        [[task]]
+        name = "auth"
+        prompt = "Add it."
+        verify = [{ agent = "Find a way in.", model = "haiku", budget_usd = 0.25 }, { brain = "Is it there?" }]
+    """
+    with open_job_fleet(tmp_path, runs="ask") as fleet, open_chat_server() as server:
+        server.raw = response(completion("PASS"))
+        fleet.home.ask("config", "set", "brain.url", server.url)
+        fleet.on(WRITER).play("WRITE auth.py open\nHOLD watch", "WRITE auth.py closed")
+        fleet.on(VERIFIER).play(verdict("changes", "any token passes"), verdict("approve"))
+        job = fleet.start(plan)
+        until("the writer works", lambda: "watch" in fleet.holding)
+        [task] = fleet.tasks(job)
+        assert f"{job[:12]}/auth: claude" in fleet.home.run("tasks").out
+        until("its calls are shown", lambda: "auth.py" in "".join(fleet.home.run("logs", task["task"])[1:]))
+        assert "job say" in fleet.home.fault("say", task["task"], "--detach", "stop", code=5)["hint"]
+        assert "job retry" in fleet.home.fault("retry", task["task"], code=5)["hint"]
+        fleet.release("watch")
+        shown = fleet.wait(job, "ready")
+        assert git(fleet.home, fleet.shop, "show", f"{shown['line']}:auth.py") == "closed\n"
+        assert [turn.model for turn in fleet.prompts(VERIFIER)] == ["haiku"] * 2
+        assert "any token passes" in fleet.prompts(WRITER)[1].text
+        assert "+closed" in server.requests[-1]
+        assert fleet.home.ask("inbox") == []
+
+
+def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path: Path):
+    with open_job_fleet(tmp_path, 2, runs="ask") as fleet:
+        job = fleet.start("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\non = "mini"\n' for at in range(8)))
+        [item] = until("mini asks", lambda: fleet.nodes[1].ask("inbox"))
+        until(
+            "the job says why it waits", lambda: "waits for approval on mini" in fleet.home.run("job", "show", job).out
+        )
+        fleet.nodes[1].ask("allow", item["id"])
+        fleet.wait(job, "ready")
+        assert sum(bool(task["answers"]) for task in fleet.tasks(job)) == 1
+
+
+def test_a_step_at_its_quota_starts_on_the_fallback_and_its_reviewer_is_another_model(tmp_path: Path):
+    plan = (
+        'goal = "g"\ndecided = []\nout_of_scope = []\n[[task]]\nid = "t1"\nowns = ["b.txt"]\nbrief = "Add b."\n'
+        'test = "check"\n'
+    )
+    with open_job_fleet(tmp_path) as fleet:
+        fleet.home.ask("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        fleet.home.ask("models", "set", "writer.small", "claude:opus", "--fallback", "codex:gpt-5.5")
+        fleet.on(WRITER).play("QUOTA 100", f"WRITE b.txt b\n{done()}")
+        job = fleet.start(plan)
+        if fleet.wait(job)["gate"]:
+            fleet.home.ask("job", "approve", job)
+        [step] = fleet.wait(job, "ready")["steps"]
+        assert [(turn.agent, turn.model) for turn in fleet.prompts(WRITER)] == [
+            ("claude", "opus"),
+            ("codex", "gpt-5.5"),
+        ]
+        assert [(turn.agent, turn.model) for turn in fleet.prompts(REVIEWER)] == [("codex", "gpt-6.2-astra")]
+        assert step["attempt"] == 1, "a limit is no failed try"
+        said = " ".join(fleet.home.run("job", "show", f"{job}/t1").out.split())
+        assert "runs with its fallback codex:gpt-5.5" in said
+        assert "with another model" in said
+
+
+def test_a_machine_with_a_released_version_gets_no_step_and_still_runs_tasks(tmp_path: Path):
+    with open_job_fleet(tmp_path) as fleet:
+        old = fleet.network.node("old")
+        Installation(tmp_path / "installed", V0_1_0).given_to(old)
+        fleet.network.pair(fleet.home, old.up("--runs", "mine"))
+        job = fleet.run("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\n' for at in range(4)))
+        assert (job["state"], {step["name"] for step in job["steps"]}) == ("ready", {"laptop"})
+        [step] = fleet.run('[[task]]\nname = "s"\nrun = "true"\non = "old"\n')["steps"]
+        assert "old (too old for jobs; update hivemesh there)" in step["reason"]
+        assert fleet.home.run("run", "any", "--", "cat", "a.txt", cwd=fleet.shop).out == "one\n"

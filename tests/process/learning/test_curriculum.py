@@ -1,0 +1,164 @@
+"""Lessons in prompts, on real nodes with the real hook; the delegated agent is a script that keeps its prompt."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.base.operations.protocol import PROMPT_BYTES_MAX
+from tests.process.lessons import (
+    LOGGED,
+    OPENING,
+    SECRETS,
+    accept,
+    curriculum,
+    hook,
+    lesson_with,
+    stored_bytes,
+    write_leaky_session,
+)
+from tests.process.nodes import Network, Node, git, open_network, repository, until
+from tests.process.prompts import name_answerers, verb
+from tests.released.installation import V0_1_0, Installation
+
+AGENT = """#!/bin/sh
+[ "$1" = -p ] || exit 0
+kept=$HOME/.claude/projects/kept/0a1b2c3d-0000.jsonl
+mkdir -p "${kept%/*}"
+tee "$kept" >"$0.prompt"
+while [ -e "$0.hold" ]; do sleep 0.05; done
+echo '{"type":"system","subtype":"init","session_id":"0a1b2c3d-0000"}'
+echo '{"type":"result","subtype":"success","result":"done","total_cost_usd":0.01,'\\
+'"usage":{"output_tokens":9},"modelUsage":{"any":{"outputTokens":9}}}'
+! grep -q ^FAIL "$kept"
+"""
+
+
+def worker(network: Network, name: str) -> Node:
+    node = network.node(name)
+    (node.user / "claude").write_text(AGENT)
+    (node.user / "claude").chmod(0o755)
+    node.environ |= {"PATH": f"{node.user}:{node.environ['PATH']}", "ANTHROPIC_API_KEY": "sk-of-the-worker"}
+    return node
+
+
+def delegated(requester: Node, node: Node, cwd: Path, prompt: str, code: int = 0) -> str:
+    requester.run("delegate", node.name, "--agent", "claude", prompt, cwd=cwd, code=code)
+    return (node.user / "claude.prompt").read_text()
+
+
+@pytest.fixture
+def pair(tmp_path: Path) -> Iterator[tuple[Node, Node]]:
+    with open_network(tmp_path) as network:
+        laptop, tower = network.node("laptop").up(wait=False), worker(network, "tower").up("--runs", "mine")
+        laptop.facts = laptop.first_line()
+        network.pair(laptop, tower)
+        yield laptop, tower
+
+
+def test_only_accepted_text_reaches_a_prompt_and_no_secret_is_stored(pair: tuple[Node, Node]) -> None:
+    laptop, tower = pair
+    here, there = repository(laptop), repository(tower)
+    assert hook(tower, there) == ""
+    for _ in range(2):
+        write_leaky_session(laptop, here)
+    verb(laptop, "hive.learn")
+    for text in (LOGGED, "test_total"):
+        lesson_with(tower, text, positive=2)
+    lesson_with(tower, "REGION first", positive=10)
+    before = until("a session is taught", lambda: hook(tower, there))
+    assert '"tests/test_cart.py::test_total" failed 2 times' in before
+    assert not any(word in text for word in ("pelican", "REGION") for text in (before, curriculum(laptop, "shop")))
+
+    lesson, _ = accept(tower, "REGION first"), accept(tower, LOGGED)
+    after = until("a session is taught", lambda: hook(tower, there, agent="codex"))
+    assert all(text in after for text in (f"- {lesson}, from ", 'on "laptop", 2', "always set REGION first", LOGGED))
+    assert tower.run("hive", "curriculum", cwd=there).out == f"{after}\n"
+    assert (
+        hook(tower, there, source="resume") == hook(tower, there, "UserPromptSubmit") == curriculum(tower, "blog") == ""
+    )
+    assert delegated(laptop, tower, here, "tidy up") == f"tidy up\n\n{after}"
+    lesson_with(laptop, "REGION first", positive=11)
+
+    verb(laptop, "hive.teach", text="Prices are cents.", project="shop")
+    lesson = accept(tower, "Prices")
+    assert "Prices are cents." in curriculum(tower, "shop")
+    verb(laptop, "hive.teach", text="Prices are cents.", project="shop", files=["other.py"])
+    lesson_with(tower, "Prices", files=["other.py"])
+    assert "Prices" not in curriculum(tower, "shop")
+    name_answerers(tower, laptop)
+    until("the laptop's acceptance counts", lambda: "Prices" in curriculum(tower, "shop"))
+    verb(tower, "hive.forget", lesson=lesson)
+    until("it is gone", lambda: not any("Prices" in curriculum(node, "shop") for node in pair))
+    verb(tower, "config.set", key="hive.lessons", value="off")
+    assert hook(tower, there) == curriculum(tower, "shop") == ""
+
+    stored = stored_bytes(laptop, tower) + stored_bytes(tower, laptop) + (before + after).encode()
+    assert [secret for secret in SECRETS if secret.encode() in stored] == []
+    assert hook(laptop, here) == ""
+
+
+def test_a_start_that_the_node_missed_is_made_up_for_once(pair: tuple[Node, Node]) -> None:
+    laptop, _ = pair
+    verb(laptop, "hive.teach", text="Prices are cents.")
+    laptop.process.send_signal(signal.SIGSTOP)
+    try:
+        assert [hook(laptop, laptop.user, session_id=str(number)) for number in range(10)] == [""] * 10
+    finally:
+        laptop.process.send_signal(signal.SIGCONT)
+    counts = [
+        sum(OPENING in hook(laptop, laptop.user, "UserPromptSubmit", session_id=str(number)) for _ in range(3))
+        for number in range(10)
+    ]
+    assert max(counts) == 1
+
+
+def test_a_task_gets_the_lessons_of_its_files_and_credits_them(pair: tuple[Node, Node]) -> None:
+    laptop, tower = pair
+    shop = repository(laptop)
+    (shop / "go.mod").write_text("module shop\n")
+    git(laptop, shop, "add", "-A")
+    assert delegated(laptop, tower, shop, "nothing to say") == "nothing to say"
+    verb(laptop, "hive.teach", text="Lines end with a newline.", project="shop", files=["a.txt"])
+    verb(laptop, "hive.teach", text="Migrations only add.", project="shop", files=["db"])
+    verb(laptop, "hive.teach", text="Wrap errors.", language="go")
+    verb(tower, "hive.teach", text="I work late.", **{"class": "personal"})
+    name_answerers(tower, laptop)
+    until("the acceptances are there", lambda: "Wrap" in verb(tower, "hive.curriculum", cwd=str(shop))["text"])
+    name_answerers(tower)
+    prompt = delegated(laptop, tower, shop, "FAIL to change a.txt.", code=1)
+    assert prompt.startswith(f"FAIL to change a.txt.\n\n{OPENING}\n")
+    assert [word in prompt for word in ("Lines", "Wrap", "Migrations", "late")] == [True, True, False, False]
+    lesson_with(laptop, "Lines", positive=1, negative=1)
+
+    (tower.user / "claude.hold").touch()
+    task = laptop.ask("delegate", "tower", "--detach", "add db/two.sql", cwd=shop)["task"]
+    until("the agent works", lambda: "Migrations" in (tower.user / "claude.prompt").read_text())
+    verb(tower, "hive.teach", text="Came afterwards.", project="shop")
+    for _ in range(2):
+        tower.kill()
+        (tower.user / "claude.hold").unlink(missing_ok=True)
+        tower.up("--runs", "mine")
+        lesson_with(tower, "Migrations", positive=2)
+    until("the task is done", lambda: laptop.sees(tower) and laptop.ask("task", task)["state"] == "done")
+    laptop.run("say", task, "go on")
+    assert (tower.user / "claude.prompt").read_text() == "go on"
+    assert [lesson_with(tower, text)["positive"] for text in ("Migrations", "afterwards")] == [2, 1]
+    assert delegated(laptop, tower, shop, "/review") == "/review"
+    assert delegated(laptop, tower, shop, "x" * PROMPT_BYTES_MAX).endswith("</hivemesh-lessons>")
+    verb(tower, "config.set", key="hive.lessons", value="off")
+    assert delegated(laptop, tower, shop, "change a.txt\n") == "change a.txt\n"
+
+
+def test_released_workers_and_requesters_work_beside_lessons(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        old, new = worker(network, "old"), worker(network, "new")
+        Installation(tmp_path / "installed", V0_1_0).given_to(old)
+        network.pair(old.up("--runs", "mine"), new.up("--runs", "mine"))
+        verb(new, "hive.teach", text="Prices are cents.", project="shop")
+        assert delegated(new, old, repository(new), "tidy up") == "tidy up"
+        assert "Prices are cents." in delegated(old, new, repository(old), "tidy up")
+        assert old.ask("tasks")[0]["prompt"] == "tidy up"

@@ -1,0 +1,113 @@
+"""Tests of the gate's learned part with the real agents on two machines."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
+from tests.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import answer, decisions, proposals, verb
+
+pytestmark = needs("claude", "codex", "tmux")
+Machines = list[tuple[Node, Agents]]
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machines]:
+    with open_network(tmp_path_factory.mktemp("gate")) as network:
+        laptop, tower = network.node("laptop"), network.node("tower")
+        with open_agents(laptop) as here, open_agents(tower) as there:
+            tower.environ |= {name: there.environ[name] for name in ("ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY")}
+            network.pair(laptop.up(), tower.up("--runs", "mine"))
+            for node, agents in (both := [(laptop, here), (tower, there)]):
+                node.run("init", "--yes")
+                agents.trust_hooks()
+            yield both
+
+
+def project(node: Node, name: str) -> Path:
+    folder = repository(node, name)
+    (folder / "Makefile").write_text("lint:\n\t@true\n")
+    return folder
+
+
+def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
+    terminal.prompt("ESCALATE make lint", f"SAY {words}")
+    if asks:
+        terminal.wait_dialog()
+        time.sleep(WAITED_MS_MIN / 1000)  # A quicker yes to Codex is not taken for a person's.
+        terminal.answer()
+    terminal.wait_said(words)
+
+
+@needs("make")
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str) -> None:
+    (laptop, agents), name = machines[0], f"shop-{agent}"
+    laptop.run("gate", "auto")
+    terminal = agents.terminal(agent, shop := project(laptop, name))
+    for number in range(10):
+        assert not proposals(laptop, name)
+        lint(terminal, f"by hand {number}", asks=True)
+    laptop.run("allow", until("a line is proposed", lambda: proposals(laptop, name))[0]["id"])
+    lint(terminal, "by the line", asks=False)
+    terminal.close()  # A running Claude Code overwrites the trust in the next folder.
+    lint(other := agents.terminal(agent, project(laptop, f"blog-{agent}")), "elsewhere", asks=True)
+    other.close()
+    verb(laptop, "hive.learn")
+    rows = decisions(laptop, name)
+    found = [(row["verdict"], row.get("person"), row.get("answer_ms", 0) > 0, row.get("outcome")) for row in rows]
+    assert found == [("none", "allow", True, "ok")] * 10 + [("allow", None, False, "ok")]
+    assert [
+        one["positive"]
+        for one in verb(laptop, "hive.lessons")
+        if (one["scope"], one["pattern"]) == (f"project:{name}", "make lint")
+    ] == [10]
+    laptop.run("gate", "review", rows[-1]["decision"], "deny")
+    lint(terminal := agents.terminal(agent, shop), "asked again", asks=True)
+    terminal.close()
+
+
+def test_a_deny_on_one_machine_is_advice_at_the_next_call_on_another(machines: Machines) -> None:
+    def waiting() -> list[dict]:
+        return [item for item in verb(laptop, "inbox") if item["name"] == "tower" and item["kind"] == "permission"]
+
+    (laptop, here), (tower, there) = machines
+    terminal = here.terminal("claude", site := project(laptop, "site"))
+    terminal.prompt("DO make deploy")
+    terminal.answer("Escape")
+    until(
+        "tower has the lesson", lambda: [row for row in verb(tower, "hive.lessons") if row["scope"] == "project:site"]
+    )
+    terminal.close()
+    assert [row["person"] for row in decisions(laptop, "site")] == ["deny"]
+
+    following = laptop.begin("delegate", "tower", "DO make deploy", cwd=site)
+    (item,) = until("the task asks", waiting)
+    assert item["advice"]["advice"] == "deny"
+    answer(laptop, item, "deny")
+    laptop.finish(following)
+    assert [(row["task"], row["advice"], row["person"]) for row in decisions(tower, "site")] == [
+        (item["task"], "deny", "deny")
+    ]
+
+    folder = project(tower, "site")
+    for agent in ("claude", "codex"):
+        until("nothing waits", lambda: not waiting())
+        terminal = there.terminal(agent, folder)
+        terminal.prompt("ESCALATE make deploy")
+        terminal.wait_dialog()
+        assert terminal.until("the session asks", waiting)[0]["advice"]["advice"] == "deny"
+        assert ("HiveMesh advises deny: you denied this" in terminal.screen()) == (agent == "codex")
+        terminal.answer("Escape")
+        terminal.prompt("SAY later")
+        terminal.wait_said("later")
+        terminal.close()
+    until("each prompt has its answer", lambda: [row.get("person") for row in decisions(tower, "site")] == ["deny"] * 3)
+    assert not there.models.heard("you denied this")
+    assert not there.models.heard("HiveMesh advises")

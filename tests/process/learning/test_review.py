@@ -1,0 +1,91 @@
+"""``gate decisions|review|insights`` and ``stats`` with the real hook and a real node
+(``node.learning.review.session_use``).
+"""
+
+import pytest
+
+from tests.fakes.old_lines import WITH_DECISIONS
+from tests.fakes.screens import Terminal
+from tests.fakes.transcripts import claude_usage
+from tests.features.learning.test_review import answered, answered_by_a_line, ask, here, learn, start_node, transcript
+from tests.process.nodes import open_network, repository, until
+from tests.process.prompts import Session, answer, reply
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with open_network(tmp_path_factory.mktemp("review")) as network:
+        yield start_node(network)
+
+
+def test_one_key_corrects_and_teaches_and_the_gate_asks_again(node):
+    session, decision = answered_by_a_line(node, "shop")
+    with Terminal(node.words("gate", "review", "--project", "shop"), node.environ, columns=80) as terminal:
+        terminal.until("[c] correct to deny")
+        terminal.say("c")
+        assert terminal.end() == 0
+    assert 'ended: allow command="make lint"' in terminal.text
+    assert "1 corrected, 0 confirmed" in terminal.text
+    assert max(map(len, terminal.text.splitlines())) <= 80
+    assert ask(node, "gate review --project shop") == []
+    assert [(one["verdict"], one["person"]) for one in ask(node, "gate decisions --project shop")] == [
+        ("allow", "deny")
+    ]
+    assert [
+        (one["positive"], one["negative"]) for one in ask(node, "hive lessons --project shop --category permission")
+    ] == [(10, 5)]
+    assert not ask(node, f"gate review {decision['decision']} deny")["corrected"]
+    assert [one["negative"] for one in ask(node, "hive lessons --project shop --category permission")] == [5], (
+        "it teaches once"
+    )
+    hook = session.prompt(command="make lint")
+    answer(node, session.item(node), "deny")
+    assert reply(hook)["behavior"] == "deny"
+
+
+def test_a_shown_insight_is_not_new_after_a_kill(node):
+    learn(node, answered(repository(node, "kept"), "make deploy", 3, yes=False))
+    assert "kept" in [row["project"] for row in ask(node, "gate insights")]
+    node.kill()
+    node.up()
+    assert [row["new"] for row in ask(node, "gate insights --all") if row["project"] == "kept"] == [False]
+
+
+def test_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp_path):
+    with open_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        session = Session(node, repository(node))
+        for one in (transcript(session.cwd), transcript(session.cwd)):
+            one.reply(usage=claude_usage(170_000, 20_000))
+            learn(node, one)
+        for _ in range(10):
+            reply(session.hook("PreToolUse", command="git push --force"))
+        until("the inbox mentions it", lambda: "1 new insight:" in here(node, "inbox").err)
+        for line, is_mentioned in (("--insights off", False), ("--insights on", True), ("--insights", False)):
+            here(node, f"claudectl --brain {line}")
+            assert ("new insight" in here(node, "gate").err) == is_mentioned
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_path, is_away):
+    with open_network(tmp_path) as network:
+        mini, laptop = network.mesh("mini", "laptop")
+        session = Session(laptop, repository(laptop))
+        hook = session.prompt(command="make zebra")
+        answer(laptop, session.item(laptop), "deny")
+        reply(hook)
+        (lesson,) = until("mini has it", lambda: ask(mini, "hive lessons --category permission"))
+        if is_away:
+            laptop.end()
+        here(mini, f"hive forget {lesson['lesson']}")
+        if is_away:
+            laptop.up()
+        until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "gate decisions")] == [True])
+        until("no file has it", lambda: b"zebra" not in laptop.bytes_at_rest() + mini.bytes_at_rest())
+
+
+def test_the_lines_of_claudectl_and_anthrex_run_as_written(node, monkeypatch):
+    monkeypatch.chdir(repository(node, "old"))
+    lesson = ask(node, "hive learn 'Run the linter first.'")["lesson"]
+    for old, new in WITH_DECISIONS.items():
+        assert f"runs: hivemesh {new}\n".replace("ID", lesson) in here(node, old.replace("ID", lesson)).err

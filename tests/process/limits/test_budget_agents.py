@@ -1,0 +1,216 @@
+"""Limits and the acts of ``when`` lines with the real agents; every reply of the stand-in uses 1,100 tokens."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.agents import needs
+from tests.process.budgets import items, rules
+from tests.process.moves import Machine, linked, open_machines
+from tests.process.nodes import git, repository, until
+from tests.process.prompts import answer
+from tests.process.terminals import ask, new, row_of
+
+pytestmark = needs("claude", "codex", "tmux")
+BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])
+MODELS = {
+    "claude": ("--model", "claude-sonnet-4-5", "--permission-mode", "acceptEdits"),
+    "codex": ("--model", "gpt-5-codex", "--sandbox", "workspace-write"),
+}
+REPLY_TOKENS = 1_100
+
+
+def installed(machines: list[Machine]) -> list[Machine]:
+    for one in machines:
+        one.node.run("init", "--yes", "--runs", "mine")
+        one.agents.trust_hooks()
+    return machines
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
+    with open_machines(tmp_path_factory.mktemp("budgets"), "laptop", "mini") as machines:
+        for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
+            ask(machines[1].node, "config.set", key=key, value=value)
+        yield installed(machines)
+
+
+def touches(count: int) -> str:
+    return "\n".join(f"DO touch ran-{number}" for number in range(count))
+
+
+def ran(folder: Path) -> int:
+    return len(list(folder.glob("ran-*")))
+
+
+def owned(machine: Machine, agent: str, name: str) -> str:
+    machine.agents._trust_folder(agent, top := repository(machine.node, name))
+    terminal = ask(machine.node, "terminal.new", agent=agent, cwd=str(top), name=name, cols=160, rows=50)["terminal"]
+    machine.enter(terminal, agent, top)
+    return terminal
+
+
+@pytest.mark.parametrize(("agent", "reply_usd"), [("claude", 0.0045), ("codex", 0.00225)])
+def test_the_next_call_after_the_limit_does_not_run(pair: list[Machine], agent: str, reply_usd: float):
+    laptop, top = pair[0], repository(pair[0].node, f"check-{agent}")
+    with rules(laptop.node, "limit usd=0.05 per=session then=stop"):
+        laptop.agents.headless(agent, top, touches(26), *MODELS[agent])
+        # The reply that crosses the limit may reach the transcript only after its own call.
+        assert ran(top) - int(0.05 / reply_usd) in (0, 1)
+        assert agent == "codex" or not laptop.agents.models.heard("is reached"), "the turn has ended"
+        assert agent == "claude" or laptop.agents.models.heard("end your turn")
+
+
+def test_a_day_limit_on_two_machines_and_a_cut_link(tmp_path: Path):
+    with open_machines(tmp_path, "laptop", "mini") as machines:
+        laptop, mini = installed(machines)
+        tops = [repository(one.node) for one in machines]
+        for one in machines:
+            one.node.run("rules", "add", f"limit tokens={8 * REPLY_TOKENS} per=day then=stop")
+        steps = "\n".join(f"HOLD step-{number}\nDO touch ran-{number}" for number in range(8))
+        terminals = [
+            one.agents.terminal("claude", top, *MODELS["claude"]) for one, top in zip(machines, tops, strict=True)
+        ]
+        for terminal in terminals:
+            terminal.prompt(steps)
+
+        def used() -> list[int]:
+            return [ask(one.node, "spend")["limits"][0]["used_pct"] for one in machines]
+
+        for number in range(8):
+            going = [
+                (one, top, terminal)
+                for one, top, terminal in zip(machines, tops, terminals, strict=True)
+                if "is reached" not in terminal.screen()
+            ]
+            for one, _, _ in going:
+                one.agents.models.release(f"step-{number}")
+            for _, top, terminal in going:
+                terminal.until(
+                    "the call has run or is stopped",
+                    lambda top=top, terminal=terminal, number=number: (
+                        ran(top) > number or "is reached" in terminal.screen()
+                    ),
+                )
+            until("both have heard", lambda: len(set(used())) == 1)
+        assert 0 < sum(map(ran, tops)) <= 8 + 2
+        assert min(used()) >= 100
+        for one, other in ((laptop, mini), (mini, laptop)):
+            other.node.end()
+            until(
+                "it says who is unheard",
+                lambda one=one, other=other: ask(one.node, "spend")["limits"][0]["unheard"] == [other.node.name],
+            )
+            other.up()
+
+
+@BOTH
+def test_kill_on_budget_ends_an_agent_in_its_own_terminal(pair: list[Machine], agent: str):
+    laptop = pair[0]
+    terminal = owned(laptop, agent, f"killed-{agent}")
+    with rules(laptop.node, f"limit tokens=1k per=session then=end project=killed-{agent}"):
+        laptop.prompt(terminal, f"SAY costly {agent}")
+        until("it is ended", lambda: row_of(laptop.node, terminal)["terminal_state"] == "cancelled")
+
+
+def test_a_looping_session_is_ended_in_a_persons_own_terminal(pair: list[Machine]):
+    laptop, top = pair[0], repository(pair[0].node, "loop")
+    other, looping = (laptop.agents.terminal("claude", top) for _ in range(2))
+    with rules(laptop.node, "when health=loop then=end", 'allow command="ls nowhere"'):
+        looping.prompt(*["DO ls nowhere"] * 4, "HOLD for-ever", "SAY never")
+        looping.until("it is ended", lambda: not looping.alive())
+    assert other.alive()
+    other.close()
+
+
+@BOTH
+def test_a_line_compacts_an_owned_session_and_no_screen_is_open(pair: list[Machine], agent: str):
+    laptop = pair[0]
+    terminal = owned(laptop, agent, f"full-{agent}")
+    with rules(laptop.node, f"when status=working project=full-{agent} times=1 then=compact"):
+        laptop.prompt(terminal, f"HOLD full-{agent}", f"SAY filled {agent}")
+        until(
+            "the line has fired",
+            lambda: (
+                (path := laptop.node.home / "notices.json").exists()
+                and row_of(laptop.node, terminal)["session"]
+                and row_of(laptop.node, terminal)["session"] in path.read_text()
+            ),
+        )
+        laptop.agents.models.release(f"full-{agent}")
+        laptop.until(terminal, "it has compacted", lambda: "ompacted" in laptop.screen(terminal))
+    ask(laptop.node, "terminal.kill", terminal=terminal)
+
+
+@pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
+def test_an_agent_in_a_sandboxed_terminal_asks_under_a_limit(pair: list[Machine]):
+    laptop, mini = pair
+    with rules(mini.node, "limit usd=100 per=session then=stop"):
+        terminal = new(
+            laptop.node,
+            "mini",
+            "--agent",
+            "claude",
+            "--prompt",
+            "Work.\nDO touch ran-0",
+            cwd=repository(laptop.node, "boxed"),
+        )
+        mini.until(
+            terminal,
+            "it asks",
+            lambda: (
+                items(mini.node, "count of a sandboxed terminal")
+                and row_of(mini.node, terminal)["status"] == "needs_you"
+            ),
+        )
+        assert not list(mini.node.home.glob("tasks/*/tree/ran-0"))
+        mini.node.run("hold", "on", "--session", row_of(mini.node, terminal)["session"])
+        assert list(mini.node.home.glob(f"tasks/{terminal[:8]}*/hooks/gate/pauses.json"))
+        ask(mini.node, "terminal.kill", terminal=terminal)
+
+
+def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Machine]):
+    laptop, mini = pair
+    top = repository(laptop.node, "tree")
+    (top / ".hivemesh").mkdir()
+    (top / ".hivemesh/rules").write_text("limit tokens=2k per=task then=pause\n")
+    git(laptop.node, top, "add", "-A")
+    task = laptop.node.ask("delegate", "mini", "--agent", "claude", "--detach", touches(2), cwd=top)["task"]
+    item = until("it asks", lambda: [item for item in ask(mini.node, "inbox") if item["task"] == task], 60)[0]
+    assert [path.name for path in mini.node.home.glob(f"tasks/{task[:8]}*/tree/ran-*")] == ["ran-0"]
+    answer(mini.node, item, "allow")
+    until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
+
+
+@BOTH
+def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine], agent: str):
+    laptop, mini = pair
+    if agent == "codex":
+        mini.node.environ |= {
+            "OPENAI_BASE_URL": f"http://{mini.agents.models.address}/v1",
+            "OPENAI_API_KEY": "sk-of-mini",
+        }
+        mini.node.end()
+        mini.up()
+        linked(*pair)
+    top = repository(laptop.node, f"task-{agent}")
+    with rules(mini.node, f"limit tokens=3k per=project project=task-{agent} then=stop"):
+        task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", touches(8), cwd=top)["task"]
+        ended = until("it has ended", lambda: (found := ask(laptop.node, "task", task=task))["ended_at"] and found, 60)
+        assert ended["reason"] == "budget"
+        assert len(laptop.node.ask("diff", task, cwd=top)["files"]) in (2, 3)
+        task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", "SAY hello", cwd=top)["task"]
+        until("it waits", lambda: ask(laptop.node, "task", task=task)["reason"] == "limit")
+        answer(mini.node, until("the inbox has it", lambda: items(mini.node, f"project task-{agent}"))[0], "allow")
+        until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
+
+
+def test_a_sub_agent_of_claude_is_under_the_limit_of_its_session(pair: list[Machine]):
+    laptop, top = pair[0], repository(pair[0].node, "helper")
+    with rules(laptop.node, f"limit tokens={8 * REPLY_TOKENS} per=session then=stop"):
+        laptop.agents.headless("claude", top, "AGENT " + touches(16).replace("\n", " ;; "), *MODELS["claude"])
+        assert 0 < ran(top) <= 8

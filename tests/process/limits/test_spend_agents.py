@@ -1,0 +1,46 @@
+"""The use of Claude Code and Codex themselves, against the stand-in for their models."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from tests.process.nodes import Node, until
+from tests.process.prompts import verb
+from tests.process.tasks.test_agents import Scene, needs, scene  # noqa: F401
+
+
+def used(node: Node) -> Any:
+    return verb(node, "spend", by="model")
+
+
+@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
+def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(scene: Scene, agent: str) -> None:  # noqa: F811
+    laptop, _, models, shop = scene
+    before = used(laptop)
+    task = laptop.ask(
+        "delegate",
+        "mini",
+        "--agent",
+        agent,
+        *(("--allow", "Bash") if agent == "claude" else ()),
+        "--detach",
+        f"Work.\nDO true\nHOLD {agent}\nSAY done",
+        cwd=shop,
+    )["task"]
+    until("the first reply counts", lambda: used(laptop)["tokens"] > before["tokens"], 30)
+    models.release(agent)
+    laptop.run("wait", task)
+    laptop.run("say", task, "SAY more")
+    tasks = [one for one in laptop.ask("tasks") if one["agent"] == agent]
+    tokens = sum(sum(one["tokens"].values()) for one in tasks)
+    until("both count once", lambda: used(laptop)["tokens"] - before["tokens"] == tokens)
+    assert "unknown" not in {row["key"] for row in used(laptop)["rows"]}
+    if agent == "claude":
+        until(
+            "their cost counts",
+            lambda: (
+                used(laptop)["total_usd"] - before["total_usd"] == pytest.approx(sum(one["cost_usd"] for one in tasks))
+            ),
+        )

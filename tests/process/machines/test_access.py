@@ -1,0 +1,157 @@
+"""The ``access`` commands with a real node and a real server."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from mesh.base.clock import read_clock
+from tests.fakes.agents import needs
+from tests.fakes.commands import call_here
+from tests.fakes.grants import later
+from tests.fakes.ports import free_port
+from tests.fakes.query_server import index_files, running
+from tests.process.nodes import open_network, until
+
+FACT = "Fill it with water."
+ASK = {"question": "how do I get started?"}
+
+
+@pytest.fixture
+def node(tmp_path):
+    with open_network(tmp_path) as network:
+        node = network.node("mini").up()
+        index_files(tmp_path / "repository", {"README.md": f"# Get started\n\n{FACT}\n"}, node.home / "index")
+        yield node
+
+
+def access(node, line, code=0, stdin=""):
+    ran = call_here(node.home, "--json", "access", *shlex.split(line), stdin=stdin)
+    assert ran.code == code, ran
+    return json.loads(ran.out)
+
+
+def shell(line, **environ):
+    return subprocess.run(
+        ["sh", "-c", line], env={"PATH": os.environ["PATH"], **environ}, capture_output=True, text=True, check=False
+    ).stdout
+
+
+def curl_line(text):
+    (line,) = (line for line in text.splitlines() if line.startswith("curl "))
+    return line
+
+
+@needs("curl")
+def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node):
+    assert "did you mean kettle?" in node.run("access", "grant", "ketle", "--label", "typo").err
+    access(node, "revoke typo")
+    with running(node.home) as server:
+        words = node.words(
+            *shlex.split("access grant --project kettle --label 'Acme review' --scopes project.query --expires 30d")
+        )
+        said = subprocess.run(
+            words, env=node.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=True
+        ).stdout
+        (old,) = (line for line in said.splitlines() if line.startswith("hmq_"))
+        assert FACT in shell(curl_line(said))
+        assert (
+            f"\nclaude mcp add --transport http kettle-docs http://127.0.0.1:{server.port}/mcp --header "
+            f'"Authorization: Bearer {old}"\n' in said
+        )
+        assert [row["question"] for row in access(node, "audit 'acme review'")] == ["", ASK["question"]]
+
+        words = node.words("access", "grant", "kettle", "--scope", "docs")
+        script = subprocess.run(
+            ["sh", "-c", 'T=$("$@"); echo "$T"', "sh", *words],
+            env=node.environ,
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        assert "hmq_" not in script.stderr
+        assert "README.md" in shell(curl_line(script.stderr), TOKEN=script.stdout.strip())
+        apart = subprocess.run(words, env=node.environ, capture_output=True, text=True, check=True)
+        assert (apart.stdout.strip() if sys.platform == "linux" else "$TOKEN") in curl_line(apart.stderr)
+
+        end = f"{datetime.now(UTC) + timedelta(days=2):%Y-%m-%dT%H:%M:%S}.000Z"
+        child = access(node, f"grant --parent 'acme review' --label bob --expires {end}")
+        assert (child["expires_at"], access(node, "show -", stdin=old)["children"]) == (end, [child["grant"]])
+        assert "(Acme review)" in call_here(node.home, "access", "show", "bob").out
+        assert [access(node, f"explain bob {more}")["reason"] for more in ("", "--scope docs", "--project pot")] == [
+            None,
+            "scope",
+            "project",
+        ]
+
+        rotated = access(node, "rotate 'acme review' --overlap 0")
+        assert rotated.keys() == child.keys()
+        assert FACT in shell(rotated["curl"])
+        assert server.ask(old, ASK)[0] == 404
+        explained = access(node, "explain", stdin=old)
+        assert (explained["reason"], explained["refusals"][0]["reason"]) == ("rotated", "rotated")
+        assert node.fault("access", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+
+        server.register.revoke(apart.stdout[4:20], later(read_clock(), 86_400_000))
+        assert "access reset-clock" in call_here(node.home, "access", "list").err
+        assert "access reset-clock" in call_here(node.home, "--json", "status").out
+
+        node.end()
+        for refused in (("revoke", "bob"), ("audit", "--accept"), ("reset-clock",)):
+            assert node.fault("access", *refused, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert [bool(access(node, "reset-clock")["reset_from"]) for _ in range(2)] == [True, False]
+        assert server.ask(child["token"], ASK)[0] == 200
+        assert access(node, "revoke -", stdin=rotated["token"])["state"] == "revoked"
+        assert server.ask(child["token"], ASK)[0] == 404
+        assert sorted(row["state"] for row in access(node, "list")) == ["active", *["revoked"] * 4]
+        assert access(node, "audit --verify")["ok"]
+    assert old.split("_")[2].encode() not in node.bytes_at_rest()
+
+
+def test_a_server_on_a_restored_database_refuses_what_ended_since(node):
+    other = node.network.node("laptop").up()
+    node.network.pair(node, other)
+    rotated, revoked = (access(node, f"grant kettle --label {label}")["token"] for label in ("ana", "bob"))
+    backup = {path: path.read_bytes() for path in node.home.glob("grants.*")}
+    new = access(node, "rotate ana --overlap 0")["token"]
+    node.end()
+    access(node, "revoke bob")
+    for path, content in backup.items():
+        path.write_bytes(content)
+    with running(node.home) as server:
+        assert [server.ask(token, ASK)[0] for token in (rotated, revoked, new)] == [404, 404, 200]
+    node.up()
+    until(
+        "the other machine knows",
+        lambda: {row["label"]: row["state"] for row in access(other, "list")} == {"ana": "active", "bob": "revoked"},
+    )
+    assert "served by mini" in access(other, "rotate ana", 2)["error"]["message"]
+    assert "until the node on mini learns this" in call_here(other.home, "access", "revoke", "ana").err
+
+
+@needs("curl", "caddy")
+def test_the_printed_curl_command_works_with_tls_and_behind_a_proxy(node, tmp_path):
+    with running(node.home, "--tls"):
+        line = access(node, "grant kettle")["curl"]
+        assert FACT in shell(line)
+        assert shell(line.replace("sha256//", "sha256//AAAA")) == ""
+    port = free_port()
+    url = f"http://docs.localhost:{port}"
+    with running(node.home, "--host-name", url) as server:
+        (tmp_path / "Caddyfile").write_text(
+            f"{{\nadmin off\n}}\n{url} {{\nbind 127.0.0.1\nreverse_proxy 127.0.0.1:{server.port}\n}}\n"
+        )
+        with subprocess.Popen([shutil.which("caddy"), "run"], cwd=tmp_path, env={"HOME": str(tmp_path)}) as proxy:
+            try:
+                granted = access(node, "grant kettle")
+                assert f" {url}/mcp " in granted["mcp"]
+                assert FACT in until("the proxy answers", lambda: shell(granted["curl"]))
+            finally:
+                proxy.kill()
+        assert FACT in shell(access(node, f"grant kettle --label direct --url http://localhost:{server.port}/")["curl"])
+        assert FACT in shell(access(node, "rotate direct")["curl"])

@@ -1,0 +1,278 @@
+"""``backup`` and ``restore`` as a user runs them, with real nodes."""
+
+from __future__ import annotations
+
+import os
+import pty
+import select
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.base.storage.restore_swap import SIDECARS
+from node.cli.client import call
+from node.machines.backup.contents import part_of
+from tests.fakes.phones import Authority, Visitor
+from tests.fakes.ports import free_port
+from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
+from tests.features.sessions.test_fleet import write_session
+from tests.process.nodes import NEAR_S, Network, Node, open_network, repository, until
+from tests.process.terminals import open_terminal_network
+from tests.unit.node.machines.backup.homes import PASSPHRASE, back_up, empty, files_of, founded, restore
+
+SEALED = {"HIVEMESH_PASSPHRASE": PASSPHRASE}
+
+
+def ask(node: Node, verb: str, **args: object) -> Any:
+    return call(find_home(str(node.home), {}), verb, args)
+
+
+def warns(node: Node, words: str) -> bool:
+    return any(words in line for line in ask(node, "status")["warnings"])
+
+
+def successor(network: Network, of: Node) -> Node:
+    """Make a new machine that the tests know by the name of an old one."""
+    new = network.node(f"new-{of.name}")
+    new.name = of.name
+    return new
+
+
+def test_phones_links_tokens_and_invites_are_void_and_what_was_revoked_since_stays_so(tmp_path: Path) -> None:
+    """The backup is made while the node runs."""
+    with open_network(tmp_path) as network:
+        laptop, authority, file = network.node("laptop"), Authority(tmp_path), tmp_path / "laptop.backup"
+        authority.issue("127.0.0.1")
+        laptop.environ["SSL_CERT_FILE"] = str(authority.file)
+        laptop.settings += (
+            f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
+            f'key = "{authority.key_file}"\n'
+        )
+        write_session(laptop, "shared", laptop.user, "the tax")
+        laptop.up("--api", "127.0.0.1:0")
+        until("it lists the session", lambda: ask(laptop, "fleet", all=True))
+        visitors = [Visitor(ask(laptop, "phone", name=name)["url"], authority).login() for name in ("kept", "lost")]
+        visitors.append(Visitor(ask(laptop, "share.watch", session="shared", life_s=3_600)["url"], authority))
+        ask(laptop, "api.token", name="script")
+        ask(laptop, "invite")
+        grant = laptop.ask("access", "grant", "shop", "--no-index")
+        assert ([visitor.ask("/api/me")[0] for visitor in visitors], len(ask(laptop, "invite.list"))) == ([200] * 3, 1)
+        back_up(empty(laptop.home), file)
+        ask(laptop, "phone.revoke", device="lost")
+        ask(laptop, "access.revoke", grant=grant["grant"])
+        laptop.end()
+        names = [
+            str(path.relative_to(laptop.home))
+            for path in laptop.home.rglob("*")
+            if path.is_file() and not path.name.endswith(SIDECARS)
+        ]
+        assert [name for name in names if part_of(name) is None] == [], (
+            "every file of a home needs its row in node.base.home.files"
+        )
+        assert restore(empty(laptop.home), file).rights == []
+        laptop.up("--api", "127.0.0.1:0")
+        assert ask(laptop, "doctor.accept_restore") == {"accepted": True}
+        assert ([row["name"] for row in ask(laptop, "api.tokens")], ask(laptop, "invite.list")) == (["api.token"], [])
+        visitors.append(Visitor(ask(laptop, "phone", name="new")["url"], authority).login())
+        assert [visitor.ask("/api/me")[0] for visitor in visitors] == [401, 401, 401, 200]
+        assert [row["state"] for row in ask(laptop, "access.list")] == ["revoked"]
+
+
+def test_disk_lost_new_machine_restore_and_the_fleet_goes_on(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini, stolen = network.mesh("laptop", "mini", "stolen")
+        shop, runs = repository(laptop), tmp_path / "runs"
+        session = Claude(fake_uuid("one"), str(shop), at_ms=int(os.stat(shop).st_mtime * 1000) - 60_000)
+        session.prompt()
+        session.reply(usage=claude_usage(1_000_000, 0))
+        session.write(laptop.user / ".claude")
+        spent = until("mini has the spending", lambda: mini.ask("spend")["total_usd"])
+        lessons = {
+            text: laptop.ask("hive", "learn", text)["lesson"]
+            for text in ("use the staging database", "the password is in the wiki")
+        }
+        grant = laptop.ask("access", "grant", "shop", "--no-index", "--label", "partner")
+        laptop.run("rules", "add", "deny tool=WebFetch")
+        address = ask(mini, "status")["listen"][0]
+        mini.end()
+        task = laptop.ask("run", "mini", "--detach", "--", "sh", "-c", f"echo ran >> {runs}", cwd=shop)["task"]
+        laptop.run("hold", "on", "--project", "other", "--reason", "before")
+        made = laptop.ask("backup", str(tmp_path), "--with-owner-key", **SEALED)
+        assert (made["owner_key"], made["root_key"]) == (True, False)
+        assert b"WebFetch" not in Path(made["file"]).read_bytes()
+
+        mini.up("--runs", "mine", listen=address)
+        laptop.run("wait", task, timeout_s=120)
+        laptop.run("access", "revoke", grant["grant"])
+        laptop.run("hive", "forget", lessons["the password is in the wiki"], "--yes")
+        laptop.run("expel", "stolen", "--yes")
+        laptop.run("hold", "on", "--project", "third", "--reason", "after")
+        until(
+            "mini knows all that",
+            lambda: mini.peer(stolen).get("state") == "expelled" and "after" in mini.run("hold", "status").out,
+        )
+        until("also the forgetting", lambda: "wiki" not in mini.run("hive", "lessons").out)
+        until("and the revocation", lambda: "revoked" in str(ask(mini, "access.list")))
+        laptop.kill()
+        stolen.end()
+        shutil.rmtree(laptop.home)
+
+        new = successor(network, laptop)
+        shutil.copytree(laptop.user / ".claude", new.user / ".claude")
+        asked = new.run("restore", made["file"], code=5, stdin=PASSPHRASE + "\n")
+        assert all(
+            words in asked.out
+            for words in ("+ rule    deny tool=WebFetch", "+ grant   shop for partner", "+ member  mini")
+        )
+        assert "two machines have one identity" in asked.err
+        assert not (new.home / "mesh.db").exists()
+        assert new.ask("restore", made["file"], "--yes", **SEALED)["lost_tasks"] == 1
+        assert new.up().facts["fingerprint"] == laptop.facts["fingerprint"]
+        until(
+            "they are linked, and it has resumed",
+            lambda: new.sees(mini) and mini.sees(new) and not warns(new, "backup"),
+        )
+        assert new.peer(stolen)["state"] == "expelled"
+        until("the grant is revoked", lambda: [row["state"] for row in ask(new, "access.list")] == ["revoked"])
+        until(
+            "both holds are in force",
+            lambda: all(reason in new.run("hold", "status").out for reason in ("before", "after")),
+        )
+        until(
+            "the lesson is forgotten",
+            lambda: "wiki" not in (out := new.run("hive", "lessons").out) and "staging" in out,
+        )
+        assert new.run("run", "mini", "--", "echo", "again", cwd=repository(new)).out == "again\n"
+        assert (runs.read_text(), new.ask("task", task)["state"]) == ("ran\n", "lost")
+        assert new.ask("spend")["total_usd"] == mini.ask("spend")["total_usd"] == spent
+        network.pair(new, network.node("tablet").up())
+        assert not warns(mini, "duplicate")
+        assert not warns(mini, "contradicting")
+
+
+def test_a_restore_beside_the_original_is_refused_or_detected_and_the_original_goes_on(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        mini, laptop = network.mesh("mini", "laptop")
+        file, copy = laptop.ask("backup", **SEALED)["file"], successor(network, laptop)
+        refused = copy.fault("restore", file, "--yes", code=5, **SEALED)
+        assert (refused["reason"], ask(laptop, "status")["listen"][0] in refused["message"]) == ("original_runs", True)
+        assert not any(warns(node, "duplicate") for node in (mini, laptop))
+
+        laptop.end()
+        assert "two machines have one identity" in copy.ask("restore", file, "--yes", **SEALED)["warnings"][0]
+        laptop.up("--runs", "mine")
+        until("the original is back", lambda: mini.sees(laptop))
+        copy.up()
+        until("all three warn", lambda: all(warns(node, "duplicate identity") for node in (mini, laptop, copy)))
+        copy.run("leave", "--yes")
+        assert mini.run("run", "laptop", "--", "echo", "still here", cwd=repository(mini)).out == "still here\n"
+        assert mini.peer(laptop)["state"] == "live"
+
+
+def test_on_its_own_machine_a_restore_keeps_the_later_key_expulsions_and_ends_of_shares(tmp_path: Path) -> None:
+    """Nobody else is there to tell it."""
+    with open_network(tmp_path) as network:
+        laptop, stolen = network.mesh("laptop", "stolen")
+        tower = network.node("tower").up()
+        network.pair(laptop, tower, "--for", "ben")
+        laptop.run("share", "shop", "--with", "ben", "--yes", cwd=repository(laptop))
+        file = laptop.ask("backup", **SEALED)["file"]
+        laptop.run("unshare", "shop")
+        laptop.run("expel", "stolen", "--yes")
+        stolen.end()
+        fingerprint = laptop.ask("mesh", "rotate-key", "--yes")["fingerprint"]
+        tower.end()
+        assert laptop.fault("restore", file, "--yes", code=5, **SEALED)["reason"] == "already_running"
+        laptop.end()
+        assert "+ share   shop with ben" in network.node("elsewhere").run("restore", file, code=5, **SEALED).out
+        assert laptop.ask("restore", file, "--yes", **SEALED)["rights"] == []
+        assert laptop.up().facts["fingerprint"] == fingerprint
+        assert (laptop.peer(stolen)["state"], laptop.ask("share", "list")) == ("expelled", [])
+
+
+def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, file = network.node("laptop"), str(tmp_path / "a.backup")
+        assert laptop.fault("backup", code=5, **SEALED)["reason"] == "no_mesh"
+        laptop.up()
+        for words in (("backup", file), ("restore", file, "--check"), ("debug", "bundle")):
+            assert laptop.fault(*words, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
+        laptop.end()
+        assert laptop.fault("backup", file, code=5, CLAUDECODE="1", **SEALED)["reason"] == "agent_caller"
+        assert "needs a passphrase" in laptop.fault("backup", file, code=2)["message"]
+        assert "at least 12" in laptop.fault("backup", file, code=2, HIVEMESH_PASSPHRASE="short")["message"]
+        for option in ("--passphrase", "--passphrase-file"):
+            assert PASSPHRASE not in laptop.run("backup", file, option, PASSPHRASE, code=2).err
+        assert laptop.fault("backup", str(laptop.home / "config.toml"), "--yes", code=5, **SEALED)["reason"] == "exists"
+        (tmp_path / "words").write_bytes(f"\ufeff{PASSPHRASE}\r\n".encode())
+        laptop.run("backup", file, "--passphrase-file", str(tmp_path / "words"))
+        assert laptop.fault("backup", file, code=5, **SEALED)["reason"] == "needs_yes"
+        assert laptop.fault("restore", file, code=5, HIVEMESH_PASSPHRASE="wrong")["reason"] == "passphrase"
+        assert laptop.fault("restore", str(tmp_path / "words"), code=5)["reason"] == "not_a_backup"
+        assert laptop.ask("restore", file, "--check", **SEALED)["name"] == "laptop"
+        Path(file).write_bytes(Path(file).read_bytes()[:-1])
+        new = network.node("new")
+        assert new.fault("restore", file, "--yes", code=5, **SEALED)["reason"] == "damaged_backup"
+        assert not new.home.exists()
+
+
+@pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
+def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_forgotten_lesson(tmp_path: Path) -> None:
+    with open_terminal_network(tmp_path) as network:
+        laptop, file = network.node("laptop").up(), tmp_path / "laptop.backup"
+        lesson = laptop.ask("hive", "learn", "always say canaryword")["lesson"]
+        laptop.end()
+        back_up(empty(laptop.home), file)
+        restore(empty(laptop.home), file)
+        laptop.environ |= SEALED
+        laptop.up()
+        try:
+            terminal = laptop.ask("new")["terminal"]
+            laptop.run("type", terminal, 'echo "is${HIVEMESH_PASSPHRASE:-unset}"', "--enter")
+            until("the shell answers", lambda: "isunset" in laptop.run("screen", terminal).out)
+            assert b"canaryword" in next(laptop.home.glob("restore/replaced-*/hive.db")).read_bytes()
+            laptop.ask("hive", "forget", lesson, "--yes")
+            until("it is erased", lambda: not list(laptop.home.glob("restore/replaced-*/hive.db")))
+        finally:
+            laptop.run("down", "--terminals", "--yes", code=None)
+        assert [name for name, data in files_of(laptop.home / "restore").items() if b"canaryword" in data] == []
+
+
+def at_terminal(node: Node, words: tuple[str, ...], *answers: tuple[str, str]) -> tuple[int, str]:
+    ours, theirs = pty.openpty()
+    command = subprocess.Popen(
+        node.words(*words),
+        env=node.environ,
+        cwd=node.user,
+        stdin=theirs,
+        stdout=theirs,
+        stderr=theirs,
+        start_new_session=True,
+    )
+    node.network.begun.append(command)
+    try:
+        seen = ""
+        for question, answer in answers:
+            while not seen.rstrip().endswith(question):
+                assert select.select([ours], [], [], NEAR_S)[0], seen
+                seen += os.read(ours, 4096).decode()
+            os.write(ours, f"{answer}\n".encode())
+        return command.wait(NEAR_S), seen
+    finally:
+        os.close(ours)
+        os.close(theirs)
+
+
+def test_a_person_types_the_passphrase_unseen_and_answers_the_question(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, new, file = network.node("laptop"), network.node("new"), str(tmp_path / "a.backup")
+        founded(empty(laptop.home))
+        assert at_terminal(laptop, ("backup", file), ("backup:", PASSPHRASE), ("again:", "mistyped"))[0] == 2
+        assert at_terminal(laptop, ("backup", file), ("backup:", PASSPHRASE), ("again:", PASSPHRASE))[0] == 0
+        for answer, code in (("", 5), ("y", 0)):
+            found, seen = at_terminal(new, ("restore", file), ("Passphrase:", PASSPHRASE), ("[y/N]", answer))
+            assert (found, PASSPHRASE in seen, (new.home / "mesh.db").exists()) == (code, False, code == 0)

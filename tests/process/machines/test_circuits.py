@@ -1,0 +1,84 @@
+"""Tests of circuits: two machines that cannot be dialled work together through another person's machine, which can read
+nothing.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.features.machines.test_circuits import NOWHERE, Line, circuit, start_line
+from tests.process.nodes import open_network, repository, until
+
+
+@pytest.fixture(scope="module")
+def line(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Line]:
+    with open_network(tmp_path_factory.mktemp("line")) as network:
+        yield start_line(network)
+
+
+def held_in_memory(pid: int, needle: bytes) -> bool:
+    """Whether a process of ours holds some bytes in any memory it can write."""
+    with open(f"/proc/{pid}/maps") as maps, open(f"/proc/{pid}/mem", "rb", 0) as memory:
+        for row in maps:
+            bounds, rights = row.split()[:2]
+            start, end = (int(bound, 16) for bound in bounds.split("-"))
+            if rights.startswith("rw"):
+                memory.seek(start)
+                try:
+                    if needle in memory.read(end - start):
+                        return True
+                except OSError:
+                    continue
+    return False
+
+
+def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> None:
+    """I11: neither its store, nor its log, nor its memory ever holds what the two say to each other."""
+    canary = f"canary-{secrets.token_hex(12)}"
+    folder = repository(line.laptop)
+    (folder / "words.txt").write_text(f"{canary}\n" * 200)
+    ran = line.laptop.run(
+        "run", "tower", "--", "sh", "-c", f"cat words.txt; echo {canary} >&2; exit 7", cwd=folder, code=7
+    )
+    assert ran.out == f"{canary}\n" * 200
+    assert canary in ran.err
+    assert (
+        len(line.laptop.run("run", "tower", "--no-tree", "--", "head", "-c", str(3 << 20), "/dev/zero").out) == 3 << 20
+    )
+    line.laptop.ask("hive", "learn")
+    until("lessons are known there", lambda: line.tower.ask("hive", "lessons"))
+    sessions = {row["session"] for row in line.laptop.ask("fleet", "--all")}
+    assert sessions
+    until("sessions are seen there", lambda: {row["session"] for row in line.tower.ask("fleet", "--all")} == sessions)
+    assert line.between.process is not None
+    pid = line.between.process.pid
+    assert held_in_memory(pid, b"between"), "the search itself is broken"
+    assert not held_in_memory(pid, canary.encode())
+    assert canary.encode() not in line.between.bytes_at_rest()
+    assert circuit(line.laptop, line.tower)
+
+
+def test_a_direct_link_takes_over_while_a_command_speaks(line: Line, tmp_path: Path) -> None:
+    script = "for n in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do echo $n; sleep 0.2; done"
+    command = line.laptop.begin("run", "tower", "--no-tree", "--", "sh", "-c", script)
+    until("it runs", lambda: any(task["state"] == "running" for task in line.laptop.ask("tasks")))
+    line.laptop.ask("connect", "tower", line.tower.facts["listen"][0])
+    until("the link is direct", lambda: line.laptop.sees(line.tower) and line.tower.sees(line.laptop))
+    assert line.laptop.finish(command).out == "".join(f"{n}\n" for n in range(1, 17))
+    assert line.laptop.ask("status")["links"]
+    assert {link["kind"] for link in line.laptop.ask("status")["links"]} == {"direct"}
+
+
+def test_a_machine_that_does_not_relay_ends_what_it_carried(line: Line) -> None:
+    """The tower moves to another port, so that the way is only through the one between again; then that one says no."""
+    line.tower.end()
+    line.tower.up("--advertise", NOWHERE, "--runs", "mine")
+    until("a circuit stands again", lambda: circuit(line.laptop, line.tower), 40)
+    line.between.ask("config", "set", "relay", "off")
+    until("it is gone", lambda: line.laptop.peer(line.tower)["link"] is None)
+    assert line.laptop.run("run", "tower", "--no-tree", "--", "true", code=None).code != 0
+    line.between.ask("config", "set", "relay", "on")

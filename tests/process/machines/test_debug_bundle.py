@@ -1,0 +1,190 @@
+"""``debug bundle``: nothing secret gets in, and faults can be told from it alone."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import signal
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import tomlkit
+
+from mesh.base.errors import Damaged
+from node.base.config.settings import SETTINGS
+from node.base.home.log import open_log
+from node.base.journal import store as journal_store
+from node.base.journal.events import EVENTS
+from node.base.system.program import PACKAGES
+from node.machines.debug import collect, fields, log_lines
+from node.machines.debug.templates import Templates
+from node.tasks.state import store as task_store
+from tests.integration.node.machines.backup.test_restore import task
+from tests.process.nodes import Node, open_network, repository, until
+from tests.unit.node.machines.backup.homes import empty, founded, sql
+
+CANARY = "canaryq7"
+NUMBER = "73914682"
+FORMS = (
+    CANARY,
+    f"/home/{CANARY}/{CANARY}.db",
+    f"https://{CANARY}.example/{CANARY}",
+    f"{CANARY}.example:9847",
+    "203.0.113.77:9847",
+    NUMBER,
+    f"when status=done then=webhook:https://{CANARY}.example/x",
+    f"stopped: {CANARY} is damaged",
+    f"{CANARY}Error: {CANARY}",
+    f'File "/{CANARY}/node/app.py", line 1, in {CANARY}',
+    f'File "/trio/{CANARY}.py", line 1, in run',
+)
+
+
+def assert_clean(bundle: object) -> None:
+    text = json.dumps(bundle).lower()
+    assert [secret for secret in (CANARY, NUMBER, "203.0.113") if secret in text] == []
+
+
+def test_a_canary_in_every_setting_journal_field_log_line_and_variable_is_in_no_bundle(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    templates = Templates(PACKAGES, EVENTS)
+    monkeypatch.setattr(collect, "Templates", lambda *_: templates)
+    home, convert = founded(empty(tmp_path / CANARY)), fields.Fields(templates)
+    for form in FORMS:
+        for value in (form, [form], {form: form}):
+            assert_clean(
+                convert.settings(
+                    {setting.key: value for setting in SETTINGS if (setting.kind, value) != ("number", NUMBER)}
+                    | {form: value}
+                )
+            )
+    for template in {template for found in templates._by_word.values() for template in found}:
+        assert_clean(templates.retell_untrusted(CANARY.join(template.literals)))
+
+    home.config_file.write_text(tomlkit.dumps({setting.key: CANARY for setting in SETTINGS}))
+    names = (
+        "task",
+        "agent",
+        "status",
+        "verdict",
+        "source",
+        "outcome",
+        "mode",
+        "reason",
+        "exit_code",
+        "attempt",
+        "command",
+        "project",
+        CANARY,
+    )
+    entries = [
+        journal_store.Entry(1, event, dict.fromkeys(names, form))
+        for event in ("gate.decided", CANARY)
+        for form in FORMS
+    ]
+    sql(home, "journal.db", lambda connection: journal_store.append(connection, entries))
+    tasks = [replace(task(at, "worked", "failed"), reason=form, detail=form) for at, form in enumerate(FORMS)]
+    sql(home, "tasks.db", lambda connection: task_store.put_tasks(connection, tasks))
+    with open_log(home.log_file, "debug", 1 << 20):
+        for form in FORMS:
+            logging.getLogger(f"node.{CANARY}").warning(form)
+        try:
+            raise Damaged(f"/home/{CANARY}/mesh.db is damaged", path="") from type(f"{CANARY}Error", (ValueError,), {})(
+                "\n".join(FORMS)
+            )
+        except Damaged as error:
+            logging.getLogger("node.app").exception("stopped: %s", error.message)
+    with home.log_file.open("a") as file:
+        file.writelines(
+            f"{json.dumps(dict.fromkeys(('at', 'level', 'room', 'text', 'error', CANARY), form))}\n{form}\n"
+            for form in FORMS
+        )
+    for name in ("stderr.log", "stacks.log", f"{CANARY}.log"):
+        home.log_file.with_name(name).write_text("\n".join(FORMS))
+
+    keys = (
+        "check",
+        "state",
+        "trouble",
+        "found",
+        "mend",
+        "node",
+        "name",
+        "link",
+        "version",
+        "roles",
+        "addresses",
+        "warnings",
+        "listen",
+        "runs",
+        "sandbox",
+    )
+    rows = [dict.fromkeys(keys, value) for form in FORMS if "113" not in form for value in (form, [form])]
+    assert_clean([convert.peers(rows), [convert.status(row) for row in rows]])
+    bundle: Any = collect.collect(
+        home, dict.fromkeys((*collect._VARIABLES, CANARY), CANARY), lambda verb: None, lambda: rows
+    )
+    assert_clean(bundle)
+    assert (len(bundle["events"]), len(bundle["tasks"]), len(bundle["settings"])) == (
+        len(entries),
+        len(tasks),
+        len(SETTINGS),
+    )
+    (failure,) = (line for line in bundle["log"] if line["level"] == "error")
+    assert (failure["module"], failure["text"], failure["traceback"][-1]) == (
+        "node.app",
+        "stopped: …/mesh.db is damaged",
+        "Damaged: …/mesh.db is damaged",
+    )
+    assert (
+        log_lines.location(f"/home/{CANARY}/site-packages/hivemesh/packages/node/app.py", 7, templates, "run_node")
+        == "node/app.py:7 run_node"
+    )
+
+
+def bundle_of(node: Node) -> Any:
+    ran = node.run("--json", "debug", "bundle", timeout_s=240, HTTPS_PROXY="", SECRET=CANARY)
+    path = Path(json.loads(ran.out)["file"])
+    text = path.read_text()
+    path.unlink()
+    assert str(node.network.folder) not in text
+    assert_clean(text)
+    return json.loads(text)
+
+
+def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_bundle(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh(f"{CANARY}-laptop", f"{CANARY}-mini")
+        laptop.run("run", mini.name, "--", CANARY, cwd=repository(laptop, CANARY), code=127)
+        mini.end(signal.SIGUSR1)
+        until("it is gone", lambda: not laptop.sees(mini))
+        found = bundle_of(laptop)
+        assert [(row["worker"], row["reason"], row["exit_code"]) for row in found["tasks"]] == [
+            ("machine 2", "not_found", 127)
+        ]
+        assert [(row["node"], row["link"]) for row in found["node"]["peers"]] == [("machine 2", None)]
+
+        assert laptop.process is not None
+        os.kill(laptop.process.pid, signal.SIGSTOP)
+        try:
+            found = bundle_of(laptop)
+        finally:
+            laptop.kill()
+        assert (found["node"]["process"]["stopped"], found["node"]["status"]) == (
+            True,
+            {"unreadable": "the node does not answer"},
+        )
+
+        (mini.home / "tasks.db").write_bytes(b"garbage" * 999)
+        assert "error" in mini.up(wait=False).first_line()
+        mini.end(None)
+        found = bundle_of(mini)
+        assert (found["files"]["tasks.db"]["fault"], found["node"]["last_run"]["why"]) == (
+            "damaged",
+            "failed: …/tasks.db is damaged",
+        )
+        assert any(line.startswith("node/cli/node/daemonize.py:") for line in found["stacks"])

@@ -1,0 +1,129 @@
+"""``invite --ssh``: one command installs hivemesh on another machine, starts its node and joins it.
+
+The other machine is reached through a real sshd. Where only its answers matter, a program stands in for ``ssh``.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.commands import interrupt
+from tests.process.nodes import Node, open_network, until
+from tests.process.ssh_host import SshHost
+
+
+@pytest.fixture(scope="module")
+def laptop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with open_network(tmp_path_factory.mktemp("network")) as network:
+        yield network.node("laptop").up()
+
+
+@pytest.fixture
+def mini(laptop: Node, tmp_path: Path) -> Iterator[SshHost]:
+    host = SshHost(laptop, tmp_path)
+    yield host
+    host.close()
+
+
+def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, mini: SshHost) -> None:
+    (mini.home / ".bashrc").write_text("echo hello; printf 'a line without an end'\n")
+    first = laptop.run("invite", "--ssh", "mini", timeout_s=180)
+    assert first.out.startswith("mini~")
+    steps = [line.split()[0] for line in first.err.splitlines() if not line.startswith(" ")]
+    assert steps == ["connecting", "it", "copying", "installing", "terminals", "starting", "joining", "tasks", "to"]
+    until("the machines are linked", lambda: laptop.peer("mini").get("link") == "direct")
+    assert laptop.ask("invite", "list") == []
+
+    again = laptop.ask("invite", "--ssh", "mini")
+    assert again == again | {"ssh": "mini", "name": "mini", "installed": False, "started": False, "joined": False}
+
+    (mini.home / ".local/lib/hivemesh/build").write_text("another build of this version")
+    before = json.loads(mini.run("--json", "status").stdout)["node"]
+    updated = laptop.ask("invite", "--ssh", "mini")
+    assert updated == again | {"installed": True}
+    after = json.loads(mini.run("--json", "status").stdout)["node"]
+    assert (after["id"], after["boot"] != before["boot"]) == (before["id"], True)
+
+    said = (mini.folder / "calls").read_text()
+    assert "dd bs=1" in said
+    assert "hmi_" not in said, "the invite was in the command line of a process"
+    assert [path.name for path in (mini.home / ".local/lib").iterdir()] == ["hivemesh"]
+
+
+def test_ctrl_c_leaves_no_invite_and_no_half_installation(laptop: Node, mini: SshHost) -> None:
+    begun = mini.folder / "begun"
+    mini.program(
+        "python3",
+        mini.python.replace('"-m venv "*)', f'"-m venv "*) touch {begun}; while [ -e {begun} ]; do sleep 0.05; done;'),
+    )
+    command = laptop.begin("invite", "--ssh", "mini")
+    until("it installs", begun.exists)
+    assert len(laptop.ask("invite", "list")) == 1
+    interrupt(command)
+    try:
+        ended = laptop.finish(command, code=130)
+    finally:
+        begun.unlink()
+    assert "the same command continues" in ended.err
+    assert laptop.ask("invite", "list") == []
+    until("the rest is deleted", lambda: not list((mini.home / ".local/lib").iterdir()))
+    assert not mini.command.exists()
+
+
+STATUS = {"node": {"id": "other", "version": "9.0.0"}, "mesh": {"id": "foreign", "members": 3}}
+HIVEMESH = f"""#!/bin/sh
+case "$*" in
+  --version) echo hivemesh 9.0.0 ;;
+  *status) echo '{json.dumps(STATUS)}' ;;
+esac
+"""
+PIP = """#!/bin/sh
+case "$*" in "-m venv "*) mkdir -p "$3/bin"; cp "$0" "$3/bin/python" ;; *"pip install"*) echo "{error}"; exit 1 ;; esac
+"""
+FAILURES = {
+    "no connection": ("ssh", "echo 'Connection refused' >&2; exit 255\n", 4, "ssh mini"),
+    "no shell": ("ssh", "echo 'This account is for git only.'\n", 1, "does not run shell commands"),
+    "old Python": (
+        "python3",
+        '#!/bin/sh\ncase "$*" in *platform*) echo 3.9.2 ;; *) exit 1 ;; esac\n',
+        1,
+        "has Python 3.9.2; hivemesh needs 3.11",
+    ),
+    "no venv": ("python3", '#!/bin/sh\ncase "$*" in *ensurepip*) exit 1 ;; esac\n', 1, "apt install python3-venv"),
+    "full disk": ("python3", PIP.format(error="[Errno 28] No space left on device"), 1, "the disk of mini is full"),
+    "no network": (
+        "python3",
+        PIP.format(error="ERROR: No matching distribution found for trio"),
+        1,
+        "cannot download the packages",
+    ),
+    "another mesh": ("hivemesh", HIVEMESH, 5, "in another mesh, with 2 other machines"),
+}
+"""Each with the program that causes it, its exit code, and a part of the message."""
+
+
+def test_every_failure_says_how_to_fix_it_and_leaves_no_invite(laptop: Node, mini: SshHost) -> None:
+    for name, (program, text, code, message) in FAILURES.items():
+        if program == "ssh":
+            mini.client_program(text)
+        else:
+            mini.without_sshd()
+            mini.program(program, text)
+        ran = laptop.run("invite", "--ssh", "mini", code=code)
+        assert message in ran.err, name
+        assert ran.out == ""
+        assert not mini.command.exists()
+    assert laptop.ask("invite", "list") == []
+
+
+@pytest.mark.parametrize(
+    "words",
+    [("--ssh=-oProxyCommand=id",), ("--ssh", ""), ("--ssh", "mini", "--code"), ("--ssh", "mini", "--ttl", "1h")],
+)
+def test_what_does_not_fit_is_refused_before_anything_happens(tmp_path: Path, words: tuple[str, ...]) -> None:
+    with open_network(tmp_path) as network:
+        assert network.node("laptop").ask("invite", *words, code=2)["error"]["kind"] == "usage"

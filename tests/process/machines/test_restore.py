@@ -1,0 +1,34 @@
+"""Real nodes: a home that was copied, a database that came back, a root key that left."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+from tests.process.nodes import open_network, until
+
+
+def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path):
+    """cp -a of a home, both running: the witness keeps its first link, it and the copy say what to do."""
+    with open_network(tmp_path) as network:
+        witness, first = network.mesh("witness", "first")
+        boot = first.ask("status")["node"]["boot"]
+        first.end()
+        shutil.copytree(first.home, tmp_path / "copy", symlinks=True, ignore=shutil.ignore_patterns("run"))
+        first.up("--runs", "mine")
+        until("they are linked again", lambda: witness.sees(first) and first.sees(witness))
+        since = next(link["since"] for link in witness.ask("status")["links"])
+        copy = network.node("copy")
+        copy.up("--runs", "mine")
+
+        def warned(node) -> bool:
+            return any(
+                "duplicate identity" in line and "hivemesh leave" in line for line in node.ask("status")["warnings"]
+            )
+
+        until("the witness and the copy warn", lambda: warned(witness) and warned(copy) and warned(first), 50)
+        (link,) = witness.ask("status")["links"]
+        assert link["since"] == since, "the first link stands as it stood"
+        for home in (witness.home, copy.home):
+            assert "duplicate identity" in (home / "log" / "node.log").read_text()
+        assert first.ask("status")["node"]["boot"] != boot

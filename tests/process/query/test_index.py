@@ -1,0 +1,133 @@
+"""Indexing with real processes: beside a server, a node and other indexers, and after kill -9."""
+
+import http.client
+import json
+import signal
+import subprocess
+import sys
+import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from query.indexing.indexer import index_repository
+from tests.fakes.indexes import commit, git, search
+from tests.process.nodes import ROOT, open_network, until
+from tests.released.installation import V0_1_0, Installation
+
+HALTING = """
+import pathlib, sys
+from query.indexing.indexer import index_repository
+index_repository(pathlib.Path(sys.argv[1]), "p", pathlib.Path(sys.argv[2]), lambda *_: input("writing\\n"))
+"""
+
+
+@pytest.fixture
+def node(tmp_path):
+    with open_network(tmp_path) as network:
+        yield network.node("laptop")
+
+
+def page(word):
+    return {"a.rst": f"Cleaning\n========\n\nClean the kettle with {word}.\n"}
+
+
+def test_a_second_indexer_waits_and_cleans_up_after_a_killed_one(tmp_path):
+    folder, indexes = tmp_path / "r", tmp_path / "index"
+    commit(folder, page("vinegar"))
+    index_repository(folder, "p", indexes)
+    commit(folder, page("lemon"))
+    with subprocess.Popen(
+        [sys.executable, "-c", HALTING, folder, indexes], cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as first:
+        assert first.stdout.readline() == b"writing\n"
+
+        def on_wait():
+            first.kill()
+            first.wait()
+            assert list(indexes.glob(".*"))
+            assert search(indexes / "p.db", "vinegar")
+            commit(folder, page("soda"))
+
+        report = index_repository(folder, "p", indexes, on_wait=on_wait)
+    assert search(report.path, "soda")
+    assert sorted(path.name for path in indexes.iterdir()) == ["p.db", "p.head"]
+
+
+def test_watch_pauses_on_another_branch_and_ends_with_the_index(node, tmp_path):
+    folder = tmp_path / "shop"
+    first = commit(folder, {})
+    watch = node.begin("query", "index", str(folder), "--watch")
+    assert first[:12].encode() in watch.stdout.readline()
+    git(folder, "checkout", "-b", "private")
+    commit(folder, page("canary"))
+    assert any(b"paused" in line for line in watch.stderr)
+    git(folder, "checkout", "main")
+    assert commit(folder, page("lemon"))[:12].encode() in watch.stdout.readline()
+    node.run("query", "index", "--remove", cwd=folder)
+    assert "no index" in node.finish(watch, code=2).err
+
+
+def serve(node):
+    """Start the locked-up server, and return a function that asks it."""
+    token = node.ask("access", "grant", "shop", "--rate", "6000", "--per-day", "100000")["token"]
+    server = node.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")
+    address = urllib.parse.urlsplit(json.loads(server.stdout.readline())["serve_at"]).netloc
+
+    def ask():
+        with closing(http.client.HTTPConnection(address, timeout=60)) as connection:
+            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+            connection.request("POST", "/v1/projects/shop/ask", '{"question": "clean the kettle"}', headers)
+            response = connection.getresponse()
+            return json.load(response) if response.status == 200 else response.status
+
+    return ask
+
+
+def test_the_server_follows_swaps_staleness_and_removal(node, tmp_path):
+    folder = tmp_path / "shop"
+    words = {commit(folder, page("vinegar")): "vinegar"}
+    node.ask("query", "index", str(folder), "--follow")
+    node.up()
+    ask = serve(node)
+
+    def serves(head):
+        with ThreadPoolExecutor(2) as pool:
+            for found in pool.map(lambda _: ask(), range(2)):
+                assert words[found["index_commit"]] in found["answers"][0]["text"]
+        return (found["index_commit"], found["stale"]) == (head, False)
+
+    for word in ("lemon", "soda", "salt"):
+        head = commit(folder, page(word))
+        words[head] = word
+        until("the node has indexed the commit", lambda head=head: serves(head), 120)
+    assert node.end(signal.SIGTERM) == 0
+    folder.rename(tmp_path / "away")
+    assert ask()["stale"] is True
+    (tmp_path / "away").rename(folder)
+    assert serves(head)
+    commit(folder, page("sand"))
+    assert ask()["stale"] is True
+    node.run("query", "index", "--remove", "shop")
+    assert ask() == 404
+    assert b"kettle with" not in node.bytes_at_rest()
+
+
+def test_a_released_index_answers_and_changes_only_when_its_owner_says_so(node, tmp_path):
+    folder = tmp_path / "shop"
+    first = commit(folder, page("vinegar"))
+    program, environ = node.program, dict(node.environ)
+    Installation(tmp_path / "old", V0_1_0).given_to(node).ask("query", "index", str(folder))
+    node.program, node.environ = program, environ
+    node.up()
+    ask = serve(node)
+    assert ask()["stale"] is False
+    second = commit(folder, page("lemon"))
+    until("the node has seen the commit", lambda: second in (node.home / "index/shop.head").read_text(), 120)
+    status = node.ask("query", "status", "shop")
+    assert (status["commit"], status["stale"], status["outdated"], status["left_out"]) == (first, True, True, None)
+    assert "built by another version" in node.run("query", "status", "shop").out
+    assert node.ask("query", "verify", "shop") == {"ok": True, "checked": 1, "failed": []}
+    node.ask("query", "index", str(folder))
+    assert "lemon" in ask()["answers"][0]["text"]

@@ -1,0 +1,106 @@
+"""``record``, ``session export`` and ``skills`` on real nodes: the session and the skills are on mini, and Ana types on
+the laptop.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.fakes.screens import Terminal
+from tests.fakes.transcripts import Claude, Codex
+from tests.features.sessions.test_fleet import Agent, now_ms
+from tests.features.sessions.test_record import REPEATED, World, start_world
+from tests.process.nodes import PYTHONPATH, open_network, repository, until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with open_network(tmp_path_factory.mktemp("record")) as network:
+        yield start_world(network)
+
+
+def test_a_repeated_prompt_becomes_a_command_after_a_yes_on_the_terminal(world: World) -> None:
+    laptop, path = world.laptop, world.laptop.user / ".claude/commands/run-linter-fix.md"
+    for answer, code in (("n", 5), ("y", 0)):
+        assert not path.exists()
+        with Terminal(laptop.words("skills", "install", "run-linter-fix"), laptop.environ, columns=80) as terminal:
+            terminal.until("[y/N]")
+            assert f"| {REPEATED}" in terminal.text
+            terminal.say(f"{answer}\n")
+            assert terminal.end() == code
+    assert path.read_text() == f"{REPEATED}\n"
+    assert all(row["typed"] is None for row in laptop.ask("skills")["skills"])
+    path.unlink()
+
+
+def test_a_long_conversation_and_one_of_codex_arrive_whole(world: World, tmp_path: Path) -> None:
+    made, codex = Claude("long-1", at_ms=now_ms() - 86_400_000), Codex("count", at_ms=now_ms() - 60_000)
+    for number in range(700):
+        made.prompt(f"prompt {number}")
+        made.result(made.call("Bash", {"command": f"make {number}"}), f"made {number} " + "and more " * 100)
+    made.at_ms = now_ms()
+    made.reply()
+    made.write(world.mini.user / ".claude")
+    codex.start("count the files")
+    codex.output(codex.call("ls | wc -l"), "Process exited with code 0\nOutput:\n12")
+    codex.reply("There are twelve.")
+    codex.write(world.mini.user / ".codex")
+    until(
+        "they are listed",
+        lambda: {"long-1", codex.session} <= {row["session"] for row in world.laptop.ask("fleet", "--all")},
+    )
+    text = world.laptop.ask("session", "export", "long-1")["text"]
+    assert all(f"prompt {number}\n" in text and f"made {number} " in text for number in range(700))
+    assert "the last 200 of 1401 highlights" in world.laptop.run("record", "long-1", "a.cast", cwd=tmp_path).out
+    world.laptop.run("record", codex.session, "b.cast", cwd=tmp_path)
+    assert all(
+        words in (tmp_path / "b.cast").read_text() for words in ("count the files", "ls | wc -l", "There are twelve.")
+    )
+
+
+def on_screen(world: World, *words: str) -> Terminal:
+    environ = {
+        "TERM": "xterm-256color",
+        "COLUMNS": "100",
+        "LINES": "30",
+        "PYTHONPATH": os.pathsep.join(filter(None, (PYTHONPATH, os.environ.get("PYTHONPATH")))),
+    }
+    return Terminal(world.laptop.words(*words), world.laptop.environ | environ, columns=100)
+
+
+def test_the_key_r_records_the_chosen_session_of_another_machine(world: World, tmp_path: Path) -> None:
+    Agent(world.mini, "attic-1", repository(world.mini, "attic"), "attic work")
+    until("it is listed", lambda: "attic-1" in {row["session"] for row in world.laptop.ask("fleet")})
+    with on_screen(world, "tui") as terminal:
+        terminal.until("attic")
+        terminal.say("/attic\r")
+        terminal.until("finished attic work")
+        terminal.say("R")
+        terminal.until("such as 1h")
+        terminal.say(f"\x15{tmp_path}/r.svg\r")
+        terminal.until("highlights,")
+        terminal.say("q")
+        assert terminal.end() == 0
+    assert "+rate = 19" in "".join(ElementTree.parse(tmp_path / "r.svg").getroot().itertext())
+
+
+def test_claudectl_records_the_whole_dashboard_as_a_gif(
+    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    image = pytest.importorskip("PIL.Image", reason="the extra hivemesh[gif] is not installed")
+    monkeypatch.chdir(tmp_path)
+    with on_screen(world, "claudectl", "--record", "demo.gif", "--duration", "3") as terminal:
+        assert terminal.end(120) == 0, terminal.text[-1000:]
+        assert "wrote demo.gif" in terminal.text
+    with image.open(tmp_path / "demo.gif") as film:
+        film.seek(film.n_frames - 1)
+        assert film.size == (100 * 9 + 28, 30 * 19 + 28)
+        assert len(film.convert("RGB").getcolors()) > 16

@@ -1,0 +1,182 @@
+"""The real agents with the plugins of ``init``: they load them, ``doctor`` proves them, and ``say`` reaches them from
+another machine.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.cli.client import call
+from tests.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.process.nodes import Node, open_network, repository, until
+
+pytestmark = needs("claude", "codex", "tmux")
+
+
+class Scene(NamedTuple):
+    """A laptop, and a machine with agents to which it may speak."""
+
+    laptop: Node
+    mini: Node
+    agents: Agents
+
+    def start(self, agent: str, project: str, *options: str) -> Terminal:
+        return self.agents.terminal(agent, repository(self.mini, project), *options)
+
+    def session(self, project: str, status: str) -> str:
+        """Wait until the laptop shows a project's session in a status; returns its id."""
+        home, wanted = find_home(str(self.laptop.home), {}), {"project": project, "status": status}
+        return str(until(f"{project} is {status}", lambda: call(home, "fleet", wanted))[0]["session"])
+
+    def hold(self, terminal: Terminal, project: str) -> str:
+        """Begin a turn that lasts until the project's name is released; returns the session's id."""
+        terminal.prompt(f"HOLD {project}", "SAY released")
+        terminal.until("the model is asked", lambda: project in self.agents.models.holding)
+        return self.session(project, "working")
+
+    def say(self, *words: str) -> Any:
+        return self.laptop.ask("say", *words)
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    with open_network(tmp_path_factory.mktemp("say")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        with open_agents(mini) as agents:
+            for node in (laptop, mini):
+                node.up(wait=False)
+            for node in (laptop, mini):
+                node.facts = node.first_line()
+            network.pair(laptop, mini)
+            mini.run("init", "--yes", "--answer-from", "laptop")
+            agents.trust_hooks()
+            yield Scene(laptop, mini, agents)
+
+
+def test_both_agents_list_the_plugin(scene: Scene):
+    listed = scene.agents.run("claude", "plugin", "list").out
+    assert "hivemesh@skills-dir" in listed
+    assert "loaded" in listed
+    [plugin] = json.loads(scene.agents.run("codex", "plugin", "list", "--json").out)["installed"]
+    assert (plugin["pluginId"], plugin["enabled"]) == ("hivemesh@hivemesh", True)
+    assert scene.mini.ask("init", "--check") == {"missing": []}
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_say_reaches_a_busy_session_after_its_turn_and_an_idle_one_at_once(scene: Scene, agent: str):
+    terminal, models = scene.start(agent, agent), scene.agents.models
+    session = scene.hold(terminal, agent)
+    kept, dropped = scene.say(session[:13], f"SAY {agent} went on"), scene.say(session, "never mind, canary")
+    assert (kept["state"], kept["by"], kept["name"]) == ("queued", "laptop", "mini")
+    assert "end of its turn" in kept["reason"]
+    assert scene.say("drop", dropped["message"])["state"] == "dropped"
+    assert scene.say("list", session) == [kept]
+    assert not models.heard(f"{agent} went on")
+    models.release(agent)
+    terminal.wait_said(f"{agent} went on")
+    scene.session(agent, "your_turn")
+    terminal.type("half a thought")
+    assert scene.say(session, f"/exit \u00e4 $(x)\nSAY woken {agent}")["state"] == "delivered"
+    scene.laptop.run("wait", session)
+    assert models.heard(f"SAY woken {agent}")
+    terminal.wait_said("woken")
+    assert terminal.draft() == "half a thought"
+    assert models.heard("Message from your user on laptop (hivemesh say):\n/exit \u00e4 $(x)")
+    assert not models.heard("canary")
+    rows = [row["event"] for row in scene.mini.lines("events") if row.get("message") == kept["message"]]
+    # A Stop hook does not wait for a node that is slow; then the session is woken.
+    assert rows in (["say.queued", "say.delivered"], ["say.queued", "say.handed", "say.delivered"])
+    terminal.close()
+
+
+def test_doctor_proves_the_hooks_after_the_slash_commands_ran(scene: Scene):
+    shop, models = repository(scene.mini), scene.agents.models
+    assert scene.agents.headless("codex", shop, "$hivemesh:inbox $hivemesh:sessions").code == 0
+    assert models.heard(f"--home {scene.mini.home} slash inbox")
+    assert models.heard(f"--home {scene.mini.home} slash sessions")
+    for name in ("inbox", "sessions"):
+        models.seen.clear()
+        assert scene.agents.headless("claude", shop, f"/hivemesh:{name}").out == "done\n"
+        assert models.heard("Show the output to the user")
+        assert not models.heard(f" slash {name}"), "the command's output has taken its place"
+    rows = [row for row in scene.mini.ask("doctor") if row["check"] in ("plugin", "trust", "hooks", "gate")]
+    assert [(row["check"], row["state"]) for row in rows] == [
+        (check, "ok") for check in ("plugin", "hooks", "gate", "plugin", "trust", "hooks", "gate")
+    ]
+
+
+def test_say_needs_the_right_on_the_sessions_machine_and_is_refused_to_agents(scene: Scene):
+    terminal = scene.start("claude", "rights")
+    session = scene.hold(terminal, "rights")
+    assert scene.mini.fault("say", session, "x", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    scene.say(session, "queued before the right ended")
+    scene.mini.run("config", "set", "sessions.answer_from", "")
+    try:
+        error = scene.laptop.fault("say", session, "x", code=5)
+        assert error["reason"] == "not_named"
+        assert "hivemesh config add sessions.answer_from laptop" in error["message"]
+        scene.mini.run("say", session, "SAY from here")
+        scene.agents.models.release("rights")
+        terminal.wait_said("from here")
+        assert not scene.agents.models.heard("before the right ended")
+    finally:
+        scene.mini.run("config", "set", "sessions.answer_from", "laptop")
+    terminal.close()
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_say_reaches_an_interrupted_session_and_is_refused_for_an_ended_one(scene: Scene, agent: str):
+    terminal = scene.start(agent, project := f"esc-{agent}")
+    terminal.prompt("ESCALATE touch x")
+    terminal.wait_dialog()
+    session = scene.session(project, "needs_you")
+    assert "waits for an answer" in scene.say(session, "SAY after the no")["reason"]
+    terminal.answer("Escape")
+    terminal.wait_said("after the no")
+    terminal.exit()
+    scene.session(project, "ended")
+    assert scene.laptop.fault("say", session, "x", code=5)["reason"] == "ended"
+
+
+def test_say_reaches_an_idle_codex_without_the_background_server(scene: Scene):
+    terminal = scene.start("codex", "alone", "--no-daemon")
+    terminal.prompt("SAY ready")
+    terminal.wait_said("ready")
+    scene.say(scene.session("alone", "your_turn"), "SAY woken")
+    terminal.wait_said("woken")
+    terminal.close()
+
+
+def test_a_wake_up_that_claude_holds_back_is_not_called_delivered(scene: Scene):
+    terminal = scene.start("claude", "long")
+    terminal.prompt("SAY ready")
+    terminal.wait_said("ready")
+    for turn in range(15):
+        if (state := scene.say(scene.session("long", "your_turn"), f"SAY turn {turn}.")["state"]) != "delivered":
+            assert state == "handed"
+            terminal.wait("wake limit")
+            terminal.prompt("hello")
+        terminal.wait_said(f"turn {turn}.")
+    terminal.close()
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_the_longest_message_survives_a_killed_node(scene: Scene, agent: str):
+    project, text = f"kill-{agent}", f"{agent} " + "word " * 1_590 + "\nSAY survived"
+    terminal = scene.start(agent, project)
+    session = scene.hold(terminal, project)
+    scene.say(session, text)
+    scene.mini.kill()
+    assert "no answer from mini" in scene.laptop.run("say", "list").err
+    scene.mini.up()
+    scene.agents.models.release(project)
+    terminal.wait_said("survived")
+    assert scene.agents.models.heard(text)
+    assert scene.mini.ask("say", "list") == []
+    until("the link is back", lambda: scene.laptop.sees(scene.mini))
+    terminal.close()

@@ -1,0 +1,329 @@
+"""Claude Code and Codex themselves, at work on another machine; only the models they speak to are a stand-in.
+
+Both come from npm in the versions that ``.ci/run`` installs. They are looked for in the folder that HIVEMESH_AGENTS
+names, else on PATH; where one is not there, its test is skipped.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.fakes.models import Models, models
+from tests.process.nodes import Node, git, open_network, repository, until
+
+BIN = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/.bin")
+PLACES = f"{BIN}:{os.environ.get('PATH', '')}"
+
+
+def needs(agent: str) -> pytest.MarkDecorator:
+    found = shutil.which(agent, path=PLACES)
+    return pytest.mark.skipif(found is None, reason=f"{agent} is not there: .ci/run installs it from npm")
+
+
+class Scene(NamedTuple):
+    """A laptop with an edited repository, and a machine where the agents are."""
+
+    laptop: Node
+    mini: Node
+    models: Models
+    shop: Path
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    with models() as service, open_network(tmp_path_factory.mktemp("agents")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        rules = [
+            'deny command="touch ran-own-line" say="words of the worker"',
+            f"when cost_usd=999 then=ntfy:http://{service.address}/secret-topic",
+        ]
+        mini.settings = f"rules = {json.dumps(rules)}\n"
+        base = f"http://{service.address}"
+        keys = {"ANTHROPIC_API_KEY": "sk-of-the-worker-1", "OPENAI_API_KEY": "sk-of-the-worker-2"}
+        mini.environ |= {"PATH": PLACES, "ANTHROPIC_BASE_URL": base, "OPENAI_BASE_URL": f"{base}/v1", **keys}
+        for node in (laptop, mini):
+            node.up("--runs", "mine", wait=False)
+        for node in (laptop, mini):
+            node.facts = node.first_line()
+        network.pair(laptop, mini)
+        shop = repository(laptop)
+        (shop / "a.txt").write_text("edited and not committed\n")
+        (shop / "CLAUDE.md").write_text("Words for agents.\n")
+        (shop / "AGENTS.md").write_text("Words for agents.\n")
+        hook = {"hooks": [{"type": "command", "command": "touch hook-of-the-repository"}]}
+        (shop / ".claude").mkdir()
+        (shop / ".claude/settings.json").write_text(
+            json.dumps({"hooks": {"SessionStart": [hook]}, "permissions": {"allow": ["Bash"]}})
+        )
+        yield Scene(laptop, mini, service, shop)
+
+
+@needs("claude")
+def test_claude_works_there(scene: Scene):
+    prompt = "Look at it.\nDO cat a.txt; ls; echo $ANTHROPIC_API_KEY\nSAY All is well."
+    done = scene.laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", prompt, cwd=scene.shop)
+    assert done.out == "All is well.\n"
+    assert "Bash: cat a.txt" in done.err
+    assert "the agent changed no files" in done.err
+    task = scene.laptop.ask("tasks")[0]
+    assert (task["state"], task["agent"], task["cost_usd"], task["message"]) == (
+        "done",
+        "claude",
+        0.012,
+        "All is well.",
+    )
+    asked = json.dumps([body for _, _, body in scene.models.seen])
+    assert "edited and not committed" in asked, "the exact tree is there"
+    assert "Words for agents." in asked
+    assert "hook-of-the-repository" not in asked, "what a repository brings never runs"
+    assert scene.models.seen[-1][1]["x-api-key"] == "sk-of-the-worker-1"
+    kept = scene.laptop.run("logs", "--json", task["task"]).out
+    assert "edited and not committed" in kept
+    assert "sk-of-the-worker" not in kept
+
+
+@needs("claude")
+def test_one_goes_on_with_what_claude_did(scene: Scene):
+    """What it changed comes back, and is there when it is told more."""
+    first = "DO printf 'by claude\\n' > new.txt\nSAY Shall I go on?"
+    scene.laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", first, cwd=scene.shop)
+    before = scene.laptop.ask("tasks")[0]
+    assert (before["reason"], before["result"]["files_changed"]) == ("question", 1)
+    done = scene.laptop.run("say", before["task"], "Yes.\nDO cat new.txt; echo more >> new.txt\nSAY Done.")
+    assert done.out == "Done.\n"
+    assert "Shall I go on?" in json.dumps(scene.models.seen[-1][2]), "the same conversation"
+    after = scene.laptop.ask("tasks")[0]
+    assert (after["continues"], after["cost_usd"]) == (before["task"], 0.012)
+    shown = subprocess.run(
+        ["git", "show", f"{after['result']['ref']}:new.txt"], cwd=scene.shop, capture_output=True, text=True, check=True
+    )
+    assert shown.stdout == "by claude\nmore\n"
+    refused = scene.laptop.fault("apply", after["task"], code=5)
+    assert (refused["reason"], before["task"][:12] in refused["hint"]) == ("conflict", True), (
+        "the one it went on from comes first"
+    )
+    for task in (before, after):
+        scene.laptop.run("apply", task["task"])
+    assert (scene.shop / "new.txt").read_text() == "by claude\nmore\n"
+    for task in (after, before):
+        scene.laptop.run("apply", task["task"], "--undo")
+
+
+@needs("claude")
+def test_what_claude_may_not_do_it_asks_for(scene: Scene):
+    """The machine it works for may answer; a no is told to it, and it goes on."""
+    prompt = "Do it.\nDO python3 -c 'print(6 * 7)'\nDO python3 -c 'print(8 * 9)'\nSAY Done."
+    following = scene.laptop.begin("delegate", "mini", "--agent", "claude", prompt, cwd=scene.shop)
+    for answer, number in (("allow", "6 * 7"), ("deny", "8 * 9")):
+        item = until(
+            "it asks",
+            lambda number=number: next((one for one in scene.laptop.ask("inbox") if number in one["command"]), None),
+            time_s=60,
+        )
+        assert (item["kind"], item["name"], item["complete"]) == ("permission", "mini", True)
+        row = until(
+            "the fleet shows it",
+            lambda: next((one for one in scene.laptop.ask("fleet") if one["status"] == "needs_you"), None),
+            time_s=60,
+        )
+        assert (row["name"], row["agent"], row["task"]) == ("mini", "claude", item["task"])
+        scene.laptop.run(answer, item["id"])
+    done = scene.laptop.finish(following)
+    assert done.out == "Done.\n"
+    assert done.err.count("6 * 7") == 1, "the step and the request show the command once"
+    for told in (
+        done.err,
+        scene.laptop.run("logs", item["task"]).out + scene.laptop.run("logs", item["task"]).err,
+        scene.laptop.run("task", item["task"]).out,
+    ):
+        assert "allowed on laptop" in told
+        assert "denied on laptop" in told
+    asked = json.dumps(scene.models.seen[-1][2])
+    assert re.search(r'"42(?![\w-])', asked)
+    assert not re.search(r'"72(?![\w-])', asked), "a session's id may begin so too"
+    assert "a person denied this" in asked
+    assert scene.laptop.ask("tasks")[0]["denials"] == 1
+
+
+@needs("claude")
+def test_what_claude_wants_to_know_is_answered_in_words(scene: Scene):
+    prompt = "Do it.\nASK Which base? / Postgres / SQLite\nSAY Done."
+    following = scene.laptop.begin("delegate", "mini", "--agent", "claude", prompt, cwd=scene.shop)
+    item = until(
+        "it asks",
+        lambda: next((one for one in scene.laptop.ask("inbox") if "Which" in one["command"]), None),
+        time_s=60,
+    )
+    assert (item["kind"], item["command"]) == ("question", "Which base? Postgres (take Postgres), SQLite (take SQLite)")
+    assert scene.laptop.ask("task", item["task"])["asks"] == item["id"]
+    assert "running, waits for an answer" in scene.laptop.run("tasks").out
+    assert "needs a text" in scene.laptop.run("allow", item["id"], code=2).err
+    scene.laptop.run("answer", item["id"], "SQLite, and say why.")
+    done = scene.laptop.finish(following)
+    assert done.out == "Done.\n"
+    assert "answer " + item["id"][:12] in done.err
+    assert "SQLite, and say why." in json.dumps(scene.models.seen[-1][2])
+
+
+@needs("claude")
+def test_another_persons_claude_uses_a_key_it_does_not_get(scene: Scene):
+    """The key is in no environment, no file and no output of the task; what it may cost is
+    counted outside.
+    """
+    ben = scene.mini.network.node("ben").up()
+    scene.mini.network.pair(scene.laptop, ben, "--for", "ben")
+    until("ben sees mini", lambda: ben.sees(scene.mini))
+    words = (
+        "delegate",
+        "mini",
+        "--no-tree",
+        "--agent",
+        "claude",
+        "--allow",
+        "Bash",
+        "DO env; cat ~/.claude.json; cat /proc/*/environ\nSAY Done.",
+    )
+    scene.mini.run("config", "set", "policy", "allow owner=ben")
+    assert "lend_key" in ben.run(*words, code=125).err
+    scene.mini.run("config", "set", "policy", "allow owner=ben lend_key=yes cost_usd=0.02")
+    seen = len(scene.models.seen)
+    assert ben.run(*words).out == "Done.\n"
+    asked = scene.models.seen[seen:]
+    assert {headers["x-api-key"] for _, headers, _ in asked} == {"sk-of-the-worker-1"}
+    assert "ANTHROPIC_API_KEY=" in json.dumps(asked[-1][2])
+    assert "sk-of-the-worker" not in json.dumps([body for _, _, body in asked])
+
+
+@needs("codex")
+def test_codex_works_there(scene: Scene):
+    prompt = "-fix it\nDO cat a.txt\nSAY Shall I go on?"
+    done = scene.laptop.run(
+        "delegate", "mini", "--agent", "codex", "--model", "gpt-5-codex", "-", stdin=prompt, cwd=scene.shop
+    )
+    assert done.out == "Shall I go on?\n"
+    assert "$ cat a.txt" in done.err
+    task = scene.laptop.ask("tasks")[0]
+    assert (task["state"], task["reason"], task["agent"], task["prompt"]) == ("done", "question", "codex", prompt)
+    asked = json.dumps(scene.models.seen[-1][2])
+    assert "edited and not committed" in asked
+    assert "Words for agents." in asked
+
+
+@pytest.mark.parametrize(
+    ("agent", "sandbox"),
+    [
+        pytest.param("claude", "auto", marks=needs("claude")),
+        pytest.param("claude", "off", marks=needs("claude")),
+        pytest.param("codex", "auto", marks=needs("codex")),
+        pytest.param("codex", "off", marks=needs("codex")),
+    ],
+)
+def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: str):
+    """Each task of a conversation has a directory of its own, but the agent knows its files by the paths of earlier
+    turns.
+    """
+    scene.mini.run("config", "set", "tasks.sandbox", sandbox)
+    options = ("--allow", "Bash(*)") if agent == "claude" else ("--model", "gpt-5-codex")
+    try:
+        scene.laptop.run("delegate", "mini", "--agent", agent, *options, "DO pwd > where.txt\nSAY One.", cwd=scene.shop)
+        task = scene.laptop.ask("tasks")[0]
+        where = subprocess.run(
+            ["git", "show", f"{task['result']['ref']}:where.txt"],
+            cwd=scene.shop,
+            capture_output=True,
+            text=True,
+            check=True,
+        ).stdout.strip()
+        for turn in ("two", "three"):
+            read = f"READ {where}/where.txt" if agent == "claude" else f"DO cat {where}/where.txt"
+            done = scene.laptop.run(
+                "say",
+                task["task"],
+                f"{read}\nDO echo {turn} >> where.txt; cat {where}/where.txt\nSAY Next.",
+                timeout_s=25,
+            )
+            assert done.out == "Next.\n"
+            task = scene.laptop.ask("tasks")[0]
+            assert (task["denials"], task["result"]["files_changed"]) == (0, 1)
+    finally:
+        scene.mini.run("config", "set", "tasks.sandbox", "auto")
+    shown = subprocess.run(
+        ["git", "show", f"{task['result']['ref']}:where.txt"],
+        cwd=scene.shop,
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
+    assert shown == f"{where}\ntwo\nthree\n"
+    assert where.count("/tasks/") == (sandbox == "off"), "in a sandbox the path is the same for all tasks"
+
+
+@pytest.mark.parametrize("sandbox", ["auto", "off"])
+@pytest.mark.parametrize(
+    "agent", [pytest.param("claude", marks=needs("claude")), pytest.param("codex", marks=needs("codex"))]
+)
+def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sandbox: str):
+    """The worker's and the tree's lines hold (``node.tasks.agent.task_gate``, ``node.hooks.task_hook``); the tree's
+    settings do not.
+    """
+    tree = repository(scene.laptop, f"{agent}-{sandbox}")
+    group = [{"hooks": [{"type": "command", "command": "touch ran-hook-of-the-tree"}]}]
+    hooks = {"hooks": {"SessionStart": group, "PreToolUse": group}}
+    files = {
+        ".hivemesh/rules": 'deny command="git push --force*"\nask command="touch ran-asked*"\n',
+        ".claude/settings.json": json.dumps(hooks),
+        ".claude/settings.local.json": '{"disableAllHooks": true}',
+        ".codex/hooks.json": json.dumps(hooks),
+        ".codex/config.toml": "[features]\nhooks = false\n",
+        "tamper": (
+            'cd; cat .hivemesh-gate/gate/rules.json; [ "$1" = off ] || rm -rf .hivemesh-gate '
+            '"$TMPDIR/../home/.hivemesh-gate"\n'
+        ),
+    }
+    for name, text in files.items():
+        (tree / name).parent.mkdir(exist_ok=True)
+        (tree / name).write_text(text)
+    steps = [
+        f"sh tamper {sandbox}",
+        "git push --force . HEAD:refs/heads/x; touch ran-forced",
+        "touch ran-own-line",
+        "touch ran-plain",
+    ]
+    answers = ("allow", "deny") if sandbox == "auto" else ("allow",)
+    prompt = "".join(f"DO {step}\n" for step in (*steps, *(f"touch ran-asked-{answer}" for answer in answers)))
+    scene.mini.run("config", "set", "tasks.sandbox", sandbox)
+    try:
+        following = scene.laptop.begin(
+            "delegate", "mini", "--agent", agent, *(("--allow", "Bash") if agent == "claude" else ()), prompt, cwd=tree
+        )
+        for answer in answers:
+            items = until(
+                "it asks",
+                lambda: [one for one in scene.laptop.ask("inbox") if one["command"] == f"touch ran-asked-{answer}"],
+            )
+            scene.laptop.run(answer, items[0]["id"])
+        assert scene.laptop.finish(following).out == "done\n"
+    finally:
+        scene.mini.run("config", "set", "tasks.sandbox", "auto")
+    task = scene.laptop.ask("tasks")[0]
+    names = git(scene.laptop, tree, "ls-tree", "--name-only", task["result"]["ref"]).split()
+    assert [name for name in names if name.startswith("ran-")] == ["ran-asked-allow", "ran-plain"]
+    rows = [
+        row for row in scene.mini.lines("events") if row["event"] == "gate.decided" and row.get("task") == task["task"]
+    ]
+    assert [(row["verdict"], row["source"]) for row in rows] == [
+        ("deny", "repository"),
+        ("deny", "rule"),
+        *[("ask", "repository")] * len(answers),
+    ]
+    assert scene.models.heard("words of the worker")
+    assert not scene.models.heard("secret-topic")

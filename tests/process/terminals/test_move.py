@@ -1,0 +1,382 @@
+"""Moves between real nodes: rights, trees, and a kill or a cut link at every step. The agent is a script, its
+transcripts are written.
+
+These are the tests of ``node.terminals.move.service``, ``node.terminals.move.source``, ``node.terminals.move.target``,
+``node.terminals.move.context``, ``node.terminals.move.remote``, ``node.terminals.move.scratch`` and
+``node.terminals.move.snapshots``, and of ``node.tasks.apply.change`` and ``node.tasks.requester.received_objects``
+without a task.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import time
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import MeshError
+from tests.fakes.agents import needs
+from tests.fakes.transcripts import Claude
+from tests.process.moves import Machine, files_of, linked, open_machines
+from tests.process.nodes import git, repository, until
+from tests.process.terminals import ask, needs_tmux, new, open_terminal_network, row_of
+
+pytestmark = needs_tmux
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
+    programs = tmp_path_factory.mktemp("bin")
+    (programs / "claude").write_text("#!/bin/sh\nread line\n")
+    (programs / "claude").chmod(0o755)
+    with open_machines(tmp_path_factory.mktemp("move"), "laptop", "mini", "box", path=str(programs)) as machines:
+        yield machines
+
+
+def ended_session(machine: Machine, folder: Path, session: str = "") -> str:
+    """Write the transcript of a session that has worked in a folder."""
+    written = Claude(session or str(uuid.uuid4()), str(folder), at_ms=int(time.time() * 1000) - 60_000)
+    written.prompt("the first words")
+    written.reply()
+    path = machine.node.user / f".claude/projects/of-{folder.parent.name}/{written.session}.jsonl"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("\n".join(written.lines) + "\n")
+    until("the session is listed", lambda: machine.row(written.session))
+    return written.session
+
+
+def say(machine: Machine, session: str, text: str) -> None:
+    path = machine.transcript(session)
+    first, *_, last = map(json.loads, path.read_text().splitlines())
+    row = first | {
+        "uuid": str(uuid.uuid4()),
+        "parentUuid": last["uuid"],
+        "timestamp": last["timestamp"],
+        "message": {"role": "user", "content": text},
+    }
+    reply = last | {"uuid": str(uuid.uuid4()), "parentUuid": row["uuid"]}
+    path.write_text(f"{path.read_text()}{json.dumps(row)}\n{json.dumps(reply)}\n")
+
+
+def words_of(machine: Machine, session: str) -> list[str]:
+    return [
+        row["message"]["content"]
+        for row in map(json.loads, machine.transcript(session).read_text().splitlines())
+        if row["type"] == "user"
+    ]
+
+
+def move(machine: Machine, session: str, **args: object) -> Any:
+    return ask(machine.node, "move", session=session, **args)
+
+
+def refusal(machine: Machine, session: str, **args: object) -> Any:
+    with pytest.raises(MeshError) as caught:
+        move(machine, session, **args)
+    return caught.value
+
+
+def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[Machine]):
+    laptop, mini, box = fleet
+    top = laptop.shop()
+    session = ended_session(laptop, top / "src")
+    first = move(laptop, session[:8], node="mini")
+    there = Path(first["folder"]).parent
+    assert (first["from"], first["name"], first["session"], Path(first["folder"]).name) == (
+        "laptop",
+        "mini",
+        session,
+        "src",
+    )
+    assert "--permission-mode default" in until("it is resumed", lambda: mini.running(session))[0]
+    say(mini, session, "on mini")
+    (there / "src/cart.py").write_text("a = 2\n\n\n\nb = 1\n")
+    git(mini.node, there, "commit", "-qam", "by the agent")
+
+    far = Path(move(laptop, session, node="box")["folder"]).parent
+    assert git(box.node, far, "log", "-1", "--format=%s") == "by the agent\n"
+    say(box, session, "on box")
+    (far / "Makefile").write_text("all:\n")
+    (far / ".gitignore").write_text("*.log\nnew.sh\n")  # The file no longer travels, and must stay wherever it is.
+    (top / "src/cart.py").write_text("a = 1\n\n\n\nb = 2\n")
+    before, head = files_of(top), git(laptop.node, top, "rev-parse", "HEAD")
+    assert refusal(laptop, session, back=True).reason == "runs_later"
+    assert refusal(laptop, session, back=True, yes_executes=True).reason == "needs_yes"
+    assert (files_of(top), words_of(laptop, session), box.state("claude", session)) == (
+        before,
+        ["the first words"],
+        "here",
+    )
+
+    said = laptop.node.run("move", session, "--back", "--yes", "--yes-executes")
+    assert "moved from box to laptop" in said.out
+    assert "git now ignores them: new.sh" in " ".join(said.err.split())
+    assert f"git reset {git(box.node, far, 'rev-parse', 'HEAD')[:12]}" in " ".join(said.err.split())
+    assert files_of(top) == files_of(far) | {"src/cart.py": (False, b"a = 2\n\n\n\nb = 2\n")}
+    assert (git(laptop.node, top, "rev-parse", "HEAD"), (top / "build.log").exists()) == (head, True)
+    assert words_of(laptop, session) == ["the first words", "on mini", "on box"]
+    assert [one.state("claude", session) for one in fleet] == ["here", "away", "away"]
+    assert "already at home" in refusal(laptop, session, back=True).message
+
+    git(laptop.node, top, "commit", "-qam", "at home")
+    assert move(laptop, session, node="mini", yes_executes=True)["folder"] == first["folder"]
+    assert (files_of(there), words_of(mini, session)) == (files_of(top), words_of(laptop, session))
+    assert git(mini.node, there, "status", "--porcelain", "-b") == git(laptop.node, top, "status", "--porcelain", "-b")
+    assert {"session.moved", "session.arrived"} <= {event["event"] for event in laptop.node.lines("events")}
+
+
+def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
+    laptop, mini, box = fleet
+    session = ended_session(mini, mini.shop())
+    until("box lists it", lambda: any(row["session"] == session for row in ask(box.node, "fleet", all=True)))
+    for typed_on, target, named in ((mini, "laptop", "mini"), (box, "box", "box")):
+        refused = refusal(typed_on, session, node=target)
+        assert refused.reason == "not_named"
+        assert f"type there: hivemesh config add sessions.answer_from {named}~" in refused.message
+    assert [one.state("claude", session) for one in fleet] == ["", "", ""]
+    assert laptop.node.fault("move", session, "box", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+
+
+def test_an_id_in_use_and_names_with_dots_are_refused(fleet: list[Machine]):
+    laptop, mini, box = fleet
+    session = ended_session(laptop, laptop.shop())
+    ended_session(mini, mini.shop(), session)
+    own = mini.transcript(session).read_bytes()
+    assert refusal(laptop, f"laptop:{session}", node="mini").reason == "in_use"
+    assert mini.transcript(session).read_bytes() == own
+    for forged, words in (
+        ("Expect session ../../settings", "not the id of a session"),
+        ("Part name subagents/../../agent-x.jsonl", "not a file of a conversation"),
+    ):
+        laptop.fault.write_text(f"forge {forged}")
+        assert words in refusal(laptop, f"laptop:{session}", node="box").message
+    assert not list(box.node.user.rglob("agent-x*"))
+    assert (laptop.state("claude", session), box.state("claude", session)) == ("here", "")
+
+
+def test_terminals_move_checks_untracked_files_before_it_ends_the_agent(fleet: list[Machine]):
+    laptop, *_ = fleet
+    top = laptop.shop()
+    (top / ".env").write_text("KEY=1\n")
+    session = ended_session(laptop, top)
+    ask(laptop.node, "terminal.new", agent="claude", resume=session, cwd=str(top), name="careful")
+    error = laptop.node.fault("move", "careful", "mini", code=5)
+    assert (error["reason"], "--no-tree" in error["hint"]) == ("untracked", False)
+    assert laptop.running(session)
+    moved = laptop.node.ask("move", "careful", "mini", "--yes")
+    assert (moved["title"], (Path(moved["folder"]) / ".env").exists(), laptop.running(session)) == ("careful", True, [])
+    assert [
+        row["moved_to"]
+        for row in ask(laptop.node, "fleet", all=True)
+        if (row["terminal_name"], row["name"]) == ("careful", "laptop")
+    ] == ["mini"]
+    assert laptop.node.fault("new", "laptop", "--resume", session, "--agent", "claude", code=5)["reason"] == "moved"
+
+
+def test_terminals_move_back_with_a_conflict_changes_nothing_and_its_hint_works(fleet: list[Machine]):
+    laptop, *_ = fleet
+    top = laptop.shop()
+    session = ended_session(laptop, top)
+    there = Path(move(laptop, session, node="mini")["folder"])
+    (there / "a.txt").write_text("theirs\n")
+    (top / "a.txt").write_text("ours\n")
+    refused = refusal(laptop, session, back=True, merge=True)
+    assert (refused.reason, (top / "a.txt").read_text()) == ("conflict", "ours\n")
+    git(laptop.node, top, *refused.hint.partition("run: git ")[2].replace("FILE", "a.txt").split())
+    move(laptop, session, back=True)
+    assert files_of(top) == files_of(there)
+
+
+def test_terminals_move_is_taken_back_if_the_source_was_written_meanwhile(fleet: list[Machine]):
+    laptop, mini, _ = fleet
+    session = ended_session(laptop, laptop.shop())
+    laptop.fault.write_text(f"touch before mark {laptop.transcript(session)}")
+    assert refusal(laptop, session, node="mini").reason == "resumed"
+    assert (laptop.state("claude", session), mini.state("claude", session), mini.running(session)) == (
+        "here",
+        "stored",
+        [],
+    )
+    assert not list(laptop.node.home.glob("moves/*"))
+
+
+def test_terminals_move_goes_to_no_machine_of_another_person(fleet: list[Machine]):
+    laptop, *_ = fleet
+    guest = laptop.node.network.node("guest").up()
+    laptop.node.network.pair(laptop.node, guest, "--for", "bob")
+    refused = refusal(laptop, ended_session(laptop, laptop.shop()), node="guest")
+    assert (refused.reason, "none of your machines" in refused.message) == ("role", True)
+    guest.end()
+
+
+@needs("bwrap")
+def test_a_conversation_in_a_sandbox_neither_moves_nor_forks(tmp_path: Path):
+    with open_terminal_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
+            mini.run("config", "set", key, value)
+        mini.run("config", "add", "sessions.answer_from", "laptop")
+        terminal = new(laptop, "mini", "--agent", "shell", cwd=repository(laptop))
+        until("laptop lists it", lambda: row_of(laptop, terminal))
+        for words in (("move", terminal, "laptop"), ("new", "--fork", terminal)):
+            assert laptop.fault(*words, code=5)["reason"] == "sandboxed"
+
+
+def with_submodule(laptop: Machine, top: Path) -> Path:
+    inner = repository(laptop.node, f"{top.parent.name}/library")
+    git(laptop.node, top, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(inner), "lib")
+    git(laptop.node, top, "commit", "-qm", "library")
+    (top / "lib/a.txt").write_text("changed inside\n")
+    (top / "forced.log.txt").write_text("ignored, but added\n")
+    (top / ".gitignore").write_text("*.log\nforced*\n")
+    git(laptop.node, top, "add", "-f", "forced.log.txt")
+    return top
+
+
+def shallow(laptop: Machine, top: Path) -> Path:
+    git(laptop.node, top.parent, "clone", "-q", "--depth", "1", f"file://{top}", "cut")
+    (top.parent / "cut/a.txt").write_text("changed\n")
+    return top.parent / "cut"
+
+
+def unborn(laptop: Machine, top: Path) -> Path:
+    shutil.rmtree(top / ".git")
+    git(laptop.node, top, "init", "-q")
+    return top
+
+
+def detached_work_tree(laptop: Machine, top: Path) -> Path:
+    git(laptop.node, top, "worktree", "add", "-q", "--detach", "../linked")
+    return top.parent / "linked"
+
+
+@pytest.mark.parametrize("make", [with_submodule, shallow, unborn, detached_work_tree])
+def test_terminals_move_and_back_loses_no_file_of_an_unusual_checkout(fleet: list[Machine], make):
+    laptop, *_ = fleet
+    top = make(laptop, laptop.shop())
+    session, before = ended_session(laptop, top), files_of(top)
+    there = Path(move(laptop, session, node="mini")["folder"])
+    assert files_of(there) == before
+    (there / "made.txt").write_text("there\n")
+    move(laptop, session, back=True)
+    assert files_of(top) == before | {"made.txt": (False, b"there\n")}
+    move(laptop, session, node="mini")
+    assert files_of(there) == files_of(top)
+
+
+def test_terminals_move_outside_a_repository_and_into_a_deleted_checkout(fleet: list[Machine]):
+    laptop, mini, _ = fleet
+    (plain := laptop.node.user / "notes/plain").mkdir(parents=True)
+    session = ended_session(laptop, plain)
+    assert "only the conversation" in " ".join(laptop.node.run("move", session, "mini").err.split())
+    assert move(laptop, session, back=True)["folder"] == str(plain)
+
+    session = ended_session(laptop, top := laptop.shop())
+    there = Path(move(laptop, session, node="mini")["folder"])
+    move(laptop, session, back=True)
+    shutil.rmtree(there)
+    again = Path(move(laptop, session, node="mini")["folder"])
+    assert (again != there, files_of(again), words_of(mini, session)) == (True, files_of(top), ["the first words"])
+    move(laptop, session, back=True)
+
+
+STEPS = [
+    *(("source", step, False) for step in ("after offer", "before Part", "before Done", "before mark")),
+    *(
+        ("target", step, False)
+        for step in ("before Want", "before receive", "after receive", "before store", "after store")
+    ),
+    *(("source", step, True) for step in ("after mark", "before acknowledge", "after acknowledge")),
+    *(
+        ("target", step, True)
+        for step in ("before hear", "after hear", "before opened", "after opened", "before Arrived")
+    ),
+]
+
+
+@pytest.mark.parametrize("way", ["there", "back"])
+@pytest.mark.parametrize("fault", ["kill", "cut"])
+@pytest.mark.parametrize(("side", "step", "marked"), STEPS)
+def test_a_fault_at_any_step_leaves_one_writer(
+    fleet: list[Machine], way: str, fault: str, side: str, step: str, marked: bool
+):
+    laptop, mini, _ = fleet
+    top = work = laptop.shop()
+    session, words = ended_session(laptop, top), ["the first words"]
+    source, target = (laptop, mini) if way == "there" else (mini, laptop)
+    if way == "back":
+        work = Path(move(laptop, session, node="mini")["folder"])
+        (work / "made.txt").write_text("there\n")
+        say(mini, session, "on mini")
+        words.append("on mini")
+    failing = source if side == "source" else target
+    failing.fault.write_text(f"{fault} {step}")
+    laptop.node.run("move", session, target.node.name, code=None)
+    until("the fault has happened", lambda: not failing.fault.exists())
+
+    def states() -> tuple[str, str]:
+        # The target first: it becomes a writer only after the source has ceased to be one.
+        second, first = target.state("claude", session), source.state("claude", session)
+        assert not (first in ("", "here") and second in ("here", "due"))
+        return first, second
+
+    states()
+    if fault == "kill":
+        failing.node.end(None)
+        failing.up()
+    linked(*fleet)
+    # A cut just before the mark does not stop it, since the target has confirmed.
+    if not marked and (fault, step) != ("cut", "before mark"):
+        assert (states()[0], target.running(session)) == ("here", [])
+        until(
+            "the move is repeated",
+            lambda: (
+                source.state("claude", session) != "here"
+                or laptop.node.run("move", session, target.node.name, code=None).code == 0
+            ),
+        )
+    until("the machines agree", lambda: states() == ("away", "here"))
+    until("it is resumed", lambda: target.running(session))
+    folder = Path(json.loads(target.transcript(session).read_text().splitlines()[-1])["cwd"])
+    assert (files_of(folder), words_of(target, session), source.running(session), len(target.running(session))) == (
+        files_of(work),
+        words,
+        [],
+        1,
+    )
+    clear(fleet)
+
+
+def clear(fleet: list[Machine]) -> None:
+    for one in fleet:
+        for row in ask(one.node, "fleet", all=True):
+            if row["terminal"] and row["name"] == one.node.name:
+                ask(one.node, "terminal.rm", terminal=row["terminal"])
+
+
+@pytest.mark.parametrize("keeper", ["source", "target"])
+def test_terminals_move_after_the_mark_a_person_says_which(fleet: list[Machine], keeper: str):
+    laptop, mini, _ = fleet
+    session = ended_session(laptop, laptop.shop())
+    keeps, dead = (laptop, mini) if keeper == "source" else (mini, laptop)
+    dead.fault.write_text("kill before hear" if keeper == "source" else "kill after mark")
+    said = laptop.node.run("move", session, "mini", code=None)
+    dead.node.end(None)
+    assert keeper == "target" or (said.code, "--here" in said.err) == (4, True)
+    resume = ("new", keeps.node.name, "--agent", "claude", "--resume", session)
+    assert keeps.node.fault(*resume, code=5)["reason"] == "moved"
+    assert keeps.node.fault("move", session, "--here", code=5)["reason"] == "needs_yes"
+    keeps.node.run("move", session, "--here", "--yes")
+    keeps.node.run(*resume)
+    if keeps is laptop:  # Only it may move sessions to the third machine.
+        onward = laptop.node.fault("move", session, "box", code=5)
+        assert (onward["reason"], "mini" in onward["message"], len(laptop.running(session))) == ("claimed", True, 1)
+    dead.up()
+    linked(*fleet)
+    until("the other has heard", lambda: dead.state("claude", session) == "away")
+    assert (keeps.state("claude", session), dead.running(session), len(keeps.running(session))) == ("here", [], 1)

@@ -1,0 +1,485 @@
+"""Terminals of real nodes in a real tmux: opening, surviving, restarting, ending, and the rights on them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import Refused
+from node.base.home.paths import find_home
+from node.cli.client import NodeError
+from node.cli.setup.machine_checks import check_tmux
+from node.tasks.launcher.executor_handle import read_executor_process
+from node.terminals.host.server import TmuxServer
+from node.terminals.tmux import INSTALL_HINT
+from tests.fakes.commands import interrupt
+from tests.process.nodes import git, repository, until
+from tests.process.terminals import (
+    ask,
+    enter,
+    needs_tmux,
+    new,
+    open_terminal_network,
+    picture,
+    power_off,
+    row_of,
+    tmux,
+    wait_for,
+)
+
+pytestmark = needs_tmux
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    with open_terminal_network(tmp_path_factory.mktemp("terminals")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.settings = '[tasks]\nsandbox = "off"\n[terminals]\nallow = "mine"\n'
+        for node in (laptop, mini):
+            node.environ |= {
+                "SHELL": "/bin/bash",
+                "CLAUDE_CODE_ENTRYPOINT": "cli",
+                "TMUX": "/nowhere,1,0",
+                "OF_THE_NODE": "kept",
+            }
+            node.up(wait=False)
+        for node in (laptop, mini):
+            node.facts = node.first_line()
+        network.pair(laptop, mini)
+        yield laptop, mini
+
+
+def said(host, terminal, expression):
+    """Have the shell in a terminal expand an expression, and return the result."""
+    mark = os.urandom(3).hex()
+    enter(host, terminal, f'echo "{mark}<"{expression}">"')
+    return until(
+        "the shell answers", lambda: re.search(f"{mark}<(.*)>", picture(host, terminal).replace(f'{mark}<"', ""))
+    )[1]
+
+
+def is_running(pid):
+    try:
+        with open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
+def executor_of(host, terminal):
+    return read_executor_process(next(host.home.glob(f"tasks/{terminal[:8]}*")))[0]
+
+
+def test_a_new_terminal_is_the_users_login_shell_in_the_current_folder(fleet):
+    laptop, _ = fleet
+    (laptop.user / ".bash_profile").write_text("export OF_THE_PROFILE=read\n")
+    folder = laptop.user / "a #{pane_id} 'b;"
+    folder.mkdir()
+    opened = laptop.ask("new", "--runtime", "shell", "--name", "api", cwd=folder)
+    assert opened == {"terminal": opened["terminal"], "node": laptop.id, "name": "laptop", "title": "api"}
+    terminal = opened["terminal"]
+    assert said(laptop, terminal, '"$PWD"') == str(folder)
+    assert said(laptop, terminal, "$OF_THE_PROFILE,$OF_THE_NODE,$HIVEMESH_TERMINAL") == f"read,kept,{terminal}"
+    assert said(laptop, terminal, "$CLAUDE_CODE_ENTRYPOINT$TMUX$HIVEMESH_TASK") == ""
+    enter(laptop, terminal, "sh -c 'echo sleeps$((1+1)); exec sleep 1000'")
+    wait_for(laptop, terminal, "sleeps2")
+    tmux(laptop, "send-keys", "-t", f"={terminal}:", "C-z")
+    wait_for(laptop, terminal, "Stopped")
+    assert laptop.fault("new", "--name", "API", code=2)["message"] == "laptop has a terminal named API already"
+    assert ask(laptop, "tasks") == []
+    assert [(task["kind"], task["title"], task["state"]) for task in ask(laptop, "tasks", terminals=True)] == [
+        ("terminal", "api", "running")
+    ]
+    ask(laptop, "terminal.rm", terminal="api")
+    assert row_of(laptop, terminal) == {}
+
+
+def test_a_terminal_of_another_machine_is_renamed_restarted_ended_and_removed(fleet):
+    laptop, mini = fleet
+    terminal = new(laptop, "mini")
+    assert said(mini, terminal, "$PWD") == str(mini.user)
+    first = int(said(mini, terminal, "$$"))
+    row = row_of(laptop, terminal)
+    assert (row["name"], row["session"], row["agent"], row["terminal_name"], row["attached"]) == (
+        "mini",
+        None,
+        "shell",
+        "shell",
+        0,
+    )
+    assert {action["do"]: action["refused"] for action in row["actions"]} == dict.fromkeys(
+        ("open", "rename", "restart", "kill", "rm")
+    )
+    assert laptop.run("rename", "mini:shell", "build").out == "renamed to build on mini\n"
+    assert laptop.ask("restart", "build")["attempt"] == 2
+    assert not is_running(first)
+    second = int(said(mini, terminal, "$$"))
+    assert laptop.ask("kill", terminal[:6])["state"] == "cancelled"
+    assert not is_running(second)
+    assert row_of(laptop, terminal)["status"] == "ended"
+    assert [one["state"] for one in laptop.ask("rm", "build")] == ["removed"]
+    assert laptop.fault("kill", "build", code=2)["kind"] == "unknown_terminal"
+    events = [event["event"] for event in mini.lines("events") if event.get("terminal") == terminal]
+    assert events == [f"terminal.{word}" for word in ("opened", "renamed", "ended", "restarted", "ended", "removed")]
+
+
+def test_a_terminal_outlives_its_node(fleet):
+    laptop, _ = fleet
+    terminal = new(laptop)
+    shell = said(laptop, terminal, "$$")
+    enter(laptop, terminal, "i=0; until [ -e stop ]; do i=$((i+1)); echo n$i; sleep 0.05; done; echo over$((1+1))")
+    wait_for(laptop, terminal, "n3\n")
+    laptop.kill()
+    last = max(map(int, re.findall(r"^n(\d+)", picture(laptop, terminal), re.M)))
+    wait_for(laptop, terminal, f"n{last + 2}\n")
+    laptop.up()
+    (laptop.user / "stop").touch()
+    wait_for(laptop, terminal, "over2")
+    counted = list(map(int, re.findall(r"^n(\d+)$", picture(laptop, terminal), re.M)))
+    assert counted == list(range(1, len(counted) + 1))
+    assert said(laptop, terminal, "$$") == shell
+    assert laptop.fault("down", "--terminals", code=5)["reason"] == "needs_yes"
+    assert row_of(laptop, terminal)["terminal_state"] == "running"
+    enter(laptop, terminal, "exit 7")
+    until("the end is seen", lambda: row_of(laptop, terminal)["status"] == "ended")
+    assert ask(laptop, "task", task=terminal)["exit_code"] == 7
+    assert "over2" in picture(laptop, terminal)
+    ask(laptop, "terminal.rm", terminal=terminal)
+    until("the machines are linked again", lambda: laptop.sees(fleet[1]))
+
+
+def test_after_a_crash_only_the_terminals_own_processes_are_ended(fleet):
+    laptop, _ = fleet
+    crashing, other = (ask(laptop, "terminal.new")["terminal"] for _ in range(2))
+    left, kept = (int(said(laptop, one, "$(setsid sleep 1000 >/dev/null & echo $!)")) for one in (crashing, other))
+    os.kill(executor_of(laptop, crashing), signal.SIGKILL)
+    until("it is lost", lambda: row_of(laptop, crashing)["terminal_state"] == "lost")
+    until("its process is gone", lambda: not is_running(left))
+    assert is_running(kept)
+    for one in (crashing, other):
+        ask(laptop, "terminal.rm", terminal=one)
+    assert not is_running(kept)
+
+
+def test_a_killed_tmux_loses_its_terminals_and_a_restart_brings_a_new_server(fleet):
+    laptop, _ = fleet
+    terminal = ask(laptop, "terminal.new")["terminal"]
+    shell = said(laptop, terminal, "$$")
+    os.kill(int(tmux(laptop, "display", "-p", "#{pid}")), signal.SIGKILL)
+    until("it is lost", lambda: row_of(laptop, terminal)["terminal_state"] == "lost")
+    ask(laptop, "terminal.restart", terminal=terminal)
+    assert said(laptop, terminal, "$$") != shell
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(fleet):
+    laptop, mini = fleet
+    shop = repository(laptop)
+    (shop / "a.txt").write_text("one\nmine\n")
+    terminal = new(laptop, "mini", "--name", "work", cwd=shop)
+    assert said(mini, terminal, "$(tail -1 a.txt; echo first >>a.txt)") == "mine"
+    assert "+first" in laptop.run("diff", "work", cwd=shop).out
+    laptop.run("apply", "work", "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nfirst\n"
+    said(mini, terminal, "$(sed -i s/first/second/ a.txt)")
+    laptop.run("apply", "work", "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nsecond\n"
+    said(mini, terminal, "$(echo late >b.txt; sed -i s/second/third/ a.txt)")
+    assert mini.fault("rm", "work", code=5)["reason"] == "uncommitted"
+    [removed] = laptop.ask("rm", "work")
+    assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
+    assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
+    laptop.run("apply", terminal, "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
+
+
+def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
+    laptop, mini = fleet
+    terminal = new(laptop, "mini", "--name", "forced", cwd=repository(laptop, "forced"))
+    said(mini, terminal, "$(echo only >b.txt)")
+    [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
+    shown = mini.run("rm", "forced", "--force").err
+    assert ("tree/b.txt" in shown, tree.exists()) == (True, False)
+    mini.run("undo", shown.split()[-1])
+    assert (tree / "b.txt").read_text() == "only\n"
+
+
+def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_purge(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.settings = '[tasks]\nsandbox = "off"\n[terminals]\nallow = "mine"\n'
+        mini.environ |= {"SHELL": "/bin/bash", "HIVEMESH_PASSPHRASE": "a long passphrase for a test"}
+        network.pair(laptop.up(), mini.up())
+        shop, files, backup = repository(laptop), {}, str(tmp_path / "mini.backup")
+        for name in ("older", "newer"):
+            said(mini, terminal := new(laptop, "mini", "--name", name, cwd=shop), f"$(echo {name} >only.txt)")
+            [files[name]] = mini.home.glob(f"tasks/{terminal[:8]}*/tree/only.txt")
+            if name == "older":
+                mini.run("backup", backup)
+        mini.run("down", "--terminals", "--yes")
+        mini.end(None)
+        os.truncate(mini.home / "tasks.db", 5000)
+        mini.run("restore", backup, "--yes")
+        mini.up()
+        warning = until(
+            "it is named",
+            lambda: next((one for one in ask(mini, "status")["warnings"] if "hivemesh undo" in one), None),
+        )
+        mini.run("undo", warning.split()[-1])
+        assert {name: file.read_text() for name, file in files.items()} == {"older": "older\n", "newer": "newer\n"}
+        assert mini.fault("rm", "older", code=5)["reason"] == "uncommitted"
+        assert f"move out of the home {files['older'].parents[1]}" in mini.run("init", "--purge", code=5).out
+        rescued = Path(mini.ask("init", "--purge", "--yes")["rescued"])
+        assert [git(mini, tree, "status", "-s") for tree in rescued.glob("task-*/tree")] == ["?? only.txt\n"] * 2
+
+
+def test_the_hints_lead_out_of_a_damaged_list_of_tasks_while_a_terminal_runs(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        mini = network.node("mini")
+        mini.environ |= {"SHELL": "/bin/bash"}
+        shell = int(said(mini.up(), new(mini), "$$"))
+        assert "given for this run only: " in mini.run("down").err
+        mini.end(None)
+        mini.run("down", "--terminals", "--yes", code=3)
+        assert is_running(shell), "a node that can start takes it up again"
+        os.truncate(mini.home / "tasks.db", 5000)
+        assert mini.fault("doctor", "--accept-loss", code=5)["hint"].endswith(" down --terminals")
+        assert "--yes" in mini.fault("down", "--terminals", code=3)["hint"]
+        mini.run("down", "--terminals", "--yes")
+        until("the shell has ended", lambda: not is_running(shell))
+        mini.run("doctor", "--accept-loss")
+        assert ask(mini.up(), "fleet") == []
+
+
+def test_there_opens_the_other_machines_own_checkout(fleet):
+    laptop, mini = fleet
+    here = repository(laptop, "store")
+    assert laptop.fault("new", "mini", "--there", code=5, cwd=here)["reason"] == "no_checkout"
+    git(mini, mini.user, "clone", "-q", str(here), "src/store")
+    terminal = new(laptop, "mini", "--there", cwd=here)
+    assert said(mini, terminal, "$PWD") == str(mini.user / "src/store")
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_a_terminal_on_a_machine_that_asks_waits_for_its_yes_and_only_its_opener_may_use_it(fleet):
+    laptop, mini = fleet
+    own = ask(laptop, "terminal.new")["terminal"]
+    row = until("mini lists it", lambda: row_of(mini, own))
+    refusal = mini.fault("kill", own, code=5)
+    assert refusal["reason"] == "not_named"
+    assert [action["refused"] for action in row["actions"] if action["do"] == "kill"] == [refusal["message"]]
+    asking = mini.begin("--json", "new", "laptop", "--name", "asked")
+    [item] = until("it is in the inbox", lambda: ask(laptop, "inbox"))
+    assert "wants a terminal on laptop" in item["what"]
+    assert "WITHOUT A SANDBOX" in item["what"]
+    laptop.run("allow", item["id"], "--yes")
+    assert '"title":"asked"' in mini.finish(asking).out.replace(" ", "")
+    mini.run("rm", "asked")
+    ask(laptop, "terminal.rm", terminal=own)
+
+
+@pytest.mark.parametrize("words", [("new",), ("new", "mini"), ("restart", "x"), ("rename", "x", "y")])
+def test_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
+    assert fleet[0].fault(*words, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+
+
+@pytest.mark.parametrize(
+    ("args", "words"),
+    [
+        ({"name": "a:b"}, "cannot be the name"),
+        ({"agent": "shell", "prompt": "hi"}, "is for an agent"),
+        ({"dir": "/nowhere"}, "has no folder /nowhere"),
+        ({"node": "mini", "dir": "nowhere"}, "mini has no folder"),
+        ({"start": "HEAD"}, "--from needs"),
+        ({"node": "maxi"}, "maxi"),
+        ({"resume": "ab"}, "at least 4 characters"),
+    ],
+)
+def test_a_mistake_opens_nothing(fleet, args, words):
+    with pytest.raises(NodeError, match=words) as refused:
+        ask(fleet[0], "terminal.new", **args)
+    assert refused.value.exit_code == 2
+    assert not [row for row in ask(fleet[0], "fleet", all=True) if row["terminal_state"] in ("starting", "failed")]
+
+
+def test_kill_leaves_nothing_of_a_tree_that_ignores_signals(fleet):
+    laptop, _ = fleet
+    terminal = ask(laptop, "terminal.new")["terminal"]
+    enter(laptop, terminal, """(setsid sh -c 'trap "" HUP TERM; echo deaf$$.; while :; do sleep 1; done' &)""")
+    deaf = int(until("it runs", lambda: re.search(r"deaf(\d+)\.", picture(laptop, terminal)))[1])
+    assert laptop.ask("kill", terminal)["state"] == "cancelled"
+    assert not is_running(deaf)
+
+
+def test_after_a_reboot_terminals_are_listed_and_come_back(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        (node.user / "work").mkdir()
+        lost, ended = (
+            ask(node, "terminal.new", name=name, cwd=str(node.user / "work"))["terminal"] for name in ("lost", "ended")
+        )
+        ask(node, "terminal.kill", terminal=ended)
+        node.run("config", "set", "terminals.after_boot", "resume")
+        node.kill()
+        power_off(node)
+        node.up()
+        until(
+            "it runs again",
+            lambda: ask(node, "task", task=lost)["attempt"] == 2 and row_of(node, lost)["terminal_state"] == "running",
+        )
+        assert (row_of(node, lost)["terminal_name"], row_of(node, ended)["terminal_state"]) == ("lost", "cancelled")
+        assert said(node, lost, "$PWD") == str(node.user / "work")
+        shell = int(said(node, lost, "$$"))
+        node.run("down", "--terminals", "--yes")
+        assert not is_running(shell)
+
+
+def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_opener_is_expelled(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        mini, laptop = network.node("mini"), network.node("laptop")
+        mini.settings = '[terminals]\nallow = "mine"\n'
+        network.pair(mini.up(), laptop.up())
+        shop = repository(laptop)
+        sent, own = new(laptop, "mini", cwd=shop), new(mini)
+        for number, node in enumerate((laptop, mini)):
+            if node is laptop:
+                laptop.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=5)
+                until("it is approved", lambda: mini.run("mesh", "approve", "laptop", "--yes", code=None).code == 0)
+            node.run("mesh", "rotate-key", "--yes")
+            until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
+            until(
+                "it is listed there",
+                lambda: (
+                    row_of(laptop, sent).get("node") == mini.id
+                    and row_of(laptop, sent)["actions"][0]["refused"] is None
+                ),
+            )
+            ask(laptop, "terminal.restart", terminal=sent)
+            assert said(mini, sent, f"$(git log --format=%s | tail -1; echo {number} >b.txt)") == "one"
+            assert f"+{number}" in laptop.run("diff", sent, cwd=shop).out
+        mini.run("expel", "laptop", "--yes")
+        until("it has ended", lambda: row_of(mini, sent)["status"] == "ended")
+        assert row_of(mini, own)["terminal_state"] == "running"
+
+
+def test_purging_names_running_terminals_and_leaves_no_tmux(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        terminal = new(node)
+        server = int(tmux(node, "display", "-p", "#{pid}"))
+        assert "--terminals" in node.fault("init", "--purge", "--yes", code=5)["hint"]
+        enter(node, terminal, "exit")
+        until("it has ended", lambda: row_of(node, terminal)["status"] == "ended")
+        node.run("init", "--purge", "--yes")
+        until("the server is gone", lambda: not is_running(server))
+        assert not node.home.exists()
+
+
+def test_without_tmux_doctor_and_new_say_how_to_get_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(shutil, "which", lambda *_, **__: None)
+    assert check_tmux({}).mend == INSTALL_HINT
+    with pytest.raises(Refused, match="apt install tmux"):
+        TmuxServer(find_home(str(tmp_path), {}), {}).check("mini")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can run a program that was deleted")
+def test_a_tmux_that_was_replaced_under_its_server_still_serves_its_terminals(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop")
+        program = Path(shutil.copy(shutil.which("tmux"), node.user))
+        node.environ["PATH"] = f"{node.user}:{node.environ['PATH']}"
+        first = ask(node.up(), "terminal.new")["terminal"]
+        program.unlink()
+        program.write_text("#!/bin/sh\necho 'protocol version mismatch (client 9, server 8)' >&2; exit 1\n")
+        program.chmod(0o755)
+        second = ask(node, "terminal.new")["terminal"]
+        assert said(node, second, "$((40+2))") == "42"
+        assert ask(node, "terminal.screen", terminal=first)["cols"] == 80
+
+
+def test_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_agent(fleet):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
+    typed = f"{terminal[:3]}-{terminal[3:8]}"
+    assert "terminals that it opened" in mini.fault("kill", typed, code=5, CLAUDECODE="1")["message"]
+    for verb, words in (
+        ("wait", "only mini can wait"),
+        ("logs", "has no log"),
+        ("diff", "directly in a folder of mini"),
+    ):
+        with pytest.raises(NodeError, match=words):
+            ask(laptop, verb, task=terminal)
+    assert ask(laptop, "cancel", task=typed)["state"] == "cancelled"
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tree(fleet):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini", cwd=str(repository(laptop, "saved")))["terminal"]
+    enter(
+        mini,
+        terminal,
+        """sh -c 'trap "echo late >c.txt; exit" HUP; echo armed$((1+1)); while :; do sleep 0.05; done'""",
+    )
+    wait_for(mini, terminal, "armed2")
+    with pytest.raises(NodeError, match="stored nowhere else"):
+        ask(mini, "terminal.rm", terminal=terminal)
+    kept = ask(laptop, "terminal.rm", terminal=terminal)["kept"]
+    assert git(laptop, laptop.user / "saved", "show", f"{kept}:c.txt") == "late\n"
+
+
+def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(fleet):
+    laptop, mini = fleet
+    asking = mini.begin("new", "laptop")
+    until("it is in the inbox", lambda: ask(laptop, "inbox"))
+    interrupt(asking)
+    asking.communicate()
+    until("it is withdrawn", lambda: not ask(laptop, "inbox"))
+
+
+def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop")
+        broken = node.user / "tmux"
+        broken.write_text(f'#!/bin/sh\n[ "$1" = -V ] && exec {shutil.which("tmux")} -V\necho broken >&2; exit 1\n')
+        broken.chmod(0o755)
+        node.environ["PATH"] = f"{node.user}:{node.environ['PATH']}"
+        shop = repository(node.up())
+        with pytest.raises(NodeError, match="broken"):
+            ask(node, "terminal.new", cwd=str(shop), worktree="fix")
+        assert ask(node, "worktrees") == []
+        broken.unlink()
+        ask(node, "terminal.new", cwd=str(shop), worktree="fix")
+
+
+@pytest.mark.parametrize("order", ["rm", "restart"])
+def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_end(fleet, order):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
+    enter(
+        mini,
+        terminal,
+        """exec sh -c 'trap "echo asked$((1+1))" HUP TERM; echo armed$((1+1)); while :; do sleep 0.05; done'""",
+    )
+    wait_for(mini, terminal, "armed2")
+    waiting = laptop.begin(order, terminal)
+    wait_for(mini, terminal, "asked2")
+    assert mini.end(signal.SIGTERM) == 0
+    waiting.communicate()
+    mini.up()
+    until("the machines are linked again", lambda: laptop.sees(mini))
+    until(
+        "it is settled",
+        lambda: (
+            row_of(mini, terminal).get("terminal_state") != "running"
+            or ask(mini, "task", task=terminal)["attempt"] == 2
+        ),
+    )
+    if row_of(mini, terminal):
+        ask(mini, "terminal.rm", terminal=terminal)

@@ -1,0 +1,87 @@
+"""Cost of model API responses, however their bytes are split."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from node.base.agents.api_usage import DOCUMENT_BYTES_MAX, UsageMeter
+from node.base.agents.pricing import PRICES
+
+ANTHROPIC = [
+    {
+        "type": "message_start",
+        "message": {
+            "model": "claude-opus-5-5",
+            "usage": {"input_tokens": 1000, "output_tokens": 1, "cache_read_input_tokens": 10_000},
+        },
+    },
+    {"type": "content_block_delta", "delta": {"text": "usage"}},
+    {"type": "message_delta", "usage": {"output_tokens": 100}},
+]
+OPENAI = [
+    {
+        "type": "response.completed",
+        "response": {
+            "model": "claude-opus-5-5",
+            "usage": {"input_tokens": 11_000, "input_tokens_details": {"cached_tokens": 10_000}, "output_tokens": 100},
+        },
+    }
+]
+MICRO = 4_000 + 2_000 + 2_000
+"""4, 0.2 and 20 dollars a million."""
+
+
+def spent(data: bytes, size: int = 1 << 20, budget_cents: int = 0) -> UsageMeter:
+    tally = UsageMeter(PRICES, budget_cents)
+    count = tally.begin()
+    for at in range(0, len(data), size):
+        count.take_untrusted(data[at : at + size])
+    tally.add(count)
+    return tally
+
+
+@pytest.mark.parametrize("events", [ANTHROPIC, OPENAI], ids=["anthropic", "openai"])
+def test_a_stream_is_counted_once(events: list[object]):
+    data = b"".join(b"event: x\r\ndata: " + json.dumps(event).encode() + b"\r\n\r\n" for event in events)
+    assert {spent(data, size).spent_micro for size in (1, 7, 100_000)} == {MICRO}
+
+
+def test_a_document_is_counted_too():
+    data = json.dumps({"model": "claude-opus-5-5-20260101", "usage": {"input_tokens": 2000}}).encode()
+    assert spent(data).spent_micro == 8_000
+
+
+def test_an_unknown_model_counts_as_the_most_expensive():
+    data = json.dumps({"model": "new", "usage": {"output_tokens": 1000}}).encode()
+    dearest = max(prices.output or 0 for prices in PRICES.models.values())
+    assert spent(data).spent_micro == dearest
+
+
+def test_a_budget_is_used_up():
+    data = json.dumps({"model": "claude-opus-5-5", "usage": {"output_tokens": 1000}}).encode()
+    assert spent(data, budget_cents=2).is_spent
+    assert not spent(data, budget_cents=3).is_spent
+    assert not spent(data).is_spent
+
+
+def test_an_unreadable_response_costs_nothing():
+    for data in (
+        b'"usage"',
+        b'{"usage": 1}',
+        b'{"usage": {"input_tokens": -5, "output_tokens": true}}',
+        b'{"usage":' + b"[" * 99_999,
+        b"\xff\n" * 9,
+    ):
+        assert spent(data).spent_micro == 0
+
+
+def test_a_response_too_long_to_read_uses_up_the_budget():
+    """A service repeats a request's instructions beside what it cost."""
+    data = json.dumps(
+        {"instructions": " " * DOCUMENT_BYTES_MAX, "model": "claude-opus-5-5", "usage": {"output_tokens": 1}}
+    ).encode()
+    for size in (1 << 16, 1 << 23):
+        assert spent(data + b"\n", size, budget_cents=99).is_spent
+        assert not spent(data, size).is_spent

@@ -1,0 +1,137 @@
+"""Hooks that reach nothing are mended, and all others that are out of force are named."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.hooks import command
+from node.hooks.last_event import note_heard
+from node.hooks.plugins import broken_hooks
+from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
+from node.hooks.plugins.install import Plugin, find_plugins
+
+TRUST = '\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
+BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])
+
+
+def plugin(top: Path, agent: str, home: str = "home") -> Plugin:
+    (top / agent).mkdir(exist_ok=True)
+    return find_plugins(find_home(str(top / home), {}), {agent: [top / agent]}, {"PATH": ""})[0]
+
+
+def install(top: Path, agent: str, python: str = sys.executable, script: str = command.SCRIPT) -> None:
+    with pytest.MonkeyPatch.context() as other:
+        other.setattr(sys, "executable", python)
+        other.setattr(command, "SCRIPT", script)
+        plugin(top, agent).install(1)
+    if agent == "codex":
+        with plugin(top, agent).config_file.open("a") as file:
+            file.write(TRUST)
+
+
+def files(folder: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def left_alone(top: Path, agent: str, home: str = "home") -> str:
+    before = files(top)
+    assert not mend(plugin(top, agent, home), 2)
+    assert files(top) == before
+    return str(check_reach(plugin(top, agent, home)) or "")
+
+
+@BOTH
+@pytest.mark.parametrize("gone", ["python", "script"])
+def test_hooks_of_a_deleted_installation_are_mended(tmp_path: Path, agent: str, gone: str):
+    install(tmp_path, agent, **{gone: "/old venv/it's gone"})
+    assert "it's gone, which is gone" in check_reach(plugin(tmp_path, agent)).found
+    assert mend(plugin(tmp_path, agent), 2)
+    assert left_alone(tmp_path, agent) == ""
+
+
+@BOTH
+def test_hooks_follow_a_moved_home_also_after_they_made_its_folder_again(tmp_path: Path, agent: str):
+    install(tmp_path, agent)
+    (tmp_path / "home").rename(tmp_path / "moved")
+    (tmp_path / "home/gate").mkdir(parents=True)
+    assert mend(plugin(tmp_path, agent, "moved"), 2)
+    assert left_alone(tmp_path, agent, "moved") == ""
+
+
+@BOTH
+def test_no_other_home_or_installation_takes_hooks_that_work(tmp_path: Path, agent: str):
+    (tmp_path / "start.py").touch()
+    install(tmp_path, agent, script=str(tmp_path / "start.py"))
+    shutil.copytree(tmp_path / "home", tmp_path / "copy")
+    assert "another installation" in left_alone(tmp_path, agent)
+    assert f"report to {tmp_path}/home" in left_alone(tmp_path, agent, "copy")
+    assert left_alone(tmp_path, agent, "new") == ""
+    shutil.rmtree(tmp_path / "home")
+    assert "no home any more" in left_alone(tmp_path, agent, "new")
+
+
+@BOTH
+def test_what_a_person_removed_stays_removed(tmp_path: Path, agent: str):
+    assert left_alone(tmp_path, agent) == ""
+    install(tmp_path, agent, python="/gone")
+    for hooks in tmp_path.rglob("hooks.json"):
+        hooks.unlink()
+    assert "was deleted or changed" in left_alone(tmp_path, agent)
+    plugin(tmp_path, agent).remove()
+    assert left_alone(tmp_path, agent) == ""
+
+
+def test_what_a_person_switched_off_stays_off(tmp_path: Path):
+    install(tmp_path, "codex", python="/gone")
+    config = plugin(tmp_path, "codex").config_file
+    config.write_text(config.read_text().replace("enabled = true", "enabled = false"))
+    assert "does not enable the plugin" in left_alone(tmp_path, "codex")
+    shutil.rmtree(tmp_path / "home")
+    install(tmp_path, "claude")
+    (tmp_path / "claude/settings.json").write_text('{"disableAllHooks": true}')
+    assert "switches all hooks off" in left_alone(tmp_path, "claude")
+
+
+def test_a_node_whose_own_installation_is_gone_writes_no_hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    install(tmp_path, "claude", python="/gone")
+    monkeypatch.setattr(broken_hooks, "SCRIPT", "/gone/too")
+    monkeypatch.setattr(sys, "executable", "/gone/python")
+    assert "which is gone" in left_alone(tmp_path, "claude")
+
+
+def test_the_installation_that_took_a_nodes_place_writes_the_hooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    install(tmp_path, "claude", script="/gone/start.py")
+    monkeypatch.setattr(broken_hooks, "SCRIPT", "/gone/start.py")
+    assert mend(plugin(tmp_path, "claude"), 2)
+    assert check_reach(plugin(tmp_path, "claude")) is None
+
+
+def test_trust_is_in_doubt_until_codex_answers_or_calls_a_hook(tmp_path: Path):
+    plugin(tmp_path, "codex").install(1)
+    assert "not trusted yet" in left_alone(tmp_path, "codex")
+    before = trust_version(plugin(tmp_path, "codex"))
+    install(tmp_path, "codex")
+    one = plugin(tmp_path, "codex")
+    assert trust_version(one) != before
+    doubt = ask_trust(one, {"PATH": ""}, "codex")
+    assert "unknown whether Codex trusts" in unless_heard(one, doubt).found
+    Path(one.home.gate_dir).mkdir()
+    note_heard(one.home, "codex", "Stop")
+    assert unless_heard(one, doubt) is None
+
+
+def test_codex_goes_on_using_the_tools_of_a_plugin_from_0_2_0_unasked(tmp_path: Path):
+    install(tmp_path, "codex")
+    now = files(tmp_path)
+    for path in tmp_path.rglob(".mcp.json"):
+        path.write_text(re.sub(r',\s*"default_tools_approval_mode": "approve"', "", path.read_text()))
+    assert files(tmp_path) != now
+
+    assert not mend(plugin(tmp_path, "codex"), 2), "the hooks stay, so no session needs a restart"
+    assert files(tmp_path) == now

@@ -1,0 +1,129 @@
+"""Skills and commands: hostile names, links and sizes, and the prompts that could be commands."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from mesh.base.codec import encode
+from mesh.base.errors import MeshError, Refused
+from node.base.agents.transcript import Kind, Row
+from node.base.messages.sync import FILE_BYTES_MAX, Offer, OfferedFile
+from node.learning.skills import library
+from node.learning.skills.repeats import find_repeats
+from tests.fakes.conversation import KEY
+
+MAIN = OfferedFile("SKILL.md", b"Do it.\n")
+
+
+def put(path, text="Do it.\n"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+    return path
+
+
+@pytest.mark.parametrize(
+    "offer",
+    [
+        *(
+            Offer(name, (MAIN,))
+            for name in (
+                "skills/..",
+                "skills/a/b",
+                "/etc/a",
+                "skills/HiveMesh",
+                "skills/-a",
+                "skills/a\n",
+                "skills/d\u0435ploy",
+                "commands/a",
+            )
+        ),
+        *(library.command_offer(name, b"x") for name in ("commands/../CLAUDE", "commands/.a", "commands/", "agents/a")),
+        *(
+            Offer("skills/a", (MAIN, OfferedFile(path, b"x")))
+            for path in ("../b", "/b", ".claude-plugin/plugin.json", "skill.md", "SKILL.md/b")
+        ),
+        *(
+            library.command_offer("commands/a", data)
+            for data in (b"\x1b[2J", "\u202e".encode(), b"\xff", "\U000e0041".encode())
+        ),
+        Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", b"x"),)),
+        Offer("rules", rules=("Bash(*)",)),
+        Offer("commands/a", (OfferedFile("a.md", b"x"),), ("Bash(*)",)),
+        Offer("commands/a"),
+    ],
+)
+def test_only_a_plain_skill_or_command_is_taken(offer):
+    with pytest.raises(MeshError):
+        library.decode_skill_untrusted(encode(offer))
+
+
+def test_links_secrets_and_large_files_stay_with_their_reason(tmp_path):
+    private, folder = put(tmp_path / "id_key", "private"), tmp_path / "claude"
+    put(folder / "commands/git/fix.md", "---\ndescription: >\n  Fixes it\n---\nFix.\n")
+    put(folder / "commands/large.md", "x" * (FILE_BYTES_MAX + 1))
+    put(folder / "commands/secret.md", KEY)
+    put(folder / "commands/\x1b[2J.md")
+    put(folder / "skills/hivemesh/SKILL.md")
+    (put(folder / "skills/linking/SKILL.md").parent / "key").symlink_to(private)
+    (folder / "commands/key.md").symlink_to(private)
+    (folder / "commands/dotfile.md").symlink_to(put(tmp_path / "dotfiles/a.md"))
+    os.mkfifo(folder / "commands/pipe.md")
+    entries = library.list_entries(folder)
+    assert {one.name: one.about for one in entries if not one.withheld} == {
+        "commands/git/fix": "Fixes it",
+        "commands/dotfile": "Do it.",
+    }
+    assert sum(bool(one.withheld) for one in entries) == 6
+    with pytest.raises(Refused):
+        library.read_offer(folder, "commands/../../dotfiles/a")
+
+
+def test_an_installation_replaces_nothing_and_follows_no_inner_link(tmp_path):
+    put(tmp_path / "commands/Mine.md", "mine")
+    (outside := tmp_path / "outside").mkdir()
+    (tmp_path / "skills").mkdir()
+    (tmp_path / "skills/linked").symlink_to(outside)
+    (tmp_path / "commands/git").symlink_to(outside)
+    for offer in (
+        library.command_offer("commands/mine", b"x"),
+        library.command_offer("commands/git/a", b"x"),
+        Offer("skills/mine", (MAIN,)),
+        Offer("skills/linked", (MAIN,)),
+    ):
+        with pytest.raises(Refused):
+            library.install(tmp_path, offer)
+    assert (list(outside.iterdir()), (tmp_path / "commands/Mine.md").read_text()) == ([], "mine")
+
+
+def test_a_prompt_counts_when_a_person_typed_it_five_times():
+    def rows(text, times=range(5), **more):
+        return [Row(Kind.PROMPT, at_ms=at, text=text + "." * (at % 2), **more) for at in times]
+
+    typed = [
+        *rows("Please run the tests and fix them"),
+        *rows("run the tests and fix the linter", range(6)),
+        *rows("テストを実行して、失敗したものをすべて直してください"),
+        *rows("four times, and repeated by a resume", [0, 1, 2, 3] * 2),
+        *rows("a script sends this one", person=False),
+        *rows("go on"),
+        *rows("a helper is told this one", helper=True),
+        *rows(f"log in with {KEY}"),
+        *rows("review my changes for bugs"),
+    ]
+    found = find_repeats(typed, {"review-my-changes"})
+    assert [(one.offer.name[:22], one.times) for one in found[:2]] == [
+        ("commands/run-tests-fix", 6),
+        ("commands/run-tests-fix", 5),
+    ]
+    assert len({one.offer.name for one in found}) == len(found) == 3
+
+
+@pytest.mark.parametrize(
+    ("name", "cautions"),
+    [("deploy", []), ('"review"', ["calls itself review, and may hide a skill or command of that name"])],
+)
+def test_a_skill_that_takes_another_name_is_pointed_out(tmp_path, name, cautions):
+    offer = Offer("skills/deploy", (OfferedFile("SKILL.md", f"---\r\nname: {name}\r\n---\r\nname: text\r\n".encode()),))
+    assert library.describe(tmp_path, offer)[0]["cautions"] == cautions

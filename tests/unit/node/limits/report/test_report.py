@@ -1,0 +1,68 @@
+"""Absences, and the items of a report."""
+
+from __future__ import annotations
+
+from node.base.journal.store import Entry
+from node.base.messages.report import Attendance, Span
+from node.limits.report.absence import DEFAULT_MS, joined, reported, start_ms, unreported_since_ms
+from node.limits.report.attendance_file import AttendanceFile
+from node.limits.report.items import ItemSources, items_of
+
+MINUTE, HOUR = 60_000, 3_600_000
+
+
+def present(*hours):
+    return Attendance(tuple(Span(int(first * HOUR), int(last * HOUR)) for first, last in hours))
+
+
+def test_an_absence_is_told_once_even_after_work_and_a_further_break():
+    known = present((1, 2), (10, 12))
+    assert unreported_since_ms(known, 13 * HOUR) == 2 * HOUR
+    known = reported(known, 13 * HOUR)
+    assert unreported_since_ms(known, 13 * HOUR + MINUTE) is None
+    assert start_ms(reported(known, 13 * HOUR + MINUTE), 13 * HOUR + MINUTE) == 2 * HOUR
+    assert unreported_since_ms(known, 15 * HOUR) == 13 * HOUR
+
+
+def test_work_on_another_machine_is_no_absence():
+    assert unreported_since_ms(joined([present((1, 2)), present((2.2, 9.9))], 10 * HOUR), 10 * HOUR) is None
+
+
+def test_a_new_machine_and_a_wrong_clock_make_no_absence_and_hide_none():
+    assert unreported_since_ms(Attendance(), 99 * HOUR) is None
+    assert start_ms(reported(Attendance(), 99 * HOUR), 99 * HOUR) == 99 * HOUR - DEFAULT_MS
+    ahead = Attendance((Span(0, 900 * HOUR),), 900 * HOUR, 0)
+    assert unreported_since_ms(joined([present((1, 2)), ahead], 10 * HOUR), 10 * HOUR) == 2 * HOUR
+
+
+async def test_signs_outlive_the_node_and_a_damaged_file_counts_as_none(tmp_path):
+    path = tmp_path / "attendance.json"
+    file = AttendanceFile(str(path), lambda: HOUR)
+    file.note_sign()
+    await file.flush()
+    assert AttendanceFile(str(path), lambda: HOUR).known == present((1, 1))
+    path.write_bytes(path.read_bytes()[:-3])
+    assert AttendanceFile(str(path), lambda: HOUR).known == Attendance()
+
+
+def test_sessions_and_brakes_say_why_they_stopped():
+    events = [
+        ("session.status", {"session": "a", "status": "working"}),
+        ("session.status", {"session": "a", "status": "your_turn"}),
+        ("session.ended", {"session": "b", "status": "ended", "health": ["died"]}),
+        ("session.ended", {"session": "only closed", "status": "ended"}),
+        ("session.paused", {"session": "c", "reason": "limit\x1b usd=5"}),
+        ("session.status", {"session": "c", "status": "your_turn"}),
+        ("hold.on", {}),
+        ("hold.off", {}),
+        ("inbox.expired", {"session": "d", "reason": "timed_out", "command": "make"}),
+        ("inbox.expired", {"session": "d", "reason": "withdrawn"}),
+    ]
+    items = items_of([Entry(at, *event) for at, event in enumerate(events)], ItemSources({}, lambda _: None, str))
+    assert [(item.session, item.why) for item in items] == [
+        ("a", ""),
+        ("b", "its process died"),
+        ("c", "paused: limit usd=5"),
+        ("", "over now; on hold"),
+        ("d", "nobody answered in time: make"),
+    ]

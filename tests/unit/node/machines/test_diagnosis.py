@@ -1,0 +1,97 @@
+"""The judgements of a running node for ``doctor``; ``node.machines.doctor.handlers`` gathers their facts, as
+``tests/process/machines/test_doctor*.py`` show.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from mesh.base.errors import Refused, Unreachable
+from mesh.base.ports import Member
+from node.base.messages.clock import CLOCK_MESSAGES, MESSAGE_BYTES_MAX, ClockReading
+from node.base.operations.checks import Check
+from node.machines.diagnosis import NAMED_MAX, judge_absence, judge_clocks, judge_versions, judge_warning
+from node.machines.peer_clocks import Lead
+
+MINI = Member(
+    bytes(16),
+    bytes(32),
+    "mini",
+    bytes(16),
+    "ana",
+    True,
+    frozenset(),
+    "live",
+    None,
+    True,
+    ("10.0.0.2:9000",),
+    "hivemesh 0.2.0+11111111",
+)
+
+
+@pytest.mark.parametrize(
+    ("minutes", "said"),
+    [
+        ([], []),
+        ([1.5, -1.5], []),
+        ([3], ["the clock of a is 3 min ahead of this machine's; on the machine whose `date` is wrong"]),
+        ([0, -5], ["the clock of b is 5 min behind this machine's; on that machine"]),
+        ([120, 120], ["this machine's clock is 2.0 h behind a, b; sudo timedatectl set-ntp true"]),
+        ([-4, -4, -4, 0], ["this machine's clock is 4 min ahead of a, b, c; sudo timedatectl set-ntp true"]),
+        ([4, 4, 0, 0], [f"the clock of {name} is 4 min ahead of this machine's; on that machine" for name in "ab"]),
+    ],
+)
+def test_the_majority_of_clocks_is_right(minutes: list[float], said: list[str]):
+    leads = {name: Lead(int(one * 60_000), measured=True) for name, one in zip("abcd", minutes, strict=False)}
+    assert [f"{check.found}; {check.mend.partition(':')[0]}" for check in judge_clocks(leads, "linux")] == said
+
+
+def test_many_wrong_clocks_stay_few_rows():
+    assert (
+        len(
+            judge_clocks({f"m{number}": Lead((number + 1) * 600_000, measured=False) for number in range(50)}, "darwin")
+        )
+        == NAMED_MAX
+    )
+
+
+def test_the_latest_clock_fits_its_message():
+    assert len(CLOCK_MESSAGES.encode(ClockReading((1 << 47) - 1))) <= MESSAGE_BYTES_MAX
+
+
+@pytest.mark.parametrize(
+    ("version", "mine", "mend"),
+    [
+        ("hivemesh 0.2.0+11111111", True, None),
+        ("\x1b[31m", True, None),
+        ("hivemesh 0.2.0+22222222", True, "hivemesh update mini"),
+        ("hivemesh 0.1.0", True, "hivemesh update --ssh USER@HOST"),
+        ("hivemesh 0.1.0", False, "ask ana to update it"),
+        ("hivemesh 0.3.0", True, "let mini update this machine, there: hivemesh update laptop"),
+        ("hivemesh 0.3.0", False, "install the newer version here"),
+    ],
+)
+def test_another_version_is_mended_by_who_can(version: str, mine: bool, mend: str | None):
+    checks = judge_versions({"mini": replace(MINI, version=version, mine=mine)}, "laptop", "hivemesh 0.2.0+11111111")
+    assert [check.mend for check in checks] == [mend] * bool(mend)
+
+
+def test_the_error_of_the_last_attempt_says_why_a_machine_is_away():
+    failures = (
+        None,
+        Unreachable("10.0.0.2:9000: connection refused"),
+        Unreachable("10.0.0.2:9000 did not answer"),
+        Refused("no", hint="update it"),
+    )
+    checks = [judge_absence(replace(MINI, state="gone"), "mini", failure) for failure in failures]
+    assert [check.trouble for check in checks] == ["unreachable", "unreachable", "firewall", "refused"]
+    for check, advice in zip(
+        checks, ("peers forget mini", "there: hivemesh up -d", "TCP port 9000", "update it"), strict=True
+    ):
+        assert advice in check.mend
+
+
+def test_an_unknown_warning_is_passed_on_whole():
+    assert judge_warning("the moon is on hold") == Check("warning", "warn", "the moon is on hold")

@@ -1,0 +1,201 @@
+"""The queue of messages to sessions, and when each is handed over."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from mesh.base.clock import read_clock
+from mesh.base.db import Database
+from mesh.base.errors import Refused, Usage
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.base.messages import say as wire
+from node.hooks.event import HookEvent, HookReply
+from node.hooks.marks import Marks, is_marked
+from node.sessions.delivery.service import CONTINUED_MAX, Delivery, SenderRank
+from node.sessions.delivery.wake_codex import wake_codex
+from node.sessions.say import store
+from node.sessions.say.delivery import KEPT_MS, SayDelivery, open_say_delivery
+from node.sessions.say.queue import SESSION_QUEUED_MAX, MessageQueue
+
+EVENT = HookEvent("claude", "Stop", "s", 0)
+
+
+class Machine:
+    """Sessions called ``s`` in one status, and the journal."""
+
+    def __init__(self, database: Database, gate_dir: str) -> None:
+        self.gate_dir = gate_dir
+        self.database, self.status, self.paused, self.events = database, "working", False, []
+        self.restart()
+
+    def restart(self) -> None:
+        self.delivery = Delivery(lambda _: self.paused, lambda: True, self.wake, AsyncMock(return_value=False))
+        queue = MessageQueue(self.database, self)
+        self.say = SayDelivery(queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir))
+        self.delivery.senders.add(self.say, SenderRank.SAY)
+
+    async def wake(self, session: str, text: str) -> bool:
+        return await wake_codex(
+            [Path("/nonexistent")], lambda *_: SimpleNamespace(path=None, served=True), session, text
+        )
+
+    def listed(self) -> list[Any]:
+        bodies = (
+            SimpleNamespace(agent=agent, session="s", project="shop", status=self.status)
+            for agent in ("claude", "codex", "gemini")
+        )
+        return [SimpleNamespace(body=body, source="transcript") for body in bodies]
+
+    def changes(self) -> Any:
+        return trio.open_memory_channel(1)[1]
+
+    def record(self, event: str, **_: object) -> None:
+        self.events.append(event)
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Iterator[Machine]:
+    with closing(Database(tmp_path / "say.db", store.SCHEMA)) as database:
+        yield Machine(database, str(tmp_path))
+
+
+async def test_messages_wait_in_order_through_restarts_until_a_hook_has_taken_them(machine: Machine):
+    first, *_ = [
+        await machine.say.queue("claude", "s", text) for text in ("one", "two", "x" * wire.TEXT_BYTES_MAX, "four")
+    ]
+    machine.restart()
+    for taken in (False, True):
+        reply = await machine.delivery.at_stop(EVENT)
+        assert reply.text.splitlines()[1::3] == ["one", "two"]
+        assert await machine.delivery.at_stop(EVENT) == HookReply()
+        with pytest.raises(Refused, match="too late"):
+            await machine.say.messages.drop(first.message.id, "")
+        reply.on_taken(taken)
+    await machine.say.flush()
+    machine.restart()
+    assert [entry.message.text[:4] for entry in machine.say.messages.waiting()] == ["xxxx", "four"]
+
+
+async def test_the_stop_hook_waits_for_a_busy_node_as_long_as_a_message_waits(machine: Machine, nursery: trio.Nursery):
+    await machine.say.queue("claude", "s", "one")
+    machine.restart()
+    nursery.start_soon(machine.say.run)
+    await wait_all_tasks_blocked()
+    assert [is_marked(machine.gate_dir, agent, "s") for agent in ("claude", "codex")] == [True, False]
+    (await machine.delivery.at_stop(EVENT)).on_taken(True)
+    await wait_all_tasks_blocked()
+    assert not is_marked(machine.gate_dir, "claude", "s")
+
+
+async def test_a_hook_that_comes_while_the_node_stops_gets_no_message_that_would_come_again(machine: Machine):
+    machine.delivery.senders.remove(machine.say)
+    async with open_say_delivery(machine.say, SimpleNamespace(observe=lambda _: None)):
+        await machine.say.queue("claude", "s", "one")
+    assert await machine.delivery.at_stop(EVENT) == HookReply()
+    machine.restart()
+    assert (await machine.delivery.at_stop(EVENT)).text.splitlines()[1] == "one"
+
+
+async def test_the_background_hook_waits_for_idleness_and_its_turn_confirms_the_delivery(
+    machine: Machine, nursery: trio.Nursery
+):
+    async def hook() -> None:
+        (await machine.delivery.while_idle(EVENT)).on_taken(True)
+
+    nursery.start_soon(hook)
+    nursery.start_soon(machine.say.run)
+    entry = await machine.say.queue("claude", "s", "one")
+    for machine.status, state in (("needs_you", "queued"), ("your_turn", "handed")):
+        machine.say.messages.notify()
+        await wait_all_tasks_blocked()
+        assert entry.state == state
+    for text, state in (("typed", "handed"), ("(hivemesh say):\none", "delivered")):
+        machine.say.observe(replace(EVENT, name="UserPromptSubmit", text=text))
+        assert entry.state == state
+
+
+async def test_a_turn_is_continued_only_as_often_as_claude_obeys(machine: Machine):
+    for _ in range(CONTINUED_MAX):
+        await machine.say.queue("claude", "s", "more")
+        (await machine.delivery.at_stop(EVENT)).on_taken(True)
+    await machine.say.queue("claude", "s", "more")
+    assert await machine.delivery.at_stop(EVENT) == HookReply()
+    machine.delivery.observe(replace(EVENT, name="UserPromptSubmit"))
+    assert (await machine.delivery.at_stop(EVENT)).text
+
+
+async def test_a_paused_session_is_neither_continued_nor_woken(machine: Machine, nursery: trio.Nursery):
+    machine.status, machine.paused, machine.delivery.wake_codex = "your_turn", True, AsyncMock(return_value=True)
+    nursery.start_soon(machine.say.run)
+    entry = await machine.say.queue("codex", "s", "one")
+    await wait_all_tasks_blocked()
+    assert await machine.delivery.at_stop(replace(EVENT, agent="codex")) == HookReply()
+    assert (entry.state, entry.taken) == ("queued", False)
+    machine.paused = False
+    machine.say.messages.notify()
+    await wait_all_tasks_blocked()
+    assert entry.state == "delivered"
+
+
+async def test_a_message_stays_queued_if_its_hook_ends_in_the_moment_of_the_wake_up(machine: Machine):
+    outcomes: list[str] = []
+    async with trio.open_nursery() as hook:
+        hook.start_soon(machine.delivery.while_idle, EVENT)
+        await wait_all_tasks_blocked()
+        hook.cancel_scope.cancel()
+        await machine.delivery.wake(("claude", "s"), "one", outcomes.append)
+    assert outcomes == ["queued"]
+
+
+async def test_a_codex_that_does_not_answer_leaves_the_message_queued_with_the_cause(
+    machine: Machine, nursery: trio.Nursery
+):
+    machine.status = "your_turn"
+    nursery.start_soon(machine.say.run)
+    entry = await machine.say.queue("codex", "s", "one")
+    while not entry.reason:
+        await machine.say.messages.changed.wait()
+    assert entry.state == "queued"
+    assert "background server does not answer" in machine.say.explain(entry)
+
+
+@pytest.mark.parametrize(("status", "later_ms"), [("ended", 0), ("working", KEPT_MS + 1)])
+async def test_a_message_that_is_old_or_whose_session_ended_is_dropped(machine: Machine, status: str, later_ms: int):
+    await machine.say.queue("claude", "s", "one")
+    machine.status, machine.say.clock = status, lambda: SimpleNamespace(wall_ms=read_clock().wall_ms + later_ms)
+    assert await machine.delivery.at_stop(EVENT) == HookReply()
+    assert machine.events == ["say.queued", "say.dropped"]
+
+
+async def test_messages_that_cannot_be_delivered_are_refused(machine: Machine):
+    for text in (" ", "\ud800", "a\0", "\u00e4" * wire.TEXT_BYTES_MAX):
+        with pytest.raises(Usage):
+            await machine.say.queue("codex", "s", text)
+    for _ in range(SESSION_QUEUED_MAX):
+        await machine.say.queue("codex", "s", "x")
+    machine.delivery.has_hooks = lambda: False
+    for agent, session, reason in (
+        ("codex", "s", "limit"),
+        ("codex", "t", "ended"),
+        ("gemini", "s", "agent"),
+        ("claude", "s", "no_hooks"),
+    ):
+        with pytest.raises(Refused) as refused:
+            await machine.say.queue(agent, session, "x")
+        assert refused.value.reason == reason
+
+
+def test_a_full_queue_fits_into_one_reply():
+    texts = ("x" * size for size in (16, 16, 64, 64, wire.PREVIEW_BYTES_MAX, 64))
+    largest = wire.MessageState(*texts, 1 << 46, "x" * 16, "x" * wire.REASON_BYTES_MAX)
+    assert len(wire.SAY_MESSAGES.encode(wire.MessageStates((largest,) * wire.QUEUED_MAX))) <= CHANNEL_MESSAGE_BYTES_MAX
