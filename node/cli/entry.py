@@ -9,7 +9,7 @@ import argparse
 import os
 import sys
 
-from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, NotRunning, Refused, Usage, outside
+from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Refused, Usage, outside
 from node import VERSION
 from node.cli.client import NodeError
 from node.cli.console import Console, OutputLost, columns_of, shown
@@ -453,7 +453,11 @@ def _report(error: MeshError, console: Console) -> int:
 
 def _dispatch(given: GlobalOptions, console: Console) -> int:
     if not given.head:
-        return _without_command(given, console)
+        if given.tail:
+            raise Usage("a command is missing before --", hint="hivemesh --help")
+        from node.cli.setup.without_command import without_command
+
+        return without_command(console, command_parser)
     if given.head[0] in TRANSLATED:
         from node.cli.compat.commands import translate
 
@@ -500,38 +504,6 @@ def command_parser(name: str) -> ArgumentParser:
     parser = ArgumentParser(f"hivemesh {name}", _sentence(COMMANDS[name][1]))
     importlib.import_module(f"node.cli.{COMMANDS[name][0]}").register(name, parser)
     return parser
-
-
-def _without_command(given: GlobalOptions, console: Console) -> int:
-    """Show the fleet, or how to start if no node runs."""
-    if given.tail:
-        raise Usage("a command is missing before --", hint="hivemesh --help")
-    from node.cli.limits.report import show_on_return
-    from node.cli.sessions.fleet import show_fleet
-
-    try:
-        show_on_return(console)
-        code = show_fleet(console, {})
-        if console.on_terminal:
-            console.flush()
-            console.note("all of it live on one screen: hivemesh tui")
-        return code
-    except NotRunning:
-        pass
-    start = {
-        "hivemesh up -d": "start this machine's node",
-        "hivemesh invite": "then invite another machine; there: hivemesh join -",
-        "hivemesh --help": "list all commands",
-    }
-    commands = [console.advice(f"{command} ").rstrip() for command in start]
-    width = max(map(len, commands))
-    lines = [f"{command:<{width}}  {about}" for command, about in zip(commands, start.values(), strict=True)]
-    if console.as_json:
-        console.json({"start_here": lines})
-        return 0
-    for line in lines:
-        console.line(line)
-    return 0
 
 
 _MEANT = {
