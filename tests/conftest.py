@@ -123,7 +123,7 @@ def _chosen_paths(options: argparse.Namespace) -> list[str]:
     if room := options.room:
         patterns = [f"{folder}/{part}" for folder in patterns for part in (room, f"node/{room}", f"test_{room}*.py")]
     if not (paths := [str(path) for pattern in patterns for path in sorted(TESTS.glob(pattern))]):
-        raise pytest.UsageError("these flags choose no tests; see docs/TESTING.md")
+        raise pytest.UsageError("these flags choose no tests; see docs/internals/testing.md")
     return paths
 
 

@@ -5,7 +5,7 @@ that machines find each other again after a network partition, and a third as of
 follows changes of the machine's addresses, and restarts with back-off when multicast fails. A second task reads what
 arrives. If anything here fails, the node runs on, and reports the reason.
 
-Source: docs/PROTOCOL.md, section 8.
+Source: docs/internals/protocol.md, section 8.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ Each guess at the password needs a run of the exchange that the other side notic
 searched offline. The result is an ordinary invite link, used like any other: its issuer, the new machine's owner and
 its roles are signed in the link, not in the code.
 
-Source: RFC 9382 (SPAKE2), implemented by the ``spake2`` package; docs/decisions/0013-codes.md.
+Source: RFC 9382 (SPAKE2), implemented by the ``spake2`` package; docs/internals/decisions/0013-codes.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Rate limit for attempts at short codes: per source address and in total, so that guessing a code is hopeless.
 
-Source: docs/decisions/0013-codes.md.
+Source: docs/internals/decisions/0013-codes.md.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ each run must be started by a user. The digits do not cover the introductions, w
 attacker could vary them to search for matching digits. They are encrypted with the key that the digits confirm,
 which authenticates them as well.
 
-Source: docs/decisions/0020-pair.md.
+Source: docs/internals/decisions/0020-pair.md.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ key exchange (``mesh.join.pake``) with very few attempts. The short form contain
 which the joining machine searches for on the local network; the long form contains the issuer's IPv4 address and port.
 Both end with a checksum, so that a typo is found before anything is sent.
 
-Source: docs/decisions/0013-codes.md.
+Source: docs/internals/decisions/0013-codes.md.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A peer may send only as much as it has credit for. It gets credit back when a message is taken out here.
 
-Source: docs/PROTOCOL.md, sections 4 and 5; :class:`mesh.base.ports.Channel` defines how a channel behaves.
+Source: docs/internals/protocol.md, sections 4 and 5; :class:`mesh.base.ports.Channel` defines how a channel behaves.
 """
 
 from __future__ import annotations

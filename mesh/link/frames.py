@@ -19,7 +19,7 @@ from the start and are never closed. All others are channels: odd numbers from 3
 connected, even ones from 2 by the side that accepted. Numbers only rise and are never reused.
 :mod:`mesh.link.mux` implements how the frames work together.
 
-Source: docs/PROTOCOL.md, section 4.
+Source: docs/internals/protocol.md, section 4.
 """
 
 from __future__ import annotations

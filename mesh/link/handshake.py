@@ -3,7 +3,7 @@
 It is SIGMA-I (as in TLS 1.3 and IKEv2) with the network key mixed in. Message 1 is a header of the websocket
 request, so a client without the network key gets a plain 404 and learns nothing. The network key does not
 authenticate a machine; it only prevents probing. The layout of everything before authentication is fixed;
-docs/PROTOCOL.md lists the bytes::
+docs/internals/protocol.md lists the bytes::
 
     M1 I->R  "HM1" min max hour e_I mac            mac = BLAKE2b-128(network key, all before it)
     M2 R->I  min max chosen e_R AEAD(kR; Proof)    Proof signs th1 = H(M1, M2 head)

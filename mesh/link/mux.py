@@ -12,7 +12,7 @@ Frames are sent in this order: those without credit, the control stream, the gos
 While a lower class waits, it gets one byte in eight, so that none is blocked for ever. Everything received is checked;
 any violation raises PeerFault and ends the link.
 
-Source: docs/PROTOCOL.md, section 4.
+Source: docs/internals/protocol.md, section 4.
 """
 
 from __future__ import annotations

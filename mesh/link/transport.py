@@ -14,7 +14,7 @@ Three things are implemented here, because the library's way does not fit:
 Per-message compression is never offered or accepted: secrets must not be compressed
 together with text an attacker chose.
 
-Source: docs/decisions/0010-link.md and 0018-link-speed.md; docs/PROTOCOL.md, section 4.
+Source: docs/internals/decisions/0010-link.md and 0018-link-speed.md; docs/internals/protocol.md, section 4.
 """
 
 from __future__ import annotations

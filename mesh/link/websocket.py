@@ -2,7 +2,7 @@
 
 Every message is one binary frame, without fragments or extensions. The library that performs the upgrade supports every
 kind of frame, and its several Python calls per frame cost more than the encryption. All data of a link passes through
-this module, so it is small and pure instead (docs/decisions/0018-link-speed.md).
+this module, so it is small and pure instead (docs/internals/decisions/0018-link-speed.md).
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ forwards it only over a direct link. So a circuit never runs inside another one,
 HOPS_MAX times. A relay limits circuits, requests and bytes, in total and per neighbour, whatever a neighbour
 claims about the machines behind it.
 
-Source: decisions/0014; docs/PROTOCOL.md, section 9.
+Source: decisions/0014; docs/internals/protocol.md, section 9.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The endpoint of a circuit as a message pipe, over which a link runs like over a websocket.
 
 Messages are split into pieces and sent over a channel of the link to the first relay. Relays see only the size and time
-of the pieces, since the inner link is encrypted end to end. Source: docs/PROTOCOL.md, section 9.
+of the pieces, since the inner link is encrypted end to end. Source: docs/internals/protocol.md, section 9.
 """
 
 from __future__ import annotations

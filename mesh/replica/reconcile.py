@@ -12,7 +12,7 @@ division into ranges, and neither side can choose the salt.
 A record that this store refused counts as present when it is compared with the peer that offered it; else the peer
 would send it again every minute.
 
-Source: A. Meyer, "Range-Based Set Reconciliation", 2023; docs/decisions/0016.
+Source: A. Meyer, "Range-Based Set Reconciliation", 2023; docs/internals/decisions/0016.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 """Forms of the page: a token is typed once, and later forms carry it sealed in a ticket
-(docs/decisions/0034-page-sign-in.md).
+(docs/internals/decisions/0034-page-sign-in.md).
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ It reads a whole request, checks it against a short list of allowed parts and bu
 Anything else is replaced by one fixed request that gets the same 404 as every other refusal: an upgrade, another
 protocol, two lengths, a chunked body, folded headers or ones that end in a bare newline, a foreign Host or Origin, or
 too much data. So the HTTP library never parses such input; one of its bugs ends the whole process on data that follows
-an upgrade request (docs/decisions/0009-request-filter.md).
+an upgrade request (docs/internals/decisions/0009-request-filter.md).
 """
 
 from __future__ import annotations

@@ -37,8 +37,8 @@ from tests.process.ssh_host import SSHD
 
 PLACES = f"{Path.home()}/.cache/hivemesh-forge/bin:{os.environ.get('HIVEMESH_FORGE', '')}:{os.environ['PATH']}"
 GITEA, GH = shutil.which("gitea", path=PLACES), shutil.which("gh", path=PLACES)
-NEEDS_GITEA = pytest.mark.skipif(GITEA is None, reason="gitea is not installed; see docs/TESTING.md")
-NEEDS_GH = pytest.mark.skipif(GH is None, reason="gh is not installed; see docs/TESTING.md")
+NEEDS_GITEA = pytest.mark.skipif(GITEA is None, reason="gitea is not installed; see docs/internals/testing.md")
+NEEDS_GH = pytest.mark.skipif(GH is None, reason="gh is not installed; see docs/internals/testing.md")
 RIGHTS = {"owner": "admin", "writer": "write", "reader": "read", "review-bot": "write"}
 _PASSWORD = "only-for-this-test-1"
 _GIT = {"PATH": os.environ["PATH"], "GIT_CONFIG_GLOBAL": "/dev/null"} | {

@@ -292,7 +292,7 @@ def test_every_message_tag_has_its_row():
         for number, kind in registry.tags.items():
             assert tags.setdefault(number, kind) is kind, f"two messages have the tag {number}"
     assert {number for number in told if number.isdigit()} == {str(number) for number in tags}, (
-        "docs/PROTOCOL.md, section 5, needs one row for each tag"
+        "docs/internals/protocol.md, section 5, needs one row for each tag"
     )
     for number, kind in tags.items():
         assert told[str(number)].replace(" ", "").lower() == kind.__name__.lower()

@@ -251,7 +251,7 @@ def test_nodes_on_loopback_meet_and_stay_there() -> None:
 
 
 def test_strangers_see_no_name_and_little_traffic(tmp_path: Path) -> None:
-    """PROTOCOL.md section 2: not the machine's, person's or folder's name on the wire. Under 5 packets/s a side."""
+    """protocol.md section 2: not the machine's, person's or folder's name on the wire. Under 5 packets/s a side."""
     hostname, person = "anas-secret-laptop", "ana-private"
     with open_lab("a", "b") as lab:
         wire = Watcher(lab, "b", "sniffer.py")

@@ -1,7 +1,7 @@
 """Creates the login file of an agent's task from that of this machine's user, without the token that renews the login.
 
 Renewing a login makes the previous tokens invalid. A task that could do so would log out this machine's user, and a
-login file written by a task could belong to somebody else (docs/decisions/0028-agents.md).
+login file written by a task could belong to somebody else (docs/internals/decisions/0028-agents.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""File format of a backup (docs/PROTOCOL.md): a header, then encrypted frames that are written and read one at a time.
+"""File format of a backup (docs/internals/protocol.md): a header, then encrypted frames that are written and read one at a time.
 
 The format knows only plain files with names from ``node.machines.backup.contents``: no folders, links or owners.
 """

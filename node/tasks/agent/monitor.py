@@ -40,7 +40,7 @@ _BUDGET_USED = "budget", "the agent's budget is used up"
 _LOGIN_OVER = "login_over", "the agent's login expired while it worked; `hivemesh say` lets it continue with a new one"
 LOGIN_EXPIRED = "OAuth token has expired"
 """Part of the error with which Claude Code ends when its login expires; a task cannot renew it
-(docs/decisions/0028-agents.md).
+(docs/internals/decisions/0028-agents.md).
 """
 _REASONS = (
     ("error_max_budget_usd", *_BUDGET_USED),

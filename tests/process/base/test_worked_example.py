@@ -1,4 +1,4 @@
-"""The example "Add a fleet-wide command" of ``docs/ARCHITECTURE.md`` works as it is printed."""
+"""The example "Add a fleet-wide command" of ``docs/internals/architecture.md`` works as it is printed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.process.nodes import ROOT, open_network, until
 
 def apply_example(copy: Path) -> set[str]:
     """Write the example's blocks into a copy of the source; returns the files that it touched."""
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/ARCHITECTURE.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/internals/architecture.md").read_text(), re.DOTALL)
     parts = re.findall(r"^# (node/\S+\.py)(?:, before: (.*))?\n((?:(?!# node/).*\n)*)", "".join(blocks), re.MULTILINE)
     for name, following, code in parts:
         file = copy / name

@@ -1,7 +1,7 @@
 """Every request to GitHub on replies that were recorded there, through the real ``gh``; and the stand-in held to their
 forms.
 
-docs/TESTING.md lists the replies that have no recording.
+docs/internals/testing.md lists the replies that have no recording.
 """
 
 import json
