@@ -6,9 +6,8 @@ import argparse
 import os
 import pwd
 import time
-from pathlib import Path
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
@@ -18,8 +17,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.machines.answer_from_question import settle_answer_from
 from node.cli.machines.invite_and_join import settle_runs
-from node.cli.node.daemonize import stop_node
-from node.cli.node.service import find_service, install_service, offer_service, start_in_background
+from node.cli.node.service import install_service, offer_service, start_in_background
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
@@ -282,69 +280,13 @@ def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
 
 
 def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
-    from node.machines.upkeep.purge import own_paths, purge_home, refuse_running_tasks
+    from node.cli.setup.purge import purge
+    from node.machines.upkeep.purge import refuse_running_tasks
 
-    home, service = console.home, find_service(console.home, console.environ)
-    refuse_running_tasks(home)
+    refuse_running_tasks(console.home)
     plan = {plugin: plugin.plan_removal() for plugin in plugins}
-    paths = [*own_paths(home), *([service.file] if service.file.exists() else [])]
     _show(console, plan)
-    trees = _show_purge(console, paths)
-    if not paths and not any(plan.values()):
-        _print(console, "there is nothing of HiveMesh to delete")
-        return _changes(plan) | {"deleted": [], "kept": [], "rescued": None, "work_trees": []}
-    if home.identity_dir.exists():
-        keys = (
-            "this machine's keys and the root key of its mesh"
-            if (home.identity_dir / "root.key").exists()
-            else "this machine's keys"
-        )
-        console.warn(
-            f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`."
-        )
-    if not console.ask("Delete all of this?"):
-        raise Refused("nothing was deleted", reason="declined")
-    for plugin in plugins:
-        plugin.remove()
-    if lock_holder(home) is not None:
-        stop_node(home)
-    if service.file.exists():
-        service.remove()
-    places: list[str] = []
-
-    def rescued(place: Path) -> None:
-        places.append(str(place))
-        _print(console, f"what may exist nowhere else is now in {place}")
-
-    kept = purge_home(home, rescued)
-    for path in kept:
-        _print(console, f"kept {path}")
-    _print(console, "deleted; running sessions keep the hooks until they end")
-    return _changes(plan) | {
-        "deleted": list(map(str, paths)),
-        "kept": list(map(str, kept)),
-        "rescued": next(iter(places), None),
-        "work_trees": list(map(str, trees)),
-    }
-
-
-def _show_purge(console: Console, paths: list[Path]) -> list[Path]:
-    """Print what a purge deletes, moves and leaves; returns the work trees that it leaves."""
-    from node.machines.upkeep.purge import only_copies
-    from node.machines.upkeep.rescue import work_trees
-
-    copies = only_copies(console.home)
-    trees = [path for path in work_trees(console.home) if all(copy.path != path for copy in copies)]
-    for path in paths:
-        if not path.name.endswith(("-wal", "-shm")):
-            _print(console, f"delete {path}")
-    for copy in copies:
-        _print(console, f"move out of the home {copy.path}")
-        _print(console, f"  {copy.about}")
-    for path in trees:
-        _print(console, f"keep the work tree {path}")
-    console.flush()
-    return trees
+    return _changes(plan) | purge(console, plugins)
 
 
 def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:
