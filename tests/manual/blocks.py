@@ -13,9 +13,8 @@ from pathlib import Path
 from markdown_it import MarkdownIt
 
 ROOT = Path(__file__).parents[2]
-PAGES = {
-    str(path.relative_to(ROOT)).removeprefix("docs/"): path
-    for path in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+PAGES = {"README.md": ROOT / "README.md"} | {
+    str(path.relative_to(ROOT / "docs")): path for path in sorted(ROOT.glob("docs/*/**/*.md"))
 }
 _SHELLS = ("sh", "bash", "shell", "console")
 _PROMPT = re.compile(r"([a-z]*)\$ (.*)")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 
 from tests.manual.blocks import Command, compare
 from tests.manual.machines import Machine, Machines
-from tests.process.nodes import NEAR_S, START_S
+from tests.process.nodes import START_S
 
 ENTER, CTRL_C, DETACH = "\r", "\x03", "\x02d"
 _END = re.compile(r"\x1e(\d+)\x1e")
@@ -25,8 +25,8 @@ _ESCAPES = re.compile(
 )
 """Status lines that were erased, and control sequences."""
 _LOOKS = re.compile(
-    r"hivemesh (peers|status|fleet|inbox|tasks|spend|screen|session show|hold status|access audit|hive "
-    r"(lessons|advise|curriculum))\b"
+    r"hivemesh ((status|show|logs|diff|\w+ (list|show)|terminal screen|fleet holds|rule (test|log)|share audit)\b"
+    r"|(fleet|inbox|spend|machine|session|task|job|terminal|lesson|mail|claim)\s*($|[-#|]))"
 )
 """Commands that only look. A reader is slower than the nodes, so these are repeated until they show what the page does.
 """
@@ -166,7 +166,8 @@ class Reader:
         Args:
             part: Any part of the command.
             **how: ``on``: its machine. ``keys``: what to type. ``code``: its exit code. ``example``: the output on the
-                page is from a larger fleet or project than the scene has, and is not compared.
+                page is from a larger fleet or project than the scene has, and is not compared. ``repeat``: it only
+                looks, and is repeated until it shows what the page does.
         """
         return self._start(self._find(part), **how)
 
@@ -189,7 +190,14 @@ class Reader:
         return self.values.get(word[0]) or next(longer, word[0])
 
     def _start(
-        self, command: Command, *, on: str = "", keys: Keys = (), code: int = 0, example: bool = False
+        self,
+        command: Command,
+        *,
+        on: str = "",
+        keys: Keys = (),
+        code: int = 0,
+        example: bool = False,
+        repeat: bool = False,
     ) -> Callable[[], str]:
         self.left.remove(command)
         name = on or self.people.get(command.prompt, command.prompt) or self.at
@@ -197,7 +205,7 @@ class Reader:
         shell.begin(text)
 
         def finish() -> str:
-            end_s = time.monotonic() + NEAR_S
+            end_s = time.monotonic() + START_S
             while True:
                 ended = shell.finish(keys)
                 if re.search(r"&\s*(#.*)?$", text):
@@ -205,7 +213,7 @@ class Reader:
                     shell._read(lambda: not compare(command.shown, shell.printed)[0], "the output on the page")
                 printed = _END.sub("", shell.printed)
                 missing, ids = compare(() if example else command.shown, printed)
-                if (ended == code and not missing) or not _LOOKS.match(text) or time.monotonic() > end_s:
+                if (ended == code and not missing) or not (repeat or _LOOKS.match(text)) or time.monotonic() > end_s:
                     break
                 time.sleep(0.5)
                 shell.begin(text)

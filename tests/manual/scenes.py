@@ -1,4 +1,4 @@
-"""The scenes in which the manual's commands run, and the commands that cannot run in a test.
+"""What the scenes in ``pages/`` are made of. The manual's commands run in them.
 
 A scene covers a page or some of its ``##`` sections. It sets up what the text takes for granted, and says what is
 special about a command: its machine, the keys to type, a placeholder's value. The commands that it does not mention are
@@ -21,30 +21,8 @@ from tests.manual.machines import Machine
 from tests.manual.reader import ENTER, Keys, Reader
 from tests.process.nodes import until
 
-NOT_RUN = {
-    ("README.md", "-m venv"): "the set-up of the test run itself",
-    ("README.md", "pip install"): "needs a package index; tests/process/cli/test_install.py installs the wheel",
-    ("README.md", "uv tool install"): "needs a package index",
-    ("README.md", "-m pytest"): "the test run itself",
-    ("TESTING.md", "-m pytest"): "the test run itself",
-    ("TESTING.md", "-m tests.sim"): "the simulator's long runs; tests/sim/ runs short ones",
-    ("TESTING.md", "/tmp/release"): "changes the checkout, and needs a package index",
-    ("SCALE.md", "-m tests.bench"): "benchmarks that take minutes",
-    ("PHONE.md", "tailscale cert"): "a third party's service",
-    ("SEARCH.md", "pip install"): "needs a package index",
-    (
-        "SEARCH.md",
-        "semantic install",
-    ): "downloads models from a third party; tests/process/query/test_semantic.py installs them",
-}
-"""The reason, by the page and a part of the command."""
 AGENTS = ("tmux", "bwrap", "claude", "codex")
 FIX = "find out why the login test fails, and fix it"
-
-
-def is_run(command: Command) -> bool:
-    """Tell whether a command is to be run."""
-    return not any(page == command.page and part in command.text for page, part in NOT_RUN)
 
 
 @dataclass
@@ -55,22 +33,34 @@ class Scene:
     page: str
     sections: tuple[str, ...]
     needs: tuple[str, ...]
+    not_run: dict[str, str]
+
+    def covered(self) -> list[Command]:
+        """List the commands of the scene's sections."""
+        taken = {section for other in SCENES if other.page == self.page for section in other.sections}
+        found = commands(self.page)
+        return [one for one in found if (one.section in self.sections if self.sections else one.section not in taken)]
 
     def commands(self) -> list[Command]:
         """List the commands to run."""
-        taken = {section for other in SCENES if other.page == self.page for section in other.sections}
-        found = filter(is_run, commands(self.page))
-        return [one for one in found if (one.section in self.sections if self.sections else one.section not in taken)]
+        return [one for one in self.covered() if not any(part in one.text for part in self.not_run)]
 
 
 SCENES: list[Scene] = []
 
 
-def scene(page: str, *sections: str, needs: tuple[str, ...] = ()):
-    """Register a scene; ``needs`` are programs."""
+def scene(page: str, *sections: str, needs: tuple[str, ...] = (), not_run: dict[str, str] | None = None):
+    """Register a scene.
+
+    Args:
+        page: Its path below docs/, or ``README.md``.
+        *sections: Its ``##`` headings.
+        needs: Programs.
+        not_run: For a part of each command that cannot run in a test, the reason.
+    """
 
     def register(play: Callable[[Reader], None]):
-        SCENES.append(Scene(play, page, sections, needs))
+        SCENES.append(Scene(play, page, sections, needs, not_run or {}))
         return play
 
     return register

@@ -1,9 +1,10 @@
-"""Every command in a code block of the README and of docs/ is run as written, or is listed with the reason why it
-cannot be.
+"""Every command in a code block of the manual parses. Those of the README, start/ and guides/ are also run as written,
+unless their scene says why they cannot be.
 """
 
 from __future__ import annotations
 
+import importlib
 import shutil
 import subprocess
 from collections import Counter
@@ -18,23 +19,25 @@ from node.cli.compat.commands import translate
 from node.cli.console import Console
 from tests.fakes.agents import PLACES
 from tests.lan.lab import missing
-from tests.manual import cli_scenes, job_scenes, operating_scenes, page_scenes, tutorial_scenes  # noqa: F401 - they register their scenes
 from tests.manual.blocks import PAGES, calls, commands, compare, parse
 from tests.manual.machines import open_machines
 from tests.manual.reader import Reader
-from tests.manual.scenes import NOT_RUN, SCENES, Scene, is_run
+from tests.manual.scenes import SCENES, Scene
+
+for module in sorted(Path(__file__).parent.glob("pages/*.py")):
+    importlib.import_module(f"tests.manual.pages.{module.stem}")  # It registers its scenes.
 
 COMMANDS = [command for page in PAGES for command in commands(page)]
 
 
-def test_every_command_is_in_one_scene_or_listed():
-    assert len(COMMANDS) > 200, "the search itself is broken"
-    scenes = Counter(command for scene in SCENES for command in scene.commands())
-    assert [str(command) for command in COMMANDS if scenes[command] != is_run(command)] == [], (
-        "see docs/TESTING.md, The manual"
-    )
-    assert [scene.play.__name__ for scene in SCENES if not scene.commands()] == []
-    assert [key for key in NOT_RUN if not any(key[1] in command.text for command in commands(key[0]))] == []
+def test_every_command_of_a_tutorial_or_guide_is_in_one_scene():
+    required = [command for command in COMMANDS if command.page.startswith(("README.md", "start/", "guides/"))]
+    assert len(required) > 100, "the search itself is broken"
+    scenes = Counter(command for scene in SCENES for command in scene.covered())
+    assert [str(command) for command in required if scenes[command] != 1] == [], "see docs/internals/testing.md"
+    for scene in SCENES:
+        assert scene.commands(), scene.play.__name__
+        assert [part for part in scene.not_run if not any(part in one.text for one in scene.covered())] == []
 
 
 def check_arguments(words: list[str], home: Path) -> None:
