@@ -50,7 +50,7 @@ INPUT_BYTES_MAX = 16 << 20
 INPUT_S = 0.2
 """Seconds of silence on the standard input after which an incomplete input counts as unreadable."""
 REPLY_S = 0.2
-"""Seconds that the node has for a reply that needs no person."""
+"""Seconds that the node has for a reply that needs no person, such as an earlier yes; then the call is denied."""
 GATE_S = 2.0
 """Seconds that a node which has taken a prompt has for its advice or answer."""
 CONSULT_S = 4.0

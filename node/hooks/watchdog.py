@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 ASLEEP_S = 0.22
-"""Seconds that a hook may sleep without a break on Linux; each of its own waits is shorter."""
+"""Seconds that a hook may sleep without a break on Linux, more than any of its own waits; then a tool call asks."""
 STUCK_S = 5
 """Seconds that a hook may take for any reason."""
 _LOOK_S = 0.02

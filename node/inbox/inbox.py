@@ -56,7 +56,7 @@ class InboxItem:
         return base32(self.body.request)
 
     def json(self, name: str) -> dict[str, object]:
-        """Convert the item to the JSON object that scripts rely on (docs/CLI.md).
+        """Convert the item to the JSON object that scripts rely on (docs/reference/json.md).
 
         Args:
             name: Display name of the machine.

@@ -61,8 +61,8 @@ _SHAPES = {
     "JobDiff": "job:string diff:string cut:boolean files:Object[]",
     "Lesson": "lesson:string scope:string category:string state:string score:number actions:Action[]",
 }
-"""The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. docs/CLI.md has the
-others.
+"""The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. The others are in
+docs/reference/json.md.
 """
 
 

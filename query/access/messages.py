@@ -1,8 +1,8 @@
 """Grants and revocations as records of the mesh, so that the owner's other machines can list and revoke grants.
 
 The mesh decides who may publish such a record about which machine, and stores its content as bytes; the record kinds
-are 6 and 7 (docs/internals/protocol.md, section 3). Only the machine that a grant names answers questions for it, from its own
-register.
+are 6 and 7 (docs/internals/protocol.md, section 3). Only the machine that a grant names answers questions for it, from
+its own register.
 """
 
 from __future__ import annotations

@@ -69,6 +69,7 @@ class Setting:
         high: Highest allowed number.
         choices: Allowed words.
         stops: An invalid value prevents the node from starting; otherwise it causes a warning and the default is used.
+        details: What the manual says after ``about``, in Markdown.
     """
 
     key: str
@@ -79,6 +80,7 @@ class Setting:
     high: int = 0
     choices: tuple[str, ...] = ()
     stops: bool = False
+    details: str = ""
 
     @property
     def field(self) -> str:

@@ -26,24 +26,46 @@ _GIB = 1 << 30
 _CLASSES = ("best_practice", "technique", "workflow_pattern")
 
 SETTINGS: tuple[Setting, ...] = (
-    Setting("name", "text", "", "Name of this machine; empty uses the host name."),
+    Setting(
+        "name",
+        "text",
+        "",
+        "Name of this machine; empty uses the host name.",
+        details="On macOS the first start stores the host name here.",
+    ),
     Setting(
         "listen",
         "addresses",
         [f":{MESH_PORT}"],
         "Addresses for connections from other machines; an empty host means all interfaces.",
         stops=True,
+        details="Example: `:9847,[::1]:9850`.",
     ),
-    Setting("advertise", "addresses", [], "Addresses to announce instead of this machine's own.", stops=True),
+    Setting(
+        "advertise",
+        "addresses",
+        [],
+        "Addresses to announce instead of this machine's own.",
+        stops=True,
+        details="Example: `home.example.org:9847`.",
+    ),
     Setting("discovery", "switch", True, "Announce this machine on the LAN and look for others.", stops=True),
     Setting("relay", "switch", True, "Relay connections between machines that cannot reach each other directly."),
-    Setting("relay_on_battery", "switch", False, "Relay connections also while this machine runs on battery."),
+    Setting(
+        "relay_on_battery",
+        "switch",
+        False,
+        "Relay connections also while this machine runs on battery.",
+        details="Battery power is detected only on Linux.",
+    ),
     Setting(
         "api.listen",
         "address or off",
         f"127.0.0.1:{API_PORT}",
         "Address of the HTTP interface; off disables it.",
         stops=True,
+        details="With `--home` the default is a free port. If the address is in use, HiveMesh starts without the "
+        "interface, and warns.",
     ),
     Setting(
         "runs",
@@ -52,6 +74,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Runs from your own machines: mine (start at once), ask (each needs your approval) or off.",
         choices=("mine", "ask", "off"),
         stops=True,
+        details="`off` also refuses the steps of this machine's own jobs.",
     ),
     Setting(
         "updates",
@@ -76,6 +99,8 @@ SETTINGS: tuple[Setting, ...] = (
         "Machines that may answer this machine's approval requests and questions, and steer its jobs; "
         "empty means all machines of its owner.",
         stops=True,
+        details="Add a machine with `config add`, which finds its id, and again after its key was replaced. Another "
+        "person's machine cannot use `--always`.",
     ),
     Setting(
         "rules",
@@ -92,8 +117,23 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("ask", "deny"),
         stops=True,
     ),
-    Setting("tools", "choice", "on", "HiveMesh's tools in the agents' sessions: on or off.", choices=("on", "off")),
-    Setting("tasks.slots", "number", 2, "Number of tasks that run at the same time.", 1, 64),
+    Setting(
+        "tools",
+        "choice",
+        "on",
+        "HiveMesh's tools in the agents' sessions: on or off.",
+        choices=("on", "off"),
+        details="A running session keeps its list of tools.",
+    ),
+    Setting(
+        "tasks.slots",
+        "number",
+        2,
+        "Number of tasks that run at the same time.",
+        1,
+        64,
+        details="Other people's tasks leave one slot free for yours.",
+    ),
     Setting("tasks.timeout_s", "number", 14_400, "Longest running time of a task, in seconds.", 1, 604_800),
     Setting(
         "tasks.output_bytes_max",
@@ -102,6 +142,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Bytes of output kept for one task; of a longer output only the start and the end are kept.",
         64 << 10,
         16 * _GIB,
+        details="Values below 835,669 count as 835,669.",
     ),
     Setting("tasks.keep_d", "number", 7, "Days that a finished task and its output are kept.", 1, 365),
     Setting(
@@ -128,6 +169,7 @@ SETTINGS: tuple[Setting, ...] = (
         "With kill: seconds that the requester may be unreachable before the task is ended.",
         30,
         604_800,
+        details="With either value, a job gives up a step on an unreachable machine 30 s after this time.",
     ),
     Setting(
         "tasks.network",
@@ -137,12 +179,15 @@ SETTINGS: tuple[Setting, ...] = (
         "or host (this machine's network, with all services that listen on it).",
         choices=("on", "off", "host"),
         stops=True,
+        details="`HTTP_PROXY`, `HTTPS_PROXY` and `ALL_PROXY` name the proxy. Programs that ignore them, such as ssh, "
+        "have no network.",
     ),
     Setting(
         "tasks.network_allow",
         "places",
         [],
         "Private addresses that tasks may reach through the sandbox's proxy: HOST or HOST:PORT.",
+        details="Example: `mirror.lan,10.0.0.5:8080`.",
     ),
     Setting("tasks.cpu_s", "number", 86_400, "Processor time of each process of a task, in seconds.", 1, 2_592_000),
     Setting(
@@ -154,7 +199,15 @@ SETTINGS: tuple[Setting, ...] = (
         16 << 40,
     ),
     Setting("tasks.processes_max", "number", 4_096, "Processes and threads of one task.", 16, 1_000_000),
-    Setting("tasks.files_max", "number", 65_536, "Open files of each process of a task.", 64, 1_048_576),
+    Setting(
+        "tasks.files_max",
+        "number",
+        65_536,
+        "Open files of each process of a task.",
+        64,
+        1_048_576,
+        details="This is the hard limit. The soft limit is HiveMesh's own, which it raises to 4096 if it is lower.",
+    ),
     Setting(
         "tasks.disk_bytes_max",
         "number",
@@ -163,7 +216,14 @@ SETTINGS: tuple[Setting, ...] = (
         16 << 20,
         16 << 40,
     ),
-    Setting("tasks.sandbox_read", "paths", [], "Additional files and folders that tasks may read in the sandbox."),
+    Setting(
+        "tasks.sandbox_read",
+        "paths",
+        [],
+        "Additional files and folders that tasks may read in the sandbox.",
+        details="Programs are also found in these folders and their `bin`. Home folders and keys are refused, and "
+        "known credential files stay hidden. Example: `~/.pyenv,/opt/node`.",
+    ),
     Setting(
         "tasks.env",
         "variables",
@@ -188,12 +248,16 @@ SETTINGS: tuple[Setting, ...] = (
         "names",
         [".venv", "node_modules", "target"],
         "Folders to cache between tasks, after the repository's setup script has filled them.",
+        details="Each is a name anywhere in the tree, a path in it, or a path in the task's home. Each person and "
+        "repository has a cache of its own. Example: `.venv,node_modules,~/.cargo`.",
     ),
     Setting(
         "tasks.carry",
         "names",
         [],
         "Files from this machine's carry/PROJECT/ folder that are copied into the source trees of your own tasks.",
+        details="`carry/` is beside `config.toml`. Results do not contain these files. Example: "
+        "`.env.test,conf/local.yml`.",
     ),
     Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
     Setting(
@@ -201,15 +265,29 @@ SETTINGS: tuple[Setting, ...] = (
         "folders",
         "",
         "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default.",
+        details="That is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`.",
     ),
     Setting(
         "sessions.codex_dir",
         "folders",
         "",
         "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default.",
+        details="That is `CODEX_HOME`, else `~/.codex`.",
     ),
-    Setting("sessions.gemini_dir", "folders", "", "Folders of Gemini CLI's files; empty uses its default."),
-    Setting("sessions.opencode_dir", "folders", "", "Folders with opencode's database; empty uses its default."),
+    Setting(
+        "sessions.gemini_dir",
+        "folders",
+        "",
+        "Folders of Gemini CLI's files; empty uses its default.",
+        details="That is `.gemini` in `GEMINI_CLI_HOME`, else in the home folder.",
+    ),
+    Setting(
+        "sessions.opencode_dir",
+        "folders",
+        "",
+        "Folders with opencode's database; empty uses its default.",
+        details="That is `opencode` in `XDG_DATA_HOME`, else in `~/.local/share`.",
+    ),
     Setting(
         "sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720
     ),
@@ -220,6 +298,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Machines with the right to speak here: allow prompts, say, type, move sessions, lift a rule's stop, "
         "accept and discard jobs; empty means none.",
         stops=True,
+        details="This lets them run code here as you. Each of your machines may deny a prompt without it.",
     ),
     Setting(
         "sessions.codex_wait_s",
@@ -228,12 +307,15 @@ SETTINGS: tuple[Setting, ...] = (
         "Seconds that Codex waits for an answer from another machine before it shows its own dialog.",
         0,
         600,
+        details="It waits only if `sessions.answer_from` names a machine. The same holds for Claude Code's sub-agents "
+        "in the background.",
     ),
     Setting(
         "sessions.checkpoints",
         "switch",
         True,
         "Keep the prompts, file names and open points of a session at compaction, and give them back after it.",
+        details="`off` also deletes the stored checkpoints, and `then=restart` is refused.",
     ),
     Setting(
         "gate.mode",
@@ -241,6 +323,7 @@ SETTINGS: tuple[Setting, ...] = (
         "advise",
         "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
         choices=("off", "advise", "auto"),
+        details="Rules and the danger table hold in every mode.",
     ),
     Setting(
         "gate.insights",
@@ -254,6 +337,7 @@ SETTINGS: tuple[Setting, ...] = (
         "switch",
         True,
         "Have an agent write lessons about the steps and jobs that went badly, at most 20 times a day.",
+        details="Switching `hive.lessons` off stops this too.",
     ),
     Setting(
         "hive.share_categories",
@@ -262,6 +346,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Classes of lessons that may leave this machine.",
         choices=_CLASSES,
         stops=True,
+        details="Personal lessons never leave it.",
     ),
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
     Setting(
@@ -278,9 +363,16 @@ SETTINGS: tuple[Setting, ...] = (
         "url",
         "",
         "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none.",
+        details="Example: `http://127.0.0.1:11434/v1`.",
     ),
     Setting("brain.model", "line", "", "Name of the model at brain.url."),
-    Setting("brain.key_file", "file", "", "File with the API key for brain.url, if it needs one."),
+    Setting(
+        "brain.key_file",
+        "file",
+        "",
+        "File with the API key for brain.url, if it needs one.",
+        details="It must have the mode 600.",
+    ),
     Setting(
         "terminals.allow",
         "choice",
@@ -307,7 +399,8 @@ SETTINGS: tuple[Setting, ...] = (
         "terminals.worktrees",
         "file",
         "",
-        "Folder for the work trees of new --worktree; empty uses one in the data folder.",
+        "Folder for the work trees of new --worktree; empty uses one beside the data folder.",
+        details="Each work tree is in `PROJECT/BRANCH` there.",
     ),
     Setting(
         "terminals.prefix",
@@ -321,6 +414,7 @@ SETTINGS: tuple[Setting, ...] = (
         "program",
         "",
         "Program that this machine starts for Claude Code, in terminals and tasks; empty looks for claude.",
+        details="It is a name or a path, without arguments.",
     ),
     Setting(
         "agents.codex",
@@ -328,7 +422,13 @@ SETTINGS: tuple[Setting, ...] = (
         "",
         "Program that this machine starts for Codex, in terminals and tasks; empty looks for codex.",
     ),
-    Setting("bell.attention", "switch", True, "Ring the bell of hivemesh tui when a session begins to need you."),
+    Setting(
+        "bell.attention",
+        "switch",
+        True,
+        "Ring the bell of hivemesh tui when a session begins to need you.",
+        details="It also rings when a task waits for approval.",
+    ),
     Setting("bell.done", "switch", False, "Ring the bell of hivemesh tui when a session's turn ends."),
     Setting(
         "tui.keep_finished_s",
@@ -351,6 +451,7 @@ SETTINGS: tuple[Setting, ...] = (
         "colour",
         "",
         "Colour by which hivemesh tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue.",
+        details="The names red, green, yellow, blue, magenta, cyan and white work too.",
     ),
     Setting(
         "git.enabled",
@@ -402,6 +503,7 @@ SETTINGS: tuple[Setting, ...] = (
         "ask",
         "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
         choices=("ask", "auto", "off"),
+        details="With `auto`, a hold or a pause still keeps it waiting.",
     ),
     Setting(
         "jobs.parallel",
@@ -456,7 +558,15 @@ SETTINGS: tuple[Setting, ...] = (
         0,
         100_000_000,
     ),
-    Setting("jobs.keep_d", "number", 90, "Days that a finished job and its line are kept.", 1, 3_650),
+    Setting(
+        "jobs.keep_d",
+        "number",
+        90,
+        "Days that a finished job and its line are kept.",
+        1,
+        3_650,
+        details="Work that was never accepted is set aside first, and `status` names it.",
+    ),
     Setting(
         "forge.kind",
         "choice",
@@ -469,8 +579,12 @@ SETTINGS: tuple[Setting, ...] = (
         "line",
         "",
         "Address of that forge, and the only one that gets its token; every forge but github.com needs it.",
+        details="No other address gets the token. After a change, the pull requests on the earlier forge wait. "
+        "Example: `https://git.example.org`.",
     ),
-    Setting("forge.token_file", "file", "", "File with your token for Gitea."),
+    Setting(
+        "forge.token_file", "file", "", "File with your token for Gitea.", details="It must be readable only by you."
+    ),
     Setting(
         "forge.poll_s",
         "number",
@@ -500,21 +614,37 @@ SETTINGS: tuple[Setting, ...] = (
         "line",
         "",
         "Network interface on which phones and links to sessions are served; the first use fills in a VPN's.",
+        details="With a certificate, empty means all interfaces.",
     ),
-    Setting("phone.port", "number", API_PORT + 1, "Port for phones and links to sessions.", 1, 65_535),
+    Setting(
+        "phone.port",
+        "number",
+        API_PORT + 1,
+        "Port for phones and links to sessions.",
+        1,
+        65_535,
+        details="If it is taken at the first use, one of the next ports is saved.",
+    ),
     Setting(
         "phone.certificate",
         "file",
         "",
         "PEM file with a certificate that the phone trusts, and its chain; without one, only a VPN is served.",
     ),
-    Setting("phone.key", "file", "", "PEM file with the key of phone.certificate; empty if that file holds it."),
+    Setting(
+        "phone.key",
+        "file",
+        "",
+        "PEM file with the key of phone.certificate; empty if that file holds it.",
+        details="The key must have no passphrase.",
+    ),
     Setting("phone.host", "line", "", "Host name in links; empty uses the first name of phone.certificate."),
     Setting(
         "query.allowed_hosts",
         "places",
         [],
         "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it.",
+        details="That server reads it when it starts.",
     ),
     Setting(
         "log.level",

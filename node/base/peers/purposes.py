@@ -20,9 +20,9 @@ ONLY_FOR = "only for machines"
 NO_CLAIMS = "no claims"
 """Closing words of a machine that has never had a claim."""
 AT_ONCE = 32
-"""Bound of a purpose that declares none."""
+"""Channels served at once for a purpose that declares no bound; the next one fails as busy."""
 TASKS_AT_ONCE = 128
-"""Bound of the purposes that a task or an answer to it uses."""
+"""Bound of the purposes that a task or an answer to it uses; the next channel is closed as busy."""
 
 
 @dataclass(frozen=True, slots=True)

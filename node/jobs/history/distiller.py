@@ -29,7 +29,7 @@ from node.jobs.state.actions import RunAgent
 DAILY_MAX = 20
 """Failure summaries that this machine distils within 24 hours; further ones teach nothing."""
 TIMEOUT_S = 300
-"""Time limit of the distiller's task."""
+"""Time limit of the distiller's task; then it is ended and teaches nothing."""
 WAIT_MS = DAY_MS
 """Age at which a failure summary that was not distilled is dropped."""
 

@@ -20,6 +20,7 @@ from node.jobs.state.lead import Decision, Gate
 from node.jobs.steps.turn import brief, listed
 
 GRANTS_SHOWN: Final = 100
+"""Protected paths that a gate names; the others are counted."""
 _DOCUMENTS: Final = ("spec", "brainstorm")
 _VERBS: Final = {
     "retry": "Try {} again",

@@ -17,7 +17,7 @@ from node.jobs.steps import graph
 from node.jobs.steps.turn import Turn, brief
 
 REFUSALS_MAX: Final = 3
-"""Times that an agent is told the objections to its report."""
+"""Times that an agent is told the objections to its report; then the person is asked."""
 LOSSES_MAX: Final = 2
 DRAFTS: Final = 2
 _REPEATED: Final = ("lost", "limited", "failed", "stalled")

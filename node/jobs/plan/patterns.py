@@ -13,7 +13,7 @@ from itertools import takewhile
 
 PATTERN_CHARS_MAX = 256
 PAIRS_MAX = 128
-"""Pairs of patterns in the same folders that are compared for two steps."""
+"""Pairs of patterns in the same folders that are compared for two steps; with more, the steps take turns."""
 
 
 def is_exact(pattern: str) -> bool:

@@ -14,6 +14,7 @@ from node.jobs.steps.turn import Turn, brief
 
 TRIES_MAX: Final = 4
 RESULTS_MAX: Final = 16
+"""Verdicts that a step keeps; the oldest are dropped."""
 NO_VERDICT: Final = frozenset({"lost", "limited", "refused", "cancelled"})
 HOPELESS: Final = frozenset({"refused", "cancelled"})
 _MUST_FAIL: Final = frozenset({"red", "red_before"})

@@ -17,6 +17,7 @@ from node.jobs.steps import budget, checks, escalation, models, prompts, write
 from node.jobs.steps.turn import Turn, brief
 
 FINDINGS_MAX: Final = 12
+"""Findings that a step keeps; the lightest are dropped."""
 _POLITE_S: Final = 20 * 60
 _TOOL_CALLS: Final = 100
 

@@ -1,6 +1,7 @@
-"""File format of a backup (docs/internals/protocol.md): a header, then encrypted frames that are written and read one at a time.
+"""File format of a backup: a header, then encrypted frames that are written and read one at a time.
 
 The format knows only plain files with names from ``node.machines.backup.contents``: no folders, links or owners.
+Source: docs/internals/protocol.md.
 """
 
 from __future__ import annotations

@@ -70,7 +70,7 @@ class Written:
     stopped_at: bytes = b""
 
     def json(self, spell: Callable[[str], str] = str) -> dict[str, object]:
-        """Convert it to the fields that scripts rely on (docs/CLI.md), with each path as ``spell`` returns it."""
+        """Convert it to the fields that scripts rely on, with each path as ``spell`` returns it."""
         return {
             "deleted": list(map(spell, self.deleted)),
             "now_ignored": list(map(spell, self.now_ignored)),

@@ -163,7 +163,7 @@ class MergePlan:
     now_ignored: tuple[bytes, ...] = ()
 
     def json(self) -> dict[str, object]:
-        """Convert the plan to the JSON object that scripts rely on (docs/CLI.md)."""
+        """Convert the plan to the JSON object that scripts rely on (docs/reference/json.md)."""
         return {
             "files": [{"path": os.fsdecode(change.path), "change": change.letter} for change in self.changes],
             "merged": self.merged,

@@ -249,7 +249,7 @@ def _fix(output: bytes, program: str) -> str:
                 else f"use apt's {_APPARMOR_PROGRAM}, and run {_APPARMOR_MEND}"
             )
         return (
-            "allow user namespaces for bwrap (docs/CLI.md, tasks.sandbox, explains how on each system), then: "
+            "allow user namespaces for bwrap (hivemesh help settings explains how on each system), then: "
             "hivemesh doctor"
         )
-    return "see the requirements in docs/CLI.md, tasks.sandbox; then: hivemesh doctor"
+    return "see the sandbox's requirements in hivemesh help settings; then: hivemesh doctor"

@@ -177,7 +177,7 @@ def applied_ref_of(text_id: str) -> str:
 
 
 def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> dict[str, object] | None:
-    """Convert a result to the JSON object that scripts rely on (docs/CLI.md); ``ref`` is null if nothing changed.
+    """Convert a result to its JSON object (docs/reference/json.md); ``ref`` is null if nothing changed.
 
     Args:
         result: Summary, or None.

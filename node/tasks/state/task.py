@@ -234,7 +234,7 @@ def report_of(task: Task, ahead: int = 0) -> TaskReport:
 
 
 def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]:
-    """Convert a task to the JSON object that scripts rely on (docs/CLI.md).
+    """Convert a task to the JSON object that scripts rely on (docs/reference/json.md).
 
     Args:
         task: Task of either side.
