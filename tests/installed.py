@@ -27,7 +27,8 @@ def command_lines(parser: argparse.ArgumentParser, *words: str) -> Iterator[tupl
 
 def check_help() -> int:
     """Ask for every help, in this process because there are hundreds; returns their number."""
-    from node.cli.entry import COMMANDS, command_parser, main
+    from node.cli.commands import COMMANDS, command_parser
+    from node.cli.entry import main
 
     lines = [(), *(words for name in COMMANDS for words in command_lines(command_parser(name), name))]
     for words in lines:

@@ -135,3 +135,88 @@ RELEASED_AS = {
 """The longest key that a line begins with is replaced, so sub-commands follow their parent. An option at the end of a
 key can stand anywhere in the line.
 """
+SUPERSEDED_BY = {
+    "hold": "fleet holds",
+    "hold on": "fleet hold",
+    "hold drain": "fleet hold",
+    "hold off": "fleet release",
+    "hold undrain": "fleet release",
+    "jobs": "job list",
+    "goal": "job",
+    "goals": "job list",
+    "profile confirm": "job profile use",
+    "gate": "rule mode",
+    "gate ask": "rule test",
+    "notify": "rule test --notices",
+    "project": "rule assign",
+    "hive knowledge": "lesson list",
+    "lessons": "lesson",
+    "lessons approve": "lesson accept",
+    "lessons forget": "lesson remove",
+    "access": "share",
+    "debug": "self debug",
+}
+"""Further released spellings, each with the command of the help that does the same."""
+_STILL_SHOWN = (
+    "fleet",
+    "inbox",
+    "show",
+    "logs",
+    "task",
+    "mail",
+    "claim",
+    "share",
+    "up",
+    "down",
+    "status",
+    "invite",
+    "join",
+)
+SHOWN_AS = {old: new for new, old in RELEASED_AS.items() if old not in _STILL_SHOWN} | SUPERSEDED_BY
+"""Every released spelling that the help hides, with the one that it shows."""
+GLOBAL_OPTIONS = ("--home", "--json", "--verbose", "--quiet", "--yes")
+_KEY_WORDS_MAX = 3
+
+
+def released_spelling(words: list[str]) -> list[str]:
+    """Rewrite a command line, without the program's name and global options, to the words that its parser has."""
+    return _rewritten(words, RELEASED_AS)
+
+
+def shown_spelling(words: list[str]) -> list[str]:
+    """Rewrite a released command line to the words that the help has."""
+    return _rewritten(["job", *words[1:]] if words[:1] == ["goal"] else words, SHOWN_AS)
+
+
+def spellings(words: list[str]) -> list[list[str]]:
+    """List the other ways to write a command line. Its global options, which can stand between the words, come last."""
+    end = words.index("--") if "--" in words else len(words)
+    own: list[str] = []
+    options: list[str] = []
+    for before, word in zip(["", *words], words[:end], strict=False):
+        is_global = word.partition("=")[0] in GLOBAL_OPTIONS or (word.rstrip("vq") == "-" != word)
+        (options if is_global or before == "--home" else own).append(word)
+    found = [released_spelling(own), shown_spelling(released_spelling(own))]
+    for table in (RELEASED_AS, SUPERSEDED_BY):
+        for line in found[:2]:
+            found += [
+                [*key.split(), *line[value.count(" ") + 1 :]]
+                for key, value in table.items()
+                if line[: value.count(" ") + 1] == value.split()
+            ]
+    same = {tuple(line) for line in found if shown_spelling(released_spelling(line)) == found[1] and line != own}
+    return [[*line, *options, *words[end:]] for line in sorted(same)]
+
+
+def _rewritten(words: list[str], table: dict[str, str]) -> list[str]:
+    for count in range(min(len(words), _KEY_WORDS_MAX), 0, -1):
+        key, rest = " ".join(words[:count]), words[count:]
+        if key.count(" ") >= count:
+            continue  # A quoted text is one word.
+        for at, word in enumerate(rest[: rest.index("--")] if "--" in rest else rest):
+            option, _, value = word.partition("=")
+            if option.startswith("--") and (found := table.get(f"{key} {option}")):
+                return [*found.split(), *rest[:at], *([value] if value else ()), *rest[at + 1 :]]
+        if key in table:
+            return [*table[key].split(), *rest]
+    return words

@@ -11,9 +11,12 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
+from node.base.command_names import GLOBAL_OPTIONS, released_spelling
 from node.base.home.paths import Home, find_home
 from node.cli.client import call
-from node.cli.entry import COMMANDS, GLOBAL_OPTIONS, PAGES, GlobalOptions, command_parser
+from node.cli.help.pages import list_pages
+from node.cli.help.texts import arguments_at, children, find_command
+from node.cli.parser import GlobalOptions, shown_options
 
 NODE_S = 0.5
 """Longest wait for the node; then nothing is suggested."""
@@ -43,29 +46,28 @@ def suggest(words: Sequence[str], environ: Mapping[str, str]) -> list[Suggestion
     given = GlobalOptions(before)
     if given.tail is not None or given.fault is not None or (before and before[-1][:1] in "<>"):
         return None
-    if not given.head:
-        return _matching(
-            typed,
-            [(option, "") for option in (*GLOBAL_OPTIONS, "--help")]
-            if typed.startswith("-")
-            else [(name, about) for name, (_, about) in COMMANDS.items()],
-        )
-    name, *rest = given.head
-    if name == "help":
-        return _matching(
-            typed, [(name, about) for name, (_, about) in COMMANDS.items()] + [(page, "manual") for page in PAGES]
-        )
-    if name not in COMMANDS:
-        return []
-    parser, action = _expected(command_parser(name), rest)
+    if given.head[:1] == ["help"]:
+        pages = [] if given.head[1:] else [(page, "manual") for page in list_pages()]
+        return _matching(typed, [*pages, *_commands(" ".join(given.head[1:]), typed)])
+    path, rest = find_command(given.head)
+    arguments = arguments_at(path) if path else []
+    action = _expected(arguments, rest)
     if typed.startswith("-") and (action is None or not action.option_strings):
-        own = [(action.option_strings[-1], action.help or "") for action in parser._actions if action.option_strings]
-        return _matching(typed, own + [(option, "") for option in GLOBAL_OPTIONS])
+        own = [(option, one.help or "") for one in arguments for option in shown_options(one) if option[1] == "-"]
+        return _matching(typed, [*own, *_commands(path, typed), *((one, "") for one in (*GLOBAL_OPTIONS, "--help"))])
+    if action is None and path == "run":
+        return _matching(typed, [("--", "the command follows")])
     if action is None:
-        return []
+        return [] if rest else _matching(typed, _commands(path, typed))
     if str(action.metavar) in _FILES:
         return None
-    return _matching(typed, _values(name, action, rest, find_home(given.home, environ)))
+    return _matching(typed, _values(released_spelling(path.split())[0], action, rest, find_home(given.home, environ)))
+
+
+def _commands(path: str, typed: str) -> list[Suggestion]:
+    return [
+        (name, text.about) for name, text in children(path).items() if name.startswith("-") == typed.startswith("-")
+    ]
 
 
 def _matching(typed: str, found: Iterable[Suggestion]) -> list[Suggestion]:
@@ -76,37 +78,24 @@ def _matching(typed: str, found: Iterable[Suggestion]) -> list[Suggestion]:
     ]
 
 
-def _expected(
-    parser: argparse.ArgumentParser, words: Iterable[str]
-) -> tuple[argparse.ArgumentParser, argparse.Action | None]:
-    """Return the parser of the innermost subcommand, and the argument that comes after some words."""
-    left = [action for action in parser._actions if not action.option_strings]
+def _expected(arguments: Sequence[argparse.Action], words: Iterable[str]) -> argparse.Action | None:
+    """Return the argument that comes after some words."""
+    left = [action for action in arguments if not action.option_strings]
     pending: argparse.Action | None = None
     for word in words:
         if pending is not None:
             pending = None
         elif word.startswith("-") and word != "-":
-            option = parser._option_string_actions.get(word)
-            pending = option if option is not None and option.nargs != 0 else None
-        elif left:
-            action = left[0]
-            if isinstance(action, argparse._SubParsersAction):
-                if word in action.choices:
-                    parser = action.choices[word]
-                    left = [action for action in parser._actions if not action.option_strings]
-            elif action.nargs not in ("*", "+"):
-                left.pop(0)
-    return parser, pending or (left[0] if left else None)
+            pending = next((one for one in arguments if word in one.option_strings and one.nargs != 0), None)
+        elif left and left[0].nargs not in ("*", "+"):
+            left.pop(0)
+    return pending or (left[0] if left else None)
 
 
 def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Home) -> Iterable[Suggestion]:
     """List the values of an argument."""
-    if isinstance(action, argparse._SubParsersAction):
-        return [(choice.dest, choice.help or "") for choice in action._choices_actions]
     if action.choices:
         return [(str(choice), "") for choice in action.choices]
-    if command == "run" and action.dest == "bare":
-        return [("--", "the command follows")]
     if action.metavar in ("KEY", "VALUE"):
         from node.base.config.settings import SETTINGS
 
@@ -139,7 +128,8 @@ def _ids(command: str, action: argparse.Action, home: Home) -> list[Suggestion]:
     if command == "kill" and action.metavar == "ID":
         return [*_from_node(home, *_TASKS), *_from_node(home, *_TERMINALS)]
     source = _SOURCES.get(
-        str(action.metavar) if action.metavar != "ID" else command, _TASKS if action.metavar == "ID" else None
+        str(action.metavar) if action.metavar != "ID" and command != "task" else command,
+        _TASKS if action.metavar == "ID" else None,
     )
     return _from_node(home, *source) if source else []
 
@@ -197,9 +187,11 @@ _SOURCES: dict[
     ),
     **dict.fromkeys(("type", "screen", "rename", "restart", "rm"), _TERMINALS),
     **dict.fromkeys(("attach", "put", "move", "SESSION"), _PLACES),
+    "inbox": _INBOX,
+    "task": _TASKS,
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
     **dict.fromkeys(
-        ("JOB", "JOB[/STEP]", "JOB[/GATE]"),
+        ("JOB", "JOB[/STEP]", "JOB[/APPROVAL]"),
         ("job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True}),
     ),
     "PERSON": ("peers", lambda row: ("" if row["mine"] else row["owner"], "")),

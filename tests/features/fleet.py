@@ -39,7 +39,7 @@ from node.base.operations import caller
 from node.base.operations.server import open_control_socket, run_control
 from node.base.storage.restore_swap import finish_restore
 from node.cli.console import Console
-from node.cli.entry import GlobalOptions
+from node.cli.parser import GlobalOptions
 from node.web.feature import remove_api_files
 from tests.fakes.commands import call_here
 from tests.fakes.ports import free_port

@@ -24,7 +24,7 @@ from mesh.records.kinds import KINDS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
-from node.cli.entry import COMMANDS, command_parser
+from node.cli.commands import COMMANDS, command_parser
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.entry import COMMANDS, command_parser
+from node.cli.commands import COMMANDS, command_parser
 from node.sessions.sample import write_sample
 from tests.fakes.service_managers import ServiceManagers
 from tests.house.test_docs import parsers

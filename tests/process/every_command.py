@@ -17,7 +17,8 @@ from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 
-from node.cli.entry import COMMANDS, main
+from node.cli.commands import COMMANDS
+from node.cli.entry import main
 
 WAIT_S = 90.0
 

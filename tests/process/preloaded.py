@@ -180,7 +180,7 @@ def _preload() -> None:
     import importlib
 
     gc.disable()
-    from node.cli.entry import COMMANDS
+    from node.cli.commands import COMMANDS
 
     for module in sorted({module for module, _ in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
         importlib.import_module(f"node.cli.{module}")

@@ -47,7 +47,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-f", "--follow", action="store_true", help="keep running and print new events")
     parser.add_argument(
-        "--last", type=int, metavar="N", help="only the last N events, of any age unless --since is given"
+        "--limit",
+        "--last",
+        dest="last",
+        type=int,
+        metavar="N",
+        help="only the last N events, of any age unless --since is given",
     )
     parser.add_argument(
         "--event", metavar="NAME", help="only this event or family of events, such as claim.taken or mail"

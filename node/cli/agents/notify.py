@@ -11,8 +11,8 @@ from node.cli.console import Console, shown
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``notify``."""
-    inner = parser.add_subparsers(metavar="test", required=True)
-    inner.add_parser("test", help="send a test notice by each `when` line, and run its command").set_defaults(act=_test)
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("test").set_defaults(act=_test)
 
 
 def _test(arguments: argparse.Namespace, console: Console) -> int:

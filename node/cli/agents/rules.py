@@ -53,9 +53,9 @@ Row = dict[str, Any]
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``rules``."""
     parser.set_defaults(act=_list)
-    inner = parser.add_subparsers(metavar="[list|add|remove|init|check|test|import]", prog=parser.prog)
-    inner.add_parser("list", help="list your lines and those of this repository; the default")
-    add = inner.add_parser("add", help="add a line to your own rules")
+    inner = parser.add_subparsers()
+    inner.add_parser("list")
+    add = inner.add_parser("add")
     add.add_argument(
         "lines",
         metavar="LINE",
@@ -63,17 +63,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL",
     )
     add.set_defaults(act=_add)
-    remove = inner.add_parser("remove", help="remove one of your lines, or end a remembered line of this repository")
+    remove = inner.add_parser("remove")
     remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rules`")
     remove.set_defaults(act=_remove)
-    inner.add_parser("init", help=f"create {RULES_FILE} in this repository").set_defaults(act=_init)
-    inner.add_parser("check", help="name the lines that are invalid, ignored or may never match").set_defaults(
-        act=_check
-    )
-    declare_question(
-        inner.add_parser("test", help="show what the rules decide about a tool call in this folder, and why")
-    )
-    taking = inner.add_parser("import", help="convert the rules, hooks and webhook of claudectl")
+    inner.add_parser("init").set_defaults(act=_init)
+    inner.add_parser("check").set_defaults(act=_check)
+    declare_question(inner.add_parser("test"))
+    taking = inner.add_parser("import")
     taking.add_argument("file", metavar="FILE", nargs="?", help=f"default: {' and '.join(OWN_FILES)}")
     taking.set_defaults(act=_import)
 

@@ -15,6 +15,7 @@ from contextlib import redirect_stdout
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.command_names import shown_spelling
 from node.base.config.gate_rules import masked
 from node.base.home.lock import lock_holder
 from node.cli.client import call
@@ -191,8 +192,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         for old, row in TABLE[name].items()
         if (old or row.options) and not (row.instead or row.needless)
     ]
-    lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
-    parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
+    lines = [
+        f"  {old:<28}{', or '.join(' '.join(shown_spelling(one.split())) for one in new.split(', or '))}"
+        for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))
+    ]
+    parser.epilog = "\n".join([f"  {name.upper():<28}HIVEMESH", *lines])
 
 
 def translate(
@@ -231,6 +235,8 @@ def translate(
     *before, new = (
         line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines
     )
+    if not set(HELP_FLAGS).isdisjoint(new):
+        return [word for word in new if word not in _GLOBAL]
     starts = words[0] == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
     parsed = [(line, _parsed(line, parser_of)) for line in before]
     if before or starts:
@@ -257,7 +263,10 @@ def _parsed(line: list[str], parser_of: Callable[[str], argparse.ArgumentParser]
 def _announce(new: list[str], console: Console) -> None:
     secret = new[0] == "join" and len(new) > 1
     console.note(
-        console.advice("runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, new))))), quotes=True
+        console.advice(
+            "runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, shown_spelling(new)))))
+        ),
+        quotes=True,
     )
 
 

@@ -16,15 +16,17 @@ from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import warn_unheard
 
-_OPTIONS = {"mode": "--mode", "life": "--for", "wait": "--wait", "why": "--why", "session": "--session"}
+_OPTIONS = {"mode": "--mode", "life": "--expires", "wait": "--wait", "why": "--reason", "session": "--session"}
 _HOURS_MAX = 8
-_MISTAKEN = {**dict.fromkeys(("release", "remove", "rm"), "free ID"), **dict.fromkeys(("ls", "show", "status"), "list")}
+_MISTAKEN = {
+    **dict.fromkeys(("release", "remove", "rm"), "remove ID"),
+    **dict.fromkeys(("ls", "show", "status"), "list"),
+}
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``claim``."""
     parser.set_defaults(act=_claim)
-    parser.usage = "hivemesh claim PATH... [options]\n       hivemesh claim list | free ID | keeper [NODE]"
     parser.add_argument(
         "words",
         nargs="*",
@@ -37,9 +39,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         metavar="MODE",
         help="soft (the default): in this work tree; exclusive: in every clone on your machines",
     )
-    parser.add_argument("--for", dest="life", metavar="TIME", help="how long it lasts, 1m to 8h (default: 30m)")
+    parser.add_argument(
+        "--expires", "--for", dest="life", metavar="TIME", help="how long it lasts, 1m to 8h (default: 30m)"
+    )
     parser.add_argument("--wait", metavar="TIME", help="queue for this long if another holds a path")
-    parser.add_argument("--why", metavar="TEXT", help="a reason, which others see")
+    parser.add_argument("--reason", "--why", dest="why", metavar="TEXT", help="a reason, which others see")
     parser.add_argument("--session", metavar="ID", help="claim for this session of this machine")
 
 
@@ -85,7 +89,7 @@ def _take(arguments: argparse.Namespace, console: Console) -> int:
         "mode": arguments.mode,
         "why": arguments.why,
         "session": arguments.session and session_named(console, arguments.session),
-        "life_s": _seconds("--for", arguments.life, 60),
+        "life_s": _seconds("--expires", arguments.life, 60),
         "wait_s": _seconds("--wait", arguments.wait, 0),
     }
     found: Any = call(console.home, "claim.take", request, timeout_s=None, on_event=console.show_event)

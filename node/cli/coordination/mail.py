@@ -54,25 +54,18 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kind", metavar="KIND", help="only this kind; interrupt means all interrupts")
     parser.add_argument("--limit", type=int, metavar="N", help="at most so many messages")
     parser.set_defaults(act=_read)
-    commands = parser.add_subparsers(metavar="COMMAND")
-    sent = commands.add_parser("sent", help="list your messages with their states, newest first")
+    commands = parser.add_subparsers()
+    sent = commands.add_parser("sent")
     sent.add_argument("--limit", type=int, metavar="N", help="at most so many; default: 100")
     sent.set_defaults(act=_sent)
-    for word, act, text in (
-        ("show", _show, "show one message, with the time of each state"),
-        ("take", _take, "take a message, so that nobody else does its work; again to renew"),
-        ("ack", _ack, "tell the sender that a message is done"),
-    ):
-        one = commands.add_parser(word, help=text)
+    for word, act in (("show", _show), ("take", _take), ("ack", _ack)):
+        one = commands.add_parser(word)
         one.add_argument("message", metavar="ID", help="the id of the message, or its start")
         if word == "ack":
             one.add_argument("--result", metavar="TEXT", help="goes back to the sender")
         one.set_defaults(act=act)
-    for word, text in (
-        ("subscribe", "get the --any work of a role without holding it"),
-        ("unsubscribe", "end a subscription"),
-    ):
-        one = commands.add_parser(word, help=text)
+    for word in ("subscribe", "unsubscribe"):
+        one = commands.add_parser(word)
         one.add_argument(
             "topic", metavar="ROLE", nargs="?" if word == "subscribe" else None, help="a role, held or not"
         )
@@ -107,7 +100,9 @@ def _register_send(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--reply", metavar="ID", help="answer this message, in its thread")
     parser.add_argument("--dedupe", metavar="KEY", help="send nothing while a message with this key is unread")
-    parser.add_argument("--ttl", metavar="DURATION", help="let it expire after this time; default and most: 7d")
+    parser.add_argument(
+        "--expires", "--ttl", dest="ttl", metavar="DURATION", help="let it expire after this time; default and most: 7d"
+    )
     parser.add_argument("--wait", metavar="DURATION", help="wait so long until it is done, and print the result")
     parser.add_argument("--from", dest="from_session", help=argparse.SUPPRESS)  # Never the sender, which is proven.
     for part, text in HANDOFF_PARTS.items():

@@ -22,22 +22,20 @@ ANSWER_S = 60.0
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the subcommands of ``role``."""
     parser.set_defaults(act=_show)
-    commands = parser.add_subparsers(metavar="COMMAND")
-    commands.add_parser("show", help="show the role of this session or folder (the default)").set_defaults(act=_show)
-    bind = commands.add_parser(
-        "bind", help="give a role to a session or folder; by default to the calling session, else this folder"
-    )
+    commands = parser.add_subparsers()
+    commands.add_parser("show").set_defaults(act=_show)
+    bind = commands.add_parser("bind")
     bind.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
     target = bind.add_mutually_exclusive_group()
     target.add_argument("--session", metavar="ID", help="a session or terminal on any of your machines")
     target.add_argument("--cwd", metavar="DIR", help="every session that starts in this folder or below it")
     bind.set_defaults(act=_bind)
-    commands.add_parser("list", help="list the roles on all your machines").set_defaults(act=_list)
-    free = commands.add_parser("free", help="end a role's bindings")
+    commands.add_parser("list").set_defaults(act=_list)
+    free = commands.add_parser("free")
     free.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
     free.add_argument("--session", metavar="ID", help="only the binding to the session with this whole id")
     free.set_defaults(act=_free)
-    suggest = commands.add_parser("suggest", help="suggest free roles by title, folder and branch")
+    suggest = commands.add_parser("suggest")
     suggest.add_argument("--session", metavar="ID", help="for this session")
     suggest.set_defaults(act=_suggest)
 

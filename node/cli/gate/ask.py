@@ -38,9 +38,7 @@ _SOURCES = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    declare_question(
-        inner.add_parser("ask", help="show what the gate decides about a tool call in this folder, and why")
-    )
+    declare_question(inner.add_parser("ask"))
 
 
 def declare_question(parser: argparse.ArgumentParser) -> None:

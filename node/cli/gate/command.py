@@ -12,6 +12,6 @@ SUBCOMMANDS = (mode, lines, ask, review, decisions, insights, drill)
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``gate``."""
-    inner = parser.add_subparsers(metavar="COMMAND")
+    inner = parser.add_subparsers()
     for module in SUBCOMMANDS:
         module.add_to(inner)

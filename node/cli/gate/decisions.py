@@ -40,7 +40,7 @@ _ROW = "{:<8.8} {:<12} {:<10} {:<7} {:<8.8} {:<5.5} {}"
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    parser = inner.add_parser("decisions", help="list the gate's decisions on this machine, oldest first")
+    parser = inner.add_parser("decisions")
     declare_filter(parser)
     parser.add_argument("--tool", metavar="TOOL", help="only those about this tool, such as Bash")
     parser.add_argument(

@@ -16,7 +16,7 @@ from node.cli.console import Console, counted, shown
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``gate drill``."""
-    parser = inner.add_parser("drill", help="test the model on 40 calls before it may answer")
+    parser = inner.add_parser("drill")
     parser.add_argument(
         "--instructions",
         dest="act",

@@ -12,9 +12,7 @@ from node.cli.console import Console, counted, shown
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    parser = inner.add_parser(
-        "insights", help="show new findings about your sessions, each with a command that mends it"
-    )
+    parser = inner.add_parser("insights")
     parser.add_argument("--all", action="store_true", help="also those that were shown before")
     parser.set_defaults(act=_insights)
 

@@ -12,14 +12,11 @@ from node.cli.table import print_table
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the commands of the accepted lines."""
-    for name, act, about in (
-        ("starter", _starter, "propose lines for reads, searches and test runs"),
-        ("lines", _lines, "list the lines that you accepted"),
-    ):
-        parser = inner.add_parser(name, help=about)
+    for name, act in (("starter", _starter), ("lines", _lines)):
+        parser = inner.add_parser(name)
         parser.add_argument("--project", metavar="P", help="only for this project")
         parser.set_defaults(act=act)
-    parser = inner.add_parser("remove", help="end accepted lines, so that you are asked again")
+    parser = inner.add_parser("remove")
     parser.add_argument(
         "ids", metavar="ID", nargs="+", help="start of an id from `hivemesh gate lines`, or `starter` for that set"
     )

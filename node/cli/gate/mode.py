@@ -22,12 +22,8 @@ MODES = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the commands of the modes."""
-    for name, about in {
-        "status": "show the mode",
-        **MODES,
-        "reset": "let a project follow the machine's mode again",
-    }.items():
-        parser = inner.add_parser(name, help=about)
+    for name in ("status", *MODES, "reset"):
+        parser = inner.add_parser(name)
         parser.add_argument("--project", metavar="P", required=name == "reset", help="only for this project")
         parser.set_defaults(act=show_status if name == "status" else _set, mode=name if name in MODES else None)
 

@@ -12,12 +12,6 @@ from node.cli.coordination.stats import register_stats
 from node.cli.gate.decisions import chosen, declare_filter
 from node.cli.table import Column, print_table
 
-_VIEWS = {
-    "impact": "show what the gate answered, stopped and saved",
-    "learning": "show automatic answers and accuracy week by week",
-    "accuracy": "show how often you agreed with the gate, by tool and by source",
-    "times": "show how long the gate and you took to answer",
-}
 _GROUPS = ("tool", "source", "project", "severity", "confidence")
 _PROGRESS_DECISIONS = 100_000
 _WIDTH, _BAR = 56, 28
@@ -34,15 +28,15 @@ _COLUMNS = (
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stats``."""
-    inner = parser.add_subparsers(metavar="COMMAND")
-    for view, about in _VIEWS.items():
-        declare_filter(command := inner.add_parser(view, help=about))
+    inner = parser.add_subparsers()
+    for view in ("impact", "learning", "accuracy", "times"):
+        declare_filter(command := inner.add_parser(view))
         command.set_defaults(act=_stats, view=view, by=None)
         if view == "accuracy":
             command.add_argument(
                 "--by", metavar="FIELD", choices=_GROUPS, action="append", help=f"{', '.join(_GROUPS)}; repeatable"
             )
-    register_stats(inner.add_parser("coordination", help="count the mail, claims and roles of agents"))
+    register_stats(inner.add_parser("coordination"))
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:

@@ -17,7 +17,7 @@ _MISSED = {"away": "away; run this again when it is back", "too_old": "its HiveM
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    sync = inner.add_parser("sync", help="offer CLAUDE.md, skills and allow rules to your machines")
+    sync = inner.add_parser("sync")
     sync.add_argument("names", nargs="*", metavar="NAME", help="CLAUDE.md, rules, skills or skills/NAME (default: all)")
     way = sync.add_mutually_exclusive_group(required=True)
     way.add_argument("--mine", action="store_true", help="offer them; a person there accepts them in the inbox")

@@ -12,6 +12,6 @@ SUBCOMMANDS = (lessons, view, curriculum, promote, share, export, claude)
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``hive``."""
-    inner = parser.add_subparsers(metavar="COMMAND", required=True)
+    inner = parser.add_subparsers(required=True)
     for module in SUBCOMMANDS:
         module.add_to(inner)

@@ -13,7 +13,7 @@ from node.cli.console import Console
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommand."""
-    parser = inner.add_parser("curriculum", help="print the lessons that a new session would get")
+    parser = inner.add_parser("curriculum")
     parser.add_argument("--project", metavar="PROJECT", help="for this project (default: that of this folder)")
     parser.add_argument(
         "--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders"

@@ -20,11 +20,11 @@ _REJECTED_SHOWN = 10
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    export = inner.add_parser("export", help="write your lessons to a file, or for Claude Code")
+    export = inner.add_parser("export")
     export.add_argument("file", nargs="?", metavar="FILE", help="default: standard output")
     claude.add_export_options(export)
     export.set_defaults(act=_export)
-    read = inner.add_parser("import", help="read a file of lessons, as suggestions")
+    read = inner.add_parser("import")
     read.add_argument("file", nargs="?", metavar="FILE", help="a file of hive export, or - for standard input")
     read.add_argument("--clear", action="store_true", help="remove all imported lessons instead")
     read.set_defaults(act=_import)

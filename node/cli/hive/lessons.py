@@ -31,10 +31,10 @@ SLOW_S = 600.0
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    inner.add_parser("status", help="count the decisions and lessons on this machine").set_defaults(act=_status)
-    inner.add_parser("stats", help="count lessons by category, scope, class and state").set_defaults(act=_stats)
-    _list_arguments(inner.add_parser("lessons", aliases=["knowledge"], help="list lessons, strongest first"))
-    learn = inner.add_parser("learn", help="teach a lesson, or read this machine's sessions now")
+    inner.add_parser("status").set_defaults(act=_status)
+    inner.add_parser("stats").set_defaults(act=_stats)
+    _list_arguments(inner.add_parser("lessons", aliases=["knowledge"]))
+    learn = inner.add_parser("learn")
     learn.add_argument("text", nargs="?", metavar="TEXT", help="the lesson in words, or a remark on a verdict")
     verdicts = learn.add_mutually_exclusive_group()
     for verdict in ("approve", "deny"):
@@ -51,25 +51,23 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="best_practice (default), technique, workflow_pattern, or personal, which stays here",
     )
     learn.set_defaults(act=_learn)
-    accept = _id_arguments(inner.add_parser("accept", help="read lessons, and let agents be told them"), _accept)
+    accept = _id_arguments(inner.add_parser("accept"), _accept)
     accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
-    forget = inner.add_parser("forget", help="delete lessons on all your machines for good")
+    forget = inner.add_parser("forget")
     forget.add_argument("lessons", nargs="*", metavar="LESSON", help="id of a lesson, or the start of the id")
     forget.add_argument("--reset", action="store_true", help="let new decisions teach all forgotten lessons again")
     forget.set_defaults(act=_forget)
-    inner.add_parser("distill", help="widen lessons that hold in several projects, archive old ones").set_defaults(
-        act=_distill
-    )
+    inner.add_parser("distill").set_defaults(act=_distill)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``lessons``."""
     parser.set_defaults(undo=False, reset=False)
-    inner = parser.add_subparsers(metavar="COMMAND")
-    _list_arguments(inner.add_parser("list", help="the same as hive lessons"))
-    _id_arguments(inner.add_parser("approve", help="the same as hive accept"), _accept)
-    _id_arguments(inner.add_parser("reject", help="withdraw the acceptance of lessons, and mute them"), _withdraw)
-    _id_arguments(inner.add_parser("forget", help="the same as hive forget"), _forget)
+    inner = parser.add_subparsers()
+    _list_arguments(inner.add_parser("list"))
+    _id_arguments(inner.add_parser("approve"), _accept)
+    _id_arguments(inner.add_parser("reject"), _withdraw)
+    _id_arguments(inner.add_parser("forget"), _forget)
 
 
 def _list_arguments(parser: argparse.ArgumentParser) -> None:

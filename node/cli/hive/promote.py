@@ -14,7 +14,7 @@ from node.cli.hive.lessons import SLOW_S
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommand."""
-    parser = inner.add_parser("promote", help="make lessons of a project's evidence, or of a message")
+    parser = inner.add_parser("promote")
     parser.add_argument(
         "message", nargs="?", metavar="MESSAGE", help="id of a message; of a hand-over, what was tried is taken"
     )

@@ -24,28 +24,18 @@ REASONS = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    for verb, about, option, whom in (
-        (
-            "share",
-            "give lessons to another person, or stop hiding them",
-            "--with",
-            "the person; without one, hive hide is undone",
-        ),
-        (
-            "hide",
-            "keep lessons from other people, and take them back",
-            "--from",
-            "only from this person; default: from everybody",
-        ),
+    for verb, option, whom in (
+        ("share", "--with", "the person; without one, the lessons are no longer hidden"),
+        ("hide", "--from", "only from this person; default: from everybody"),
     ):
-        one = inner.add_parser(verb, help=about)
+        one = inner.add_parser(verb)
         one.add_argument("lesson", nargs="?", metavar="LESSON", help="id of one lesson, or the start of the id")
         one.add_argument("--project", metavar="NAME", help="all lessons of this project, later ones too")
         one.add_argument("--language", metavar="NAME", help="all lessons for this language, later ones too")
         one.add_argument("--global", action="store_true", help="all global lessons, later ones too")
         one.add_argument(option, dest="person", metavar="PERSON", help=whom)
         one.set_defaults(act=_change, verb=f"hive.{verb}")
-    preview = inner.add_parser("preview", help="show which lessons leave this machine, and to whom")
+    preview = inner.add_parser("preview")
     preview.add_argument("--with", dest="person", metavar="PERSON", help="only what this person gets")
     preview.set_defaults(act=_preview)
 

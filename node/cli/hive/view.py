@@ -30,15 +30,15 @@ _PEOPLE = ("owner", "trust", "weight", "machines", "units", "inflated", "overrid
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    show = inner.add_parser("show", help="show one lesson, its machines, and how its score comes about")
+    show = inner.add_parser("show")
     show.add_argument("lesson", metavar="LESSON", help="id of the lesson, or the start of the id")
     show.set_defaults(act=_show)
-    advise = inner.add_parser("advise", help="show what the lessons say about a tool call in this folder")
+    advise = inner.add_parser("advise")
     advise.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
     advise.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
     advise.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
     advise.set_defaults(act=_advise)
-    trust = inner.add_parser("trust", help="set how much a person's lessons count on this machine, or list the people")
+    trust = inner.add_parser("trust")
     trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the mesh")
     trust.add_argument(
         "level",
@@ -47,7 +47,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="half of your weight, a quarter, or not even listed",
     )
     trust.set_defaults(act=_trust)
-    mute = inner.add_parser("mute", help="stop using a person's lessons, or one lesson, on this machine")
+    mute = inner.add_parser("mute")
     mute.add_argument("target", metavar="PERSON|LESSON", help="a person's name, or the id of a lesson")
     mute.add_argument("--undo", action="store_true", help="use them again")
     mute.set_defaults(act=_mute)

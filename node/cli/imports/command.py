@@ -13,21 +13,16 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.imports.plan import Item, Plan
 
-SOURCES = {
-    "claudectl": "take over claudectl's settings, rules, policy, roles, lessons and models",
-    "anthrex": "take over anthrex's settings, models, profiles and lessons",
-}
-"""Help by source. Each is a module here with ``declare(parser)`` for its own arguments, and
-``plan(arguments, console)``.
-"""
+SOURCES = ("claudectl", "anthrex")
+"""Each is a module here with ``declare(parser)`` for its own arguments, and ``plan(arguments, console)``."""
 _STATES = ("new", "ask", "added", "present", "off", "skipped", "failed")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``import``."""
-    inner = parser.add_subparsers(metavar="|".join(SOURCES), required=True, prog=parser.prog)
-    for source, about in SOURCES.items():
-        module, one = importlib.import_module(f"node.cli.imports.{source}"), inner.add_parser(source, help=about)
+    inner = parser.add_subparsers(required=True)
+    for source in SOURCES:
+        module, one = importlib.import_module(f"node.cli.imports.{source}"), inner.add_parser(source)
         module.declare(one)
         one.add_argument("--dry-run", action="store_true", help="only show what would be written")
         one.set_defaults(act=_import, source=source, plan=module.plan)

@@ -18,22 +18,14 @@ if TYPE_CHECKING:
 
 STATES = ("planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled")
 _AT_GATE = {
-    "approve": ("let a job go on with the plan that it shows", ""),
-    "reject": ("refuse a job's plan, or the steps that wait in a hold", "the reason"),
-    "changes": ("have the planner change its plan", "what should be different"),
-    "back": ("return to the gate before (--design full)", "what should be different"),
-    "rethink": ("have the approach thought through again (--design full)", "what was wrong with it"),
+    "approve": "",
+    "reject": "the reason",
+    "changes": "what should be different",
+    "back": "what should be different",
+    "rethink": "what was wrong with it",
 }
-_GATE = "only if a gate of this kind is open, such as spec or plan"
+_GATE = "only if this kind of approval is asked for, such as spec or plan"
 _REASONS = {"retry": "words for the next attempt", "pause": "why; a step gets these words at its next turn"}
-_ON_STEPS = {
-    "retry": "give a step, or all that failed, another attempt",
-    "override": "merge a step although its check or review objects",
-    "pause": "let running turns end and begin no other, in a job or one step",
-    "resume": "let a job or a step go on that is paused or halted",
-    "refresh": "merge the job's newest work into a step, once its turn has ended",
-    "cancel": "end a job, or one step and those that need it",
-}
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -43,10 +35,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         return
     from node.cli.jobs import diff_accept_apply, stats
 
-    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+    commands = parser.add_subparsers(required=True)
     _add_starts(commands)
-    _add_list(commands.add_parser("list", help="list the jobs of your machines, newest first"))
-    show = _command(commands, "show", "show a job: its steps, their checks, and what it needs", "job_show.show")
+    _add_list(commands.add_parser("list"))
+    show = _command(commands, "show", "job_show.show")
     _add_id(show)
     show.add_argument("--log", action="store_true", help="print every transition and verdict")
     show.add_argument(
@@ -60,27 +52,21 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="print the change instead; with --document, its change since the version before",
     )
-    show.add_argument("--version", metavar="N", type=int, help="the document as it stood at its gate for the Nth time")
+    show.add_argument("--version", metavar="N", type=int, help="the document as it was offered for the Nth time")
     show.add_argument("--findings", action="store_true", help="also print what another agent found in the document")
     _add_orders(commands)
-    diff_accept_apply.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
-    diff_accept_apply.register_accept(
-        commands.add_parser("accept", help="commit a job's work to your branch, or to a new one")
-    )
-    diff_accept_apply.register_apply(
-        commands.add_parser("apply", help="add a job's work to your work tree, not committed")
-    )
-    discard = _command(commands, "discard", "throw a job's work away", "job_orders.discard")
+    diff_accept_apply.register_diff(commands.add_parser("diff"))
+    diff_accept_apply.register_accept(commands.add_parser("accept"))
+    diff_accept_apply.register_apply(commands.add_parser("apply"))
+    discard = _command(commands, "discard", "job_orders.discard")
     _add_id(discard)
     discard.add_argument("--reason", metavar="TEXT", default="", help="why; later jobs learn from it")
     _add_pull_requests(commands)
-    stats.register_stats(
-        commands.add_parser("stats", help="count this repository's finished steps, their times and costs")
-    )
+    stats.register_stats(commands.add_parser("stats"))
 
 
-def _command(commands: Any, name: str, about: str, act: str) -> argparse.ArgumentParser:
-    parser: argparse.ArgumentParser = commands.add_parser(name, help=about)
+def _command(commands: Any, name: str, act: str) -> argparse.ArgumentParser:
+    parser: argparse.ArgumentParser = commands.add_parser(name)
     parser.set_defaults(act=_lazy(act), verb=name)
     return parser
 
@@ -127,7 +113,7 @@ def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
     more = {
         "JOB": "",
         "JOB[/STEP]": ", and the name of a step",
-        "JOB[/GATE]": "; with several gates open, also the name of one",
+        "JOB[/APPROVAL]": "; if several approvals are asked for, also the name of one",
     }
     parser.add_argument("id", metavar=metavar, help=f"id of the job, or the start of the id{more[metavar]}")
 
@@ -142,9 +128,9 @@ def _add_list(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_starts(commands: Any) -> None:
-    run = _command(commands, "run", "run the steps of a task file or a plan", "job_start.run")
+    run = _command(commands, "run", "job_start.run")
     run.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
-    start = _command(commands, "start", "have an agent plan a goal, and others carry it out", "job_start.start")
+    start = _command(commands, "start", "job_start.start")
     start.add_argument("text", metavar="TEXT", nargs="*", help="the goal, in quotes; - reads it from stdin")
     start.add_argument("--plan", metavar="FILE", help="take this plan instead of a goal")
     start.add_argument(
@@ -158,7 +144,7 @@ def _add_starts(commands: Any) -> None:
     )
     start.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")
     start.add_argument("--plan-only", action="store_true", help="print the plan as a file, and run none of its steps")
-    add = _command(commands, "add", "run one prompt as a job, with checks and retries", "job_start.add")
+    add = _command(commands, "add", "job_start.add")
     add.add_argument(
         "text", metavar="PROMPT", nargs="*", help="what the agent should do, in quotes; - reads it from stdin"
     )
@@ -191,10 +177,10 @@ def _add_starts(commands: Any) -> None:
         parser.add_argument("--parallel", metavar="N", type=int, help="steps at one time")
         parser.add_argument("--budget-usd", metavar="5", type=_usd, help="money for the whole job")
         parser.add_argument("--dry-run", action="store_true", help="show what would run, and start nothing")
-        parser.add_argument("--detach", action="store_true", help="print the id of the job and return")
-    check = _command(commands, "check", "say what is wrong with a task file or a plan", "job_file.check")
+        parser.add_argument("-d", "--detach", action="store_true", help="print the id of the job and return")
+    check = _command(commands, "check", "job_file.check")
     check.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
-    init = _command(commands, "init", "write a task file to begin with", "job_file.init")
+    init = _command(commands, "init", "job_file.init")
     init.add_argument("file", metavar="FILE", nargs="?", default="tasks.toml", help="default: tasks.toml")
     init.add_argument("--force", action="store_true", help="overwrite the file")
 
@@ -207,20 +193,18 @@ def _usd(text: str) -> float:
 
 
 def _add_pull_requests(commands: Any) -> None:
-    _add_id(_command(commands, "prs", "show the pull request of each stage", "pull_requests.run"))
-    _add_id(_command(commands, "deliver", "offer what is merged so far as a pull request, now", "pull_requests.run"))
-    watch = _command(commands, "watch", "resume or stop the watching of a job's pull requests", "pull_requests.run")
+    _add_id(_command(commands, "prs", "pull_requests.run"))
+    _add_id(_command(commands, "deliver", "pull_requests.run"))
+    watch = _command(commands, "watch", "pull_requests.run")
     _add_id(watch)
     watch.add_argument("--off", action="store_true", help="stop: push, poll and mend nothing")
-    _add_id(
-        _command(commands, "comment", "post a job's states and verdicts on its pull requests", "pull_requests.comment")
-    )
+    _add_id(_command(commands, "comment", "pull_requests.comment"))
 
 
 def _add_orders(commands: Any) -> None:
-    for verb, (about, text) in _AT_GATE.items():
-        parser = _command(commands, verb, about, "job_orders.at_gate")
-        _add_id(parser, "JOB[/GATE]")
+    for verb, text in _AT_GATE.items():
+        parser = _command(commands, verb, "job_orders.at_gate")
+        _add_id(parser, "JOB[/APPROVAL]")
         parser.set_defaults(text=[], hold=None, gate=None)
         if text:
             parser.add_argument("text", metavar="TEXT", nargs="*", help=text)
@@ -228,37 +212,30 @@ def _add_orders(commands: Any) -> None:
         if verb in ("approve", "reject"):
             parser.add_argument("--hold", metavar="NAME", help="the steps that were added later under this name")
         parser.add_argument("--gate", metavar="KIND", help=_GATE)
-    edit = _command(commands, "edit", "edit the plan or the specification that waits for you", "job_orders.edit")
-    _add_id(edit, "JOB[/GATE]")
+    edit = _command(commands, "edit", "job_orders.edit")
+    _add_id(edit, "JOB[/APPROVAL]")
     edit.add_argument("file", metavar="FILE", nargs="?", help="take this file instead of opening $EDITOR")
     edit.add_argument("--gate", metavar="KIND", help=_GATE)
-    change = _command(commands, "change", "replace the plan of a job; finished steps stay", "job_orders.change")
+    change = _command(commands, "change", "job_orders.change")
     _add_id(change)
     change.add_argument(
         "file", metavar="FILE", help="the whole new plan, or a list of [[edit]] tables; - reads it from stdin"
     )
-    for verb, about, metavar in (
-        ("say", "send words to a job's lead, or to steps: JOB/a,b, JOB/stage:2, JOB/running", "JOB[/STEP]"),
-        ("more", "have a finished job do more, in a new round", "JOB"),
-    ):
-        parser = _command(commands, verb, about, "job_orders.with_text")
+    for verb, metavar in (("say", "JOB[/STEP]"), ("more", "JOB")):
+        parser = _command(commands, verb, "job_orders.with_text")
         _add_id(parser, metavar)
         parser.add_argument("text", metavar="TEXT", nargs="+", help="in quotes; - reads it from stdin")
-    for verb, about in _ON_STEPS.items():
-        parser = _command(commands, verb, about, "job_orders.on_step")
+    for verb in ("retry", "override", "pause", "resume", "refresh", "cancel"):
+        parser = _command(commands, verb, "job_orders.on_step")
         _add_id(parser, "JOB[/STEP]")
         parser.add_argument("step", metavar="STEP", nargs="?", default="", help=argparse.SUPPRESS)
         parser.add_argument(
             "--reason", metavar="TEXT", default="", help=_REASONS.get(verb, "why; it stands in the job's log")
         )
-    finish = _command(
-        commands, "finish", "end a job with the steps that have begun, and drop the others", "job_orders.on_step"
-    )
+    finish = _command(commands, "finish", "job_orders.on_step")
     _add_id(finish)
     finish.set_defaults(step="", reason="")
-    promote = _command(
-        commands, "promote", "have a lead plan the rest of a job that began as one step", "job_orders.promote"
-    )
+    promote = _command(commands, "promote", "job_orders.promote")
     _add_id(promote)
     promote.add_argument(
         "text", metavar="TEXT", nargs="*", help="what is to be planned; default: what the goal still needs"

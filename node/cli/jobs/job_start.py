@@ -15,11 +15,11 @@ from msgspec import to_builtins
 from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
-from node.cli.entry import GlobalOptions
 from node.cli.folder import current_folder
 from node.cli.jobs.job_file import PlanFile, load_plan, read_file, show_dry_run
 from node.cli.jobs.job_follow import follow, report_end
 from node.cli.jobs.job_text import check_lead, lacks_profile, print_document, read_text, short
+from node.cli.parser import GlobalOptions
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 

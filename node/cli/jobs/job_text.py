@@ -128,7 +128,7 @@ def next_steps(job: Any, console: Console) -> list[str]:
         (
             "changes" in allowed,
             "or have it changed" if "approve" in allowed else "tell the planner",
-            f'job changes {named} "TEXT"',
+            f'job revise plan {named} "TEXT"',
         ),
         ("resume" in allowed, "go on", f"job resume {named}"),
         (job["state"] == "failed" and "retry" in allowed, "try again", f"job retry {named}"),
@@ -138,11 +138,11 @@ def next_steps(job: Any, console: Console) -> list[str]:
             "nothing was changed; read what it found",
             f"job show {named} --document report",
         ),
-        (job.get("deliver") == "pr" and has_work, "its pull requests", f"job prs {named}"),
+        (job.get("deliver") == "pr" and has_work, "its pull requests", f"job pr list {named}"),
         ("accept" in allowed and has_work and job.get("deliver") != "pr", "commit it", f"job accept {named}"),
         (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
-        (awaits_proposal, "see the proposal", "profile show"),
-        (awaits_proposal, "use it, and so start the job", "profile use"),
+        (awaits_proposal, "see the proposal", "job profile show"),
+        (awaits_proposal, "use it, and so start the job", "job profile use"),
         (lacks_profile(job), "follow the job", f"wait {named}"),
     ]
     shown_ways = [(f"{label}:", command) for is_shown, label, command in ways if is_shown]

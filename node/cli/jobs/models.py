@@ -17,11 +17,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``models``."""
     parser.add_argument("--refresh", action="store_true", help="ask the installed agents for their models again")
     parser.set_defaults(act=_show)
-    inner = parser.add_subparsers(metavar="set|reset")
-    change, reset = (
-        inner.add_parser("set", help="change the row of a role"),
-        inner.add_parser("reset", help="remove the row of a role"),
-    )
+    inner = parser.add_subparsers()
+    change, reset = (inner.add_parser("set"), inner.add_parser("reset"))
     for one in (change, reset):
         one.add_argument("role", metavar="ROLE", help=_ROLE)
         one.add_argument("--repo", action="store_true", help="only for this repository")

@@ -25,17 +25,15 @@ _NEXT = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``profile``."""
-    inner = parser.add_subparsers(metavar="status|detect|show|use|reject|edit", required=True)
-    inner.add_parser("status", help="say in one line whether jobs can start").set_defaults(act=_status)
-    detect = inner.add_parser("detect", help="find the commands, prove them by running them, and propose them")
-    detect.add_argument("--detach", action="store_true", help="do not wait for the result")
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("status").set_defaults(act=_status)
+    detect = inner.add_parser("detect")
+    detect.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
     detect.set_defaults(act=_detect)
-    inner.add_parser("show", help="list the keys, each with its proof").set_defaults(act=_show)
-    inner.add_parser(
-        "use", aliases=["confirm"], help="use the proposal, and start the jobs that wait for it"
-    ).set_defaults(act=_use)
-    inner.add_parser("reject", help="drop the proposal, and end the jobs that wait for it").set_defaults(act=_reject)
-    edit = inner.add_parser("edit", help="set a key; a command is stored only if it passes")
+    inner.add_parser("show").set_defaults(act=_show)
+    inner.add_parser("use", aliases=["confirm"]).set_defaults(act=_use)
+    inner.add_parser("reject").set_defaults(act=_reject)
+    edit = inner.add_parser("edit")
     edit.add_argument(
         "key",
         metavar="KEY",

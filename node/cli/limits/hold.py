@@ -1,4 +1,4 @@
-"""``hold on|off|status``, and its other names ``drain`` and ``undrain``."""
+"""``fleet hold|release|holds`` and ``session pause|resume``; released as ``hold``, ``drain`` and ``undrain``."""
 
 from __future__ import annotations
 
@@ -18,8 +18,16 @@ _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain"
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``hold``, ``drain`` or ``undrain``."""
+    """Declare the arguments of these commands."""
     parser.set_defaults(act=_hold, word=_WORDS.get(name), reason=None, all=False, release=False)
+    if name.startswith("session "):
+        parser.set_defaults(word="on" if name == "session pause" else "off", here=False, project=None, sessions=False)
+        parser.add_argument(
+            "session", metavar="SESSION", type=_not_empty, help="a session or its terminal, as a list prints it"
+        )
+        if name == "session pause":
+            parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
+        return
     if name == "hold":
         parser.add_argument(
             "word",
@@ -29,7 +37,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             help="start nothing new, start again, or show the holds (the default)",
         )
     if name != "undrain":
-        parser.add_argument("--reason", metavar="R", help="a reason, which is shown with each task that waits")
+        parser.add_argument("--reason", metavar="TEXT", help="a reason, which is shown with each task that waits")
     scope = parser.add_mutually_exclusive_group()
     scope.add_argument("--here", action="store_true", help="only this machine")
     scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
@@ -38,6 +46,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "hold":
         scope.add_argument("--all", action="store_true", help="the same as on")
         parser.add_argument("--release", action="store_true", help="the same as off")
+
+
+def _not_empty(name: str) -> str:
+    if not name:
+        raise argparse.ArgumentTypeError("the name is empty")
+    return name
 
 
 def _word(arguments: argparse.Namespace) -> str:

@@ -15,8 +15,8 @@ from node.cli.table import Column, print_table
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the subcommands of ``cluster``."""
     parser.set_defaults(act=_list)
-    commands = parser.add_subparsers(metavar="COMMAND")
-    add = commands.add_parser("add", help="test a cluster with one job, and make this machine its gateway")
+    commands = parser.add_subparsers()
+    add = commands.add_parser("add")
     add.add_argument("engine", choices=("slurm",), metavar="slurm", help="the cluster's scheduler")
     add.add_argument("name", metavar="NAME", help="its name in run, delegate and --on")
     add.add_argument("--partition", metavar="P", help="the partition of its jobs")
@@ -34,8 +34,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     add.set_defaults(act=_add)
     # The value of --option begins with dashes, which argparse accepts only of what it takes for a negative number.
     add._negative_number_matcher = re.compile(r"-")
-    commands.add_parser("list", help="list the clusters of your machines (the default)").set_defaults(act=_list)
-    remove = commands.add_parser("remove", help="stop being a cluster's gateway")
+    commands.add_parser("list").set_defaults(act=_list)
+    remove = commands.add_parser("remove")
     remove.add_argument("name", metavar="NAME", help="the cluster")
     remove.set_defaults(act=_remove)
 

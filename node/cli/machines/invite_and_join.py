@@ -59,7 +59,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             "--leave-current",
             action="store_true",
-            help="leave the present mesh even if it has other members, or tasks are unfinished",
+            help="leave the present fleet even if it has other machines, or tasks are unfinished",
         )
         parser.set_defaults(act=_join)
         return
@@ -76,7 +76,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--role", metavar="R", action="append", help=ROLES_HELP)
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
-    parser.add_argument("--ttl", metavar="24h", help="how long it is valid")
+    parser.add_argument("--expires", "--ttl", dest="ttl", metavar="24h", help="how long it is valid")
     form = parser.add_mutually_exclusive_group()
     form.add_argument(
         "--code", action="store_true", help="a short code to type instead of the link; for one machine, for 10 minutes"
@@ -97,9 +97,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="with --code or --words: show the joining machine here, and ask before it is let in",
     )
     parser.set_defaults(act=_invite)
-    inner = parser.add_subparsers(metavar="list|revoke")
-    inner.add_parser("list", help="list the invites that can still be used").set_defaults(act=_list)
-    revoke = inner.add_parser("revoke", help="revoke an invite, so that no further machine can join with it")
+    inner = parser.add_subparsers()
+    inner.add_parser("list").set_defaults(act=_list)
+    revoke = inner.add_parser("revoke")
     revoke.add_argument("invite", metavar="ID", help="the start of its id")
     revoke.set_defaults(act=_revoke)
 

@@ -21,11 +21,9 @@ INPUT_CHARS_MAX = 4096
 
 def declare(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``mesh root``."""
-    inner = parser.add_subparsers(metavar="export|sign|apply", required=True)
-    inner.add_parser("export", help="show the root key as 24 words, and delete it from this machine").set_defaults(
-        act=_export
-    )
-    sign = inner.add_parser("sign", help="read the 24 words from stdin, and sign an order into a file")
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("export").set_defaults(act=_export)
+    sign = inner.add_parser("sign")
     sign.add_argument(
         "deed",
         metavar="expel|admin|rotation",
@@ -35,7 +33,7 @@ def declare(parser: argparse.ArgumentParser) -> None:
     sign.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
     sign.add_argument("--out", metavar="FILE", required=True, help="file to write; it is not secret")
     sign.set_defaults(act=_sign)
-    apply = inner.add_parser("apply", help="apply a signed order, with or without a running node")
+    apply = inner.add_parser("apply")
     apply.add_argument("file", metavar="FILE", help="file written by `mesh root sign`")
     apply.set_defaults(act=_apply)
 

@@ -47,29 +47,27 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("address", metavar="HOST[:PORT]", help=f"its address; default port: {MESH_PORT}")
         parser.set_defaults(act=_connect)
     elif name == "mesh":
-        inner = parser.add_subparsers(metavar="show|identity|promote|renew|rotate-key|approve|root", required=True)
-        inner.add_parser("show", help="list the members").set_defaults(act=_mesh_show)
-        renew = inner.add_parser("renew", help="renew the certificate of a machine that was long away")
+        inner = parser.add_subparsers(required=True)
+        inner.add_parser("show").set_defaults(act=_mesh_show)
+        renew = inner.add_parser("renew")
         renew.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
         renew.set_defaults(act=_renew)
-        inner.add_parser("identity", help="show this machine's identity").set_defaults(act=_mesh_identity)
+        inner.add_parser("identity").set_defaults(act=_mesh_identity)
         from node.cli.machines.offline_root import declare
         from node.cli.machines.promote import declare_promote
         from node.cli.machines.rotate_key import declare_approve, declare_rotate
 
-        declare_promote(inner.add_parser("promote", help="let a second machine invite, approve, expel and renew"))
-        declare_rotate(inner.add_parser("rotate-key", help="replace this machine's key"))
-        declare_approve(inner.add_parser("approve", help="approve the new key of another machine"))
-        declare(inner.add_parser("root", help="use the root key, to add and remove admin machines"))
+        declare_promote(inner.add_parser("promote"))
+        declare_rotate(inner.add_parser("rotate-key"))
+        declare_approve(inner.add_parser("approve"))
+        declare(inner.add_parser("root"))
     else:
         parser.add_argument(
             "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
         )
         parser.set_defaults(act=_peers)
-        inner = parser.add_subparsers(metavar="forget")
-        forget = inner.add_parser(
-            "forget", help="remove gone and expelled machines from the lists of all your machines"
-        )
+        inner = parser.add_subparsers()
+        forget = inner.add_parser("forget")
         forget.add_argument(
             "nodes", metavar="NODE", nargs="*", help="name or fingerprint of a gone or expelled machine"
         )

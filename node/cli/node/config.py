@@ -23,13 +23,13 @@ _OF_THE_HOOK = ("rules", "danger")
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``config``."""
-    inner = parser.add_subparsers(metavar="show|get|set|add|remove|reload|claude-token", required=True)
-    inner.add_parser("show", help="list all settings").set_defaults(act=_show)
-    get = inner.add_parser("get", help="show the value of a setting")
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("show").set_defaults(act=_show)
+    get = inner.add_parser("get")
     get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
     get.set_defaults(act=_get)
-    for how, about in _CHANGES.items():
-        change = inner.add_parser(how, help=about)
+    for how in ("set", "add", "remove"):
+        change = inner.add_parser(how)
         change.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
         change.add_argument(
             "value",
@@ -43,16 +43,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
                 help="only if the file is unchanged since `config show --json` gave this file_hash",
             )
         change.set_defaults(act=_change, how=how, if_hash=None)
-    inner.add_parser("reload", help="make the node read config.toml again").set_defaults(act=_reload)
-    token = inner.add_parser(
-        "claude-token",
-        help="store the token of `claude setup-token` for Claude Code in tasks; read from the terminal or stdin",
-    )
+    inner.add_parser("reload").set_defaults(act=_reload)
+    token = inner.add_parser("claude-token")
     token.add_argument("--remove", action="store_true", help="delete the stored token")
     token.set_defaults(act=_claude_token)
-
-
-_CHANGES = {"set": "change a setting", "add": "add one value to a list", "remove": "remove one value from a list"}
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:

@@ -42,16 +42,16 @@ LINGER = "loginctl enable-linger"
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``service``."""
-    inner = parser.add_subparsers(metavar="install|remove|status", required=True)
-    install = inner.add_parser("install", help="start the node at login, and run it as a service from now on")
+    inner = parser.add_subparsers(required=True)
+    install = inner.add_parser("install")
     install.add_argument(
         "--system",
         action="store_true",
         help="macOS: start it at boot, without a login, as a LaunchDaemon; asks for sudo",
     )
     install.set_defaults(act=_install)
-    inner.add_parser("remove", help="no longer start the node at login").set_defaults(act=_remove)
-    inner.add_parser("status", help="show whether the node starts at login").set_defaults(act=_status)
+    inner.add_parser("remove").set_defaults(act=_remove)
+    inner.add_parser("status").set_defaults(act=_status)
 
 
 def find_service(home: Home, environ: Mapping[str, str]) -> Service:

@@ -25,14 +25,14 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("--no-open", action="store_true", help="only print the address")
     parser.set_defaults(act=_dashboard)
-    commands = parser.add_subparsers(metavar="COMMAND")
-    token = commands.add_parser("token", help="make a read-only token for a script or Prometheus")
+    commands = parser.add_subparsers()
+    token = commands.add_parser("token")
     token.add_argument("name", metavar="NAME", help="name by which it is listed and revoked")
     token.add_argument("--work", action="store_true", help="let it start and cancel tasks too; it never answers")
     token.add_argument("--expires", metavar="DURATION", help="time until it ends, such as 30d; default: never")
     token.set_defaults(act=_token)
-    commands.add_parser("tokens", help="list the tokens of pages, scripts, devices and links").set_defaults(act=_tokens)
-    revoke = commands.add_parser("revoke", help="end a token; the name dashboard ends all open pages")
+    commands.add_parser("tokens").set_defaults(act=_tokens)
+    revoke = commands.add_parser("revoke")
     revoke.add_argument("token", metavar="ID|NAME", help="the token")
     revoke.set_defaults(act=_revoke)
 

@@ -22,9 +22,7 @@ DOCTOR_S = 60.0
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``debug``."""
-    bundle = parser.add_subparsers(required=True, metavar="bundle").add_parser(
-        "bundle", help="write one file for a bug report, without names, paths or secrets"
-    )
+    bundle = parser.add_subparsers(required=True).add_parser("bundle")
     bundle.add_argument(
         "file", metavar="FILE", nargs="?", help="new file to write, or - for stdout; default: one in this folder"
     )

@@ -19,11 +19,6 @@ _HEADS = (Column("ID"), Column("NAME"), Column("LAST SEEN"), Column("FROM", 1), 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``phone``."""
-    parser.usage = (
-        "hivemesh phone [--name NAME] [--no-wait]\n"
-        "       hivemesh phone --push URL|-|off [--webhook] [--content]\n"
-        "       hivemesh phone list | revoke DEVICE | revoke --all"
-    )
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
     parser.add_argument(
         "--no-wait",
@@ -40,9 +35,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--content", action="store_true", help="with --push: include the start of the item's text, redacted"
     )
     parser.set_defaults(act=_pair_or_push)
-    inner = parser.add_subparsers(metavar="[list|revoke]", prog=parser.prog)
-    inner.add_parser("list", help="list the paired devices").set_defaults(act=_list)
-    revoke = inner.add_parser("revoke", help="end a device's access at once")
+    inner = parser.add_subparsers()
+    inner.add_parser("list").set_defaults(act=_list)
+    revoke = inner.add_parser("revoke")
     revoke.add_argument("device", metavar="DEVICE", nargs="?", help="its name, or the start of its id")
     revoke.add_argument("--all", action="store_true", help="all devices, and the code that is not used yet")
     revoke.set_defaults(act=_revoke)

@@ -40,7 +40,7 @@ _URL = "address at which the outsider reaches the server; default: that of `quer
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``access``."""
     inner = parser.add_subparsers(required=True)
-    grant = inner.add_parser("grant", help="create a token for questions about one project")
+    grant = inner.add_parser("grant")
     grant.add_argument("project", metavar="PROJECT", nargs="?", help="name of a project; default: that of --parent")
     grant.add_argument(
         "--scope",
@@ -59,20 +59,18 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--no-index", action="store_true", help="has no effect: a project without an index only gets a warning"
     )
     grant.set_defaults(act=_grant)
-    inner.add_parser("list", help="list the grants of all your machines").set_defaults(act=_list)
-    show = inner.add_parser("show", help="show the limits and the use of a grant")
+    inner.add_parser("list").set_defaults(act=_list)
+    show = inner.add_parser("show")
     access_audit.add_to(inner)
     access_explain.add_to(inner)
-    rotate = inner.add_parser("rotate", help="replace the token of a grant")
+    rotate = inner.add_parser("rotate")
     rotate.add_argument("--overlap", metavar="1h", default="1h", help="how long the old token stays valid: 0 to 24h")
     rotate.add_argument("--url", metavar="URL", help=_URL)
-    revoke = inner.add_parser("revoke", help="end a grant for good, and those derived from it")
+    revoke = inner.add_parser("revoke")
     for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
         command.add_argument("grant", metavar="GRANT", help=_GRANT)
         command.set_defaults(act=act)
-    inner.add_parser("reset-clock", help="judge grants by the clock again, after it was wrongly ahead").set_defaults(
-        act=_reset_clock
-    )
+    inner.add_parser("reset-clock").set_defaults(act=_reset_clock)
     inner.metavar = "|".join(inner.choices)
 
 

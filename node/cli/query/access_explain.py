@@ -54,7 +54,7 @@ _REASONS = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``access explain`` and its arguments."""
-    explain = inner.add_parser("explain", help="tell if a token works, and if not, why")
+    explain = inner.add_parser("explain")
     explain.add_argument(
         "grant",
         metavar="GRANT",

@@ -10,7 +10,7 @@ from node.cli.console import Console, shown
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query ask`` and its arguments."""
-    ask = inner.add_parser("ask", help="search an indexed project, and print quotes")
+    ask = inner.add_parser("ask")
     ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
     ask.add_argument("question", metavar='"Q"', help="the question, in quotes")
     ask.add_argument("--limit", metavar="N", type=int, default=5, help="number of quotes, at most 20; default: 5")
@@ -18,7 +18,9 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--full", action="store_true", help="on a terminal, print every quote whole and not only the first"
     )
     ask.add_argument(
+        "--machine",
         "--node",
+        dest="node",
         metavar="NODE",
         help="ask the index on this machine: yours, or that of a person who shares the project",
     )

@@ -32,7 +32,7 @@ RETRY_S = 30.0
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query index`` and its arguments."""
-    index = inner.add_parser("index", help="index the committed files of a repository")
+    index = inner.add_parser("index")
     index.add_argument("path", metavar="PATH", nargs="?", help="a git repository; default: the current directory")
     index.add_argument("--project", metavar="NAME", help="name of the project; default: that of the repository")
     index.add_argument("--rebuild", action="store_true", help="read every file again, not only the changed ones")

@@ -14,8 +14,8 @@ from node.cli.console import Console, counted, shown
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``project``."""
-    inner = parser.add_subparsers(required=True, metavar="assign")
-    assign = inner.add_parser("assign", help="give a repository the allow lines and shares that status asks about")
+    inner = parser.add_subparsers(required=True)
+    assign = inner.add_parser("assign")
     assign.add_argument("folder", metavar="FOLDER", nargs="?", help="a git repository; default: the current directory")
     assign.add_argument(
         "--project", metavar="NAME", help="the name in the lines and shares; default: that of the repository"

@@ -20,9 +20,9 @@ _WAITING = "waiting for another process that indexes a project"
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query semantic`` and its arguments."""
-    parser = inner.add_parser("semantic", help="rank by meaning too, with small models on this machine")
-    actions = parser.add_subparsers(required=True, metavar="install|status|remove")
-    install = actions.add_parser("install", help="get the models after asking, and compute vectors for all indexes")
+    parser = inner.add_parser("semantic")
+    actions = parser.add_subparsers(required=True)
+    install = actions.add_parser("install")
     install.add_argument(
         "folder",
         metavar="FOLDER",
@@ -30,8 +30,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="take the models from here; default: from $HF_ENDPOINT or huggingface.co",
     )
     install.set_defaults(act=_install)
-    actions.add_parser("status", help="check the models and the vectors of each index").set_defaults(act=_status)
-    actions.add_parser("remove", help="delete the models and all vectors").set_defaults(act=_remove)
+    actions.add_parser("status").set_defaults(act=_status)
+    actions.add_parser("remove").set_defaults(act=_remove)
 
 
 def _install(arguments: argparse.Namespace, console: Console) -> int:

@@ -43,10 +43,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         )
         parser.set_defaults(act=_unshare)
         return
-    parser.usage = (
-        "hivemesh share PROJECT --with PERSON [--see status|detail|cost]\n"
-        "       hivemesh share ID --watch DURATION [--name NAME]\n       hivemesh share list"
-    )
     parser.add_argument(
         "--with", dest="person", metavar="PERSON", help="the person, as peers shows the owner of a machine"
     )

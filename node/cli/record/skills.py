@@ -21,12 +21,10 @@ SLOW_S = 120.0
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``skills``."""
     parser.set_defaults(act=_list)
-    inner = parser.add_subparsers(metavar="list|show|install")
-    inner.add_parser("list", help="list what your other machines have, and prompts that you repeat").set_defaults(
-        act=_list
-    )
-    show = inner.add_parser("show", help="print all files of one")
-    install = inner.add_parser("install", help="print all files of one, ask, and install it")
+    inner = parser.add_subparsers()
+    inner.add_parser("list").set_defaults(act=_list)
+    show = inner.add_parser("show")
+    install = inner.add_parser("install")
     for one, act in ((show, _show), (install, _install)):
         one.add_argument("name", metavar="NAME", help="its name in the list")
         one.add_argument("--from", dest="source", metavar="NODE", help="take it from this machine")

@@ -26,8 +26,8 @@ BRIEF_PARTS = 20
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``session``."""
-    inner = parser.add_subparsers(metavar="show|context|export", required=True)
-    show = inner.add_parser("show", help="show one session with its latest prompts and replies")
+    inner = parser.add_subparsers(required=True)
+    show = inner.add_parser("show")
     show.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
     show.add_argument(
         "--turns",
@@ -36,10 +36,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     show.add_argument("--subagent", metavar="ID", help="show the conversation of this sub-agent of the session")
     show.set_defaults(act=_show)
-    context = inner.add_parser("context", help="show its start context, pauses, claims and unread mail")
+    context = inner.add_parser("context")
     context.add_argument("id", metavar="ID", help="id of the session, the start of the id, or its role")
     context.set_defaults(act=_context)
-    export = inner.add_parser("export", help="write its whole conversation as Markdown or HTML, without secrets")
+    export = inner.add_parser("export")
     export.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
     export.add_argument(
         "out", metavar="OUT", nargs="?", help="file to write, ending in .md or .html; default: Markdown on stdout"

@@ -42,7 +42,6 @@ _MODES = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``init``."""
-    parser.usage = "hivemesh init [--check|--upgrade|--remove|--purge] [options]"
     modes = parser.add_mutually_exclusive_group()
     for mode, about in _MODES.items():
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)

@@ -15,16 +15,13 @@ from node.cli.tasks.run import add_options, begin, start, variables_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from node.cli.entry import ArgumentParser
+    from node.cli.parser import ArgumentParser
 
 
 def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
-    parser.advice = f"{parser.prog} --help; a text that begins with - needs -- before it, and quotes"
+    parser.advice = "a text that begins with - needs -- before it, and quotes"
     if name == "say":
-        parser.usage = (
-            'hivemesh say NAME [options] "TEXT"\n       hivemesh say list [SESSION]\n       hivemesh say drop MESSAGE'
-        )
         parser.add_argument("id", metavar="NAME", help=NAME_HELP)
         text = parser.add_argument(
             "prompt",
@@ -34,10 +31,9 @@ def register(name: str, parser: ArgumentParser) -> None:
         text.required = False  # For `say list`. With nargs="?", no option could stand between NAME and TEXT.
         parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
         _add_allow(parser)
-        parser.add_argument("--detach", action="store_true", help="print the id of the new task and return")
+        parser.add_argument("-d", "--detach", action="store_true", help="print the id of the new task and return")
         parser.set_defaults(act=_say)
         return
-    parser.usage = 'hivemesh delegate NODE [options] "PROMPT"'
     parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument(
         "prompt",

@@ -26,7 +26,6 @@ to it.
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``run``."""
-    parser.usage = "hivemesh run NODE [options] -- CMD ARG..."
     parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
     parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
@@ -72,6 +71,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         help="also return these files, even ignored ones; repeatable",
     )
     parser.add_argument(
+        "-d",
         "--detach",
         action="store_true",
         help="print the id of the task and return; the task waits if its machine is away",

@@ -35,7 +35,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="the keys of anthrex or claudectl, where they differ",
     )
     parser.add_argument(
+        "--state",
         "--status",
+        dest="status",
         metavar="S",
         type=str.lower,
         choices=STATUSES,

@@ -32,10 +32,6 @@ Stopped = dict[str, Any]
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stop``."""
-    parser.description = (
-        "Stop a session, task or job, and keep its work. A session ends its turn at its next tool call. "
-        "A job lets running turns end and starts no other. A task is cancelled."
-    )
     parser.add_argument("ids", metavar="NAME", nargs="*", help=NAME_HELP)
     parser.add_argument("--all", action="store_true", help="stop every agent on all your machines, and start no task")
     parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")

@@ -86,6 +86,7 @@ class Decider:
         self._allowing = [rule for rule in compiled["rules"] if rule["action"] == "allow"]
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
         self._commands = call.commands + [statement for statement in sql if len(statement.words) > 1]
+        self._commands += [one for command in call.commands for one in _other_spellings(command)]
         self._statements = {statement.program for statement in sql}
         self._programs = {name for command in self._commands for name in command.names}
         self._until = time.thread_time() + MATCH_CPU_S
@@ -389,6 +390,15 @@ def quoted(text: str) -> str:
     """Quote somebody else's words so that they cannot end the quotation; the grammar admits only printable text."""
     text = "".join(c if c.isprintable() and c not in "«»" else "?" for c in text[: QUOTED_CHARS_MAX + 1])
     return f"«{text if len(text) <= QUOTED_CHARS_MAX else text[: QUOTED_CHARS_MAX - 1] + '…'}»"
+
+
+def _other_spellings(command: Invocation) -> list[Invocation]:
+    """Spell a command of HiveMesh in its other ways, so that a ``deny`` or ``ask`` line holds for all of them."""
+    if command.program != "hivemesh":
+        return []
+    from node.base.command_names import spellings
+
+    return [Invocation([command.words[0], *words], command.folder) for words in spellings(command.words[1:])]
 
 
 def _by_rules(verdict: str, rules: list[Rule], relation: str) -> dict[str, Any]:

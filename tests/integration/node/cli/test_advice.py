@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from node.cli.entry import COMMANDS, command_parser
+from node.cli.commands import COMMANDS, command_parser
 from tests.fakes.commands import ROOT
 from tests.house.test_docs import parsers
 

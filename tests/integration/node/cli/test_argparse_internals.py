@@ -10,8 +10,9 @@ import sys
 
 import pytest
 
+from node.cli.commands import COMMANDS, command_parser
 from node.cli.compat.commands import _own_options
-from node.cli.entry import COMMANDS, ArgumentParser, command_parser
+from node.cli.parser import ArgumentParser
 from node.cli.suggestions import suggest
 from tests.fakes.commands import ROOT, call_here
 from tests.installed import check_help

@@ -17,7 +17,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.home.paths import find_home
-from node.cli.entry import COMMANDS, PAGES, command_parser
+from node.cli.commands import COMMANDS, command_parser
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, ROOT, Ran, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon

@@ -7,10 +7,10 @@ import pytest
 
 from node.base.config.file import read_keys
 from node.base.home.paths import find_home
+from node.cli.commands import command_parser
 from node.cli.compat.brain import lite_lines
 from node.cli.compat.commands import TABLE, _find, translate
 from node.cli.console import Console
-from node.cli.entry import command_parser
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
 from tests.fakes.daemon import FakeDaemon

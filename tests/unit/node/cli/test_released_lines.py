@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from node.cli import entry
+from node.cli import commands
+from node.cli.parser import GlobalOptions
 
 LINES = json.loads((Path(__file__).parents[3] / "released/lines.json").read_text())
 
 
 def handler_of(line: str) -> str:
-    given = entry.GlobalOptions(line.split())
-    act = entry._parse(given.head[0], given.head[1:], given).act
+    act = commands.parse_line(GlobalOptions(line.split())).act
     if "<" not in act.__qualname__:
         return f"{act.__module__}.{act.__qualname__}".removeprefix("node.cli.")
     # A function that loads its handler at the call holds the name of that.
@@ -29,6 +29,6 @@ def handler_of(line: str) -> str:
 
 
 def test_every_released_line_reaches_its_handler(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(entry, "command_parser", cache(entry.command_parser))
+    monkeypatch.setattr(commands, "command_parser", cache(commands.command_parser))
     wanted = {f"{line} {more}": one["handler"] for line, one in LINES.items() for more in ("", *one["more"])}
     assert {line: handler_of(line) for line in wanted} == wanted

@@ -9,7 +9,7 @@ import pytest
 from mesh.base.errors import Usage
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.settings import parse_setting
-from node.cli.entry import command_parser
+from node.cli.commands import command_parser
 from node.cli.since import parse_since_ms
 
 

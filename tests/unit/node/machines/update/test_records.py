@@ -14,7 +14,7 @@ from mesh.base.errors import OurFault, Refused
 from node.base.config.settings import parse_setting
 from node.base.home.files import DATABASES
 from node.base.home.paths import Home, find_home
-from node.cli.entry import command_parser
+from node.cli.commands import command_parser
 from node.machines.update import databases, swap
 from node.machines.update.attempt import LAST, Attempt, read_attempt, short_reason, update_path, write_attempt
 from node.machines.update.installation import Installation

@@ -1,0 +1,207 @@
+"""The module of each command, and the way from a command line to its handler.
+
+Parsers have the released spellings; ``node.base.command_names`` leads to them from those of the help.
+"""
+
+from __future__ import annotations
+
+import importlib
+
+from mesh.base.errors import Usage
+from node.base.command_names import RELEASED_AS, released_spelling
+from node.cli.parser import ArgumentParser, GlobalOptions
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+
+COMMANDS = {
+    "up": "node.up",
+    "join": "machines.invite_and_join",
+    "invite": "machines.invite_and_join",
+    "pair": "machines.pair",
+    "fleet": "sessions.fleet",
+    "run": "tasks.run",
+    "delegate": "tasks.delegate",
+    "job": "jobs.job",
+    "inbox": "tasks.inbox",
+    "doctor": "setup.doctor",
+    "init": "setup.init",
+    "down": "node.up",
+    "status": "node.status",
+    "service": "node.service",
+    "config": "node.config",
+    "discover": "machines.peers_and_mesh",
+    "connect": "machines.peers_and_mesh",
+    "peers": "machines.peers_and_mesh",
+    "cluster": "machines.cluster",
+    "leave": "machines.expel_and_leave",
+    "expel": "machines.expel_and_leave",
+    "mesh": "machines.peers_and_mesh",
+    "session": "sessions.session",
+    "record": "record.command",
+    "skills": "record.skills",
+    "tui": "tui.command",
+    "new": "terminals.new",
+    "attach": "terminals.attach",
+    "open": "terminals.open_session",
+    "type": "terminals.type_text",
+    "screen": "terminals.screen",
+    "put": "terminals.put",
+    "rename": "terminals.rename_kill_rm",
+    "restart": "terminals.rename_kill_rm",
+    "kill": "terminals.rename_kill_rm",
+    "rm": "terminals.rename_kill_rm",
+    "worktrees": "terminals.worktrees",
+    "move": "terminals.move",
+    "undo": "operate.undo",
+    "claim": "coordination.claim",
+    "events": "agents.events",
+    "show": "verbs.show",
+    "stop": "verbs.stop",
+    "tasks": "tasks.tasks",
+    "task": "tasks.tasks",
+    "logs": "verbs.logs",
+    "diff": "tasks.diff_and_apply",
+    "apply": "tasks.diff_and_apply",
+    "wait": "verbs.wait",
+    "say": "tasks.delegate",
+    "cancel": "tasks.tasks",
+    "retry": "tasks.tasks",
+    "answer": "tasks.inbox",
+    "allow": "tasks.inbox",
+    "deny": "tasks.inbox",
+    "jobs": "jobs.job",
+    "goal": "jobs.job",
+    "goals": "jobs.job",
+    "spend": "limits.spend",
+    "hold": "limits.hold",
+    "drain": "limits.hold",
+    "undrain": "limits.hold",
+    "report": "limits.report",
+    "profile": "jobs.profile",
+    "models": "jobs.models",
+    "idle": "jobs.idle",
+    "dashboard": "operate.dashboard",
+    "phone": "operate.phone",
+    "update": "operate.update",
+    "backup": "operate.backup",
+    "restore": "operate.backup",
+    "debug": "operate.debug",
+    "metrics": "operate.metrics",
+    "rules": "agents.rules",
+    "gate": "gate.command",
+    "stats": "gate.stats",
+    "notify": "agents.notify",
+    "import": "imports.command",
+    "claudectl": "compat.commands",
+    "anthrex": "compat.commands",
+    "hive": "hive.command",
+    "lessons": "hive.lessons",
+    "access": "query.access",
+    "query": "query.command",
+    "share": "query.share",
+    "unshare": "query.share",
+    "project": "query.project",
+    "role": "coordination.role",
+    "send": "coordination.mail",
+    "mail": "coordination.mail",
+    "mcp": "coordination.mcp",
+    "slash": "coordination.slash",
+    "hook": "agents.hook",
+    "demo": "node.demo",
+    "completion": "completion",
+    "help": "help.command",
+    "session pause": "limits.hold",
+    "session resume": "limits.hold",
+}
+"""Every command that has a parser, with its module in ``node.cli``."""
+FIRST_WORDS = frozenset(name.partition(" ")[0] for name in (*COMMANDS, *RELEASED_AS))
+DEFAULT_SUBCOMMANDS = {
+    **dict.fromkeys(("machine", "session", "job", "terminal", "rule", "lesson", "lesson share", "config"), "list"),
+    **dict.fromkeys(("goal", "lessons"), "list"),
+    **dict.fromkeys(("job profile", "profile", "gate"), "status"),
+    **dict.fromkeys(("rule stats", "stats"), "impact"),
+    "rule mode": "show",
+}
+"""Sub-commands that run when none is named, also with options."""
+WITH_OPERAND = ("task", "inbox", "share", "claim")
+"""Nouns whose released form has an operand where the sub-command stands."""
+_SHARE_OPTIONS = ("--with", "--watch", "--see", "--name")
+
+
+def command_parser(name: str) -> ArgumentParser:
+    """Import the module of a key of ``COMMANDS``, and return the parser of its arguments."""
+    parser = ArgumentParser(f"hivemesh {name}")
+    importlib.import_module(f"node.cli.{COMMANDS[name]}").register(name, parser)
+    return parser
+
+
+def split_command(words: list[str]) -> tuple[str, list[str]]:
+    """Split a line in released spelling into its key of ``COMMANDS``, which is empty if it has none, and the rest."""
+    for count in (2, 1):
+        if len(words) >= count and (name := " ".join(words[:count])) in COMMANDS:
+            return name, words[count:]
+    return "", words
+
+
+def may_be_operand(given: GlobalOptions) -> bool:
+    """Check whether the second word is a sub-command today, and was an id or a path in a complete released line."""
+    noun, word, *rest = *given.head, "-"
+    if f"{noun} {word}" not in RELEASED_AS:
+        return False
+    is_alone = not given.tail and rest in (["-"], ["--watch", "-"] if noun == "inbox" else None)
+    return noun == "claim" or (noun in ("task", "inbox") and is_alone)
+
+
+def parse_line(given: GlobalOptions, *, as_operand: bool = False) -> argparse.Namespace:
+    """Parse a command line of any spelling, and leave the released one in ``given.head``.
+
+    Args:
+        given: The line.
+        as_operand: Its second word is an id or a path, although a sub-command has that name.
+
+    Raises:
+        Usage: The line is no command, or its arguments do not fit.
+    """
+    if not as_operand and not _is_released_line(given):
+        given.head = released_spelling(_completed(given))
+    name, rest = split_command(["tui"] if given.head == ["attach"] and not given.tail else given.head)
+    if not name:
+        raise Usage("a command is missing", hint="hivemesh --help")
+    if name != "run" and given.tail is not None:
+        rest = [*rest, "--", *given.tail]
+    found, unknown = command_parser(name).parse_known_args(rest)
+    if unknown and (given.tail is not None or not getattr(found, "bare", None)):
+        found.subparser.refuse_unknown(unknown)
+    found.tail, found.command_line, found.parser_of = given.tail, given.words, command_parser
+    return found
+
+
+def _is_released_line(given: GlobalOptions) -> bool:
+    """Check for ``share PROJECT --with PERSON`` and ``claim PATH``, whose one operand can be any word."""
+    if given.head[0] not in ("share", "claim"):
+        return False
+    options, operands, words = set(), list(given.tail or ()), iter(given.head[1:])
+    for word in words:
+        if not word.startswith("--"):
+            operands.append(word)
+            continue
+        options.add(word.partition("=")[0])
+        if "=" not in word:
+            next(words, None)  # Each released option of the two has a value.
+    if given.head[0] == "claim":
+        return operands == ["add"]
+    return len(operands) == 1 and bool(options) and options.issubset(_SHARE_OPTIONS)
+
+
+def _completed(given: GlobalOptions) -> list[str]:
+    """Add what a line leaves out."""
+    words = given.head
+    count = next((at for at, word in enumerate(words) if word.startswith("--")), len(words))
+    if words[:count] == ["share"] and not given.tail:
+        return ["share", "list", *words[1:]]
+    if words[:2] == ["claim", "add"] and words[2:3] in (["list"], ["free"], ["keeper"]):
+        return [*words[:2], f"./{words[2]}", *words[3:]]
+    default = DEFAULT_SUBCOMMANDS.get(" ".join(words[:count]))
+    return [*words[:count], default, *words[count:]] if default else words

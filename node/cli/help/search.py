@@ -1,0 +1,52 @@
+"""Searches commands, settings and sections of the manual by words, with SQLite's full-text search."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+
+import apsw
+
+from node.base.config.settings import SETTINGS
+from node.cli.help.pages import list_pages
+from node.cli.help.texts import load_texts
+
+RESULTS_MAX = 6
+"""Results of each kind."""
+WORDS_MAX = 20
+_FILLERS = re.compile("a|an|and|can|do|for|hivemesh|how|i|in|is|it|me|my|of|on|or|the|to|what|with")
+
+Entry = tuple[str, str, str]
+"""A name, its description, and further text that is searched."""
+
+
+def search(question: str) -> dict[str, list[tuple[str, str]]]:
+    """Return names and descriptions by kind, the best first."""
+    words = [word for word in re.findall(r"[^\W_]+", question.lower()) if not _FILLERS.fullmatch(word)][:WORDS_MAX]
+    commands = [
+        (path, one.title or one.about, " ".join((one.text, *one.examples))) for path, one in load_texts().items()
+    ]
+    settings = [(one.key, one.about, "") for one in SETTINGS]
+    kinds = {"commands": commands, "settings": settings, "sections": list(_sections())}
+    return {kind: _best(entries, words) if words else [] for kind, entries in kinds.items()}
+
+
+def _sections() -> Iterator[Entry]:
+    for name, path in list_pages().items():
+        if path.parent.name not in ("docs", "internals") and name not in ("commands", "settings", "json"):
+            text = re.sub(r"(?ms)^```.*?^```", lambda code: code[0].replace("\n", " "), path.read_text("utf-8"))
+            for section in re.split(r"(?m)^#+ ", text)[1:]:
+                heading, _, body = section.partition("\n")
+                yield name, heading, body
+
+
+def _best(entries: Iterable[Entry], words: list[str]) -> list[tuple[str, str]]:
+    with closing(apsw.Connection(":memory:")) as index, index:
+        index.execute("CREATE VIRTUAL TABLE entries USING fts5(name, about, body, tokenize=porter)")
+        index.executemany("INSERT INTO entries VALUES (?, ?, ?)", entries)
+        found = index.execute(
+            "SELECT name, about FROM entries(?) ORDER BY bm25(entries, 5, 5, 1) LIMIT ?",
+            (" OR ".join(f'"{word}"' for word in words), RESULTS_MAX),
+        )
+        return [(str(name), str(about)) for name, about in found]
