@@ -7,8 +7,8 @@ so that no question can make it read a file.
 
 The way of a question:
 
-1. ``hivemesh query serve`` opens the grants and the port, then gives up access to all other files (``server.serve``,
-   ``server.jail``).
+1. ``hivemesh share index serve`` opens the grants and the port, then gives up access to all other files
+   (``server.serve``, ``server.jail``).
 2. Each request is checked before the web framework sees it (``server.request_filter``, ``server.http``).
 3. The grant is checked, its budget charged and the question logged, in one transaction (``access.grant_store``).
 4. The index is searched and ranked (``search.index``, ``search.rank``). The answer quotes the indexed commit, with

@@ -491,7 +491,7 @@ class Curator:
                     raise Refused(
                         "a forgotten lesson cannot be accepted",
                         reason="forgotten",
-                        hint="teach it again: hivemesh hive learn --help",
+                        hint="teach it again: hivemesh lesson add --help",
                     )
                 mark_store.accept(connection, key, content_id, now_ms)
                 store.revive(connection, key)

@@ -72,9 +72,9 @@ def _person(vote: Vote, view: Viewpoint) -> dict[str, Any]:
 def _warnings(vote: Vote, view: Viewpoint) -> Iterator[str]:
     name = view.name_of(vote.owner)
     if not any(vote.owner):  # the id of imported units, which no person has
-        yield "an imported lesson has no weight; to use it: hivemesh hive accept LESSON"
+        yield "an imported lesson has no weight; to use it: hivemesh lesson accept LESSON"
     elif view.standing(vote.owner) == QUARANTINE:
-        yield f"{name} is in quarantine and has no weight until: hivemesh hive trust {name} normal"
+        yield f"{name} is in quarantine and has no weight until: hivemesh lesson share trust {name} normal"
     if vote.owner != view.owner and len(vote.parts) > 1:
         yield f"the {len(vote.parts)} machines of {name} count as one person"
     if any(is_inflated(part.unit) for part in vote.parts):

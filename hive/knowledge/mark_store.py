@@ -209,7 +209,7 @@ def accept(connection: Connection, key: bytes, content_id: bytes, now_ms: int) -
             raise Refused(
                 f"{ACCEPTED_MAX} lessons are accepted already",
                 reason="limit",
-                hint="forget some: hivemesh hive forget ID",
+                hint="forget some: hivemesh lesson remove ID",
             )
     _put_acceptance(connection, key, content_id, now_ms)
 

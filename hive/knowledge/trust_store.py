@@ -69,7 +69,7 @@ class TrustStore:
                 raise Refused(
                     f"{MUTED_MAX} lessons are muted already",
                     reason="limit",
-                    hint="make room: hivemesh hive mute --undo LESSON",
+                    hint="make room: hivemesh lesson mute --undo LESSON",
                 )
             with trio.CancelScope(shield=True):
                 await self._database.write(lambda connection: _put_muted(connection, key, muted))

@@ -135,7 +135,7 @@ class View:
         found = self.starting_with(prefix)
         if not found:
             raise Usage(
-                f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh hive lessons"
+                f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh lesson list"
             )
         if len(found) > 1:
             some = ", ".join(base32(lesson.key)[:12] for lesson in found)

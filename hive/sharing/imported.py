@@ -41,7 +41,7 @@ def put(connection: Connection, units: Mapping[bytes, Unit]) -> int:
     """
     earlier = stored(connection)
     if len(earlier.keys() | units.keys()) > IMPORTED_MAX:
-        hint = "remove the earlier ones: hivemesh hive import --clear"
+        hint = "remove the earlier ones: hivemesh lesson import --clear"
         raise Refused(f"a machine keeps at most {IMPORTED_MAX} imported lessons", reason="limit", hint=hint)
     changed = [(key, data) for key, unit in units.items() if (data := encode_unit(unit)) != earlier.get(key)]
     connection.executemany("INSERT OR REPLACE INTO imported VALUES (?,?)", changed)

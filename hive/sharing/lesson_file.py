@@ -33,7 +33,7 @@ FILE_BYTES_MAX = 8 * 1024 * 1024
 """Size of a file of lessons; a larger one is neither written nor read."""
 FORMAT = "hivemesh-lessons"
 VERSION = 1
-_HINT = "such a file is made by: hivemesh hive export FILE"
+_HINT = "such a file is made by: hivemesh lesson export FILE"
 _TYPE_NAMES = {str: "a text", int: "a whole number", bool: "true or false", list: "a list"}
 
 

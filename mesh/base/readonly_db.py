@@ -223,7 +223,7 @@ class WholeFile:
             return Damaged(f"{self.path} cannot be read: {error}", path=str(self.path))
         fault = fault_of(error, self.path)
         return (
-            Damaged(fault.message, path=fault.path, hint="build it again: hivemesh query index PATH")
+            Damaged(fault.message, path=fault.path, hint="build it again: hivemesh share index build PATH")
             if isinstance(fault, Damaged)
             else fault
         )

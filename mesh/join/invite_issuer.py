@@ -113,7 +113,7 @@ class InviteIssuer:
                 names = ", ".join(f"{c.name} ({fingerprint_text(c.public_key)})" for c in joined)
                 found.append(
                     f"another machine tried to join with invite {base32(invite)[:8]} after {names} had used it; "
-                    f"if you do not know {joined[0].name}: hivemesh expel {joined[0].name}"
+                    f"if you do not know {joined[0].name}: hivemesh machine remove {joined[0].name}"
                 )
         return tuple(found)
 
@@ -237,7 +237,7 @@ class InviteIssuer:
                 reason="role",
                 hint=(
                     "run `invite` on an admin machine; or let the one with the root key promote this one, there: "
-                    f"hivemesh mesh promote {own.name}"
+                    f"hivemesh machine key promote {own.name}"
                 ),
             )
         if mine and self._identity.owner is None:
@@ -246,7 +246,7 @@ class InviteIssuer:
                 reason="owner_key",
                 hint=(
                     "run `invite` on a machine that has the key; or send the key from it, there: "
-                    f"hivemesh mesh promote {own.name}"
+                    f"hivemesh machine key promote {own.name}"
                 ),
             )
         if mine and not self._keyring.has_group_key():

@@ -74,7 +74,7 @@ def is_issuer(mine: Introduction, theirs: Introduction) -> bool:
         Refused: They are in one mesh already, or neither may invite the other.
     """
     if mine.mesh == theirs.mesh:
-        raise Refused("both machines are in the same mesh already", reason="member", hint="see `hivemesh peers`")
+        raise Refused("both machines are in the same mesh already", reason="member", hint="see `hivemesh machine list`")
     here, there = mine.able and theirs.alone, theirs.able and mine.alone
     if here and there:
         return (mine.founded_s, mine.mesh) < (theirs.founded_s, theirs.mesh)

@@ -368,7 +368,9 @@ def _verdict(faults: Sequence[MeshError]) -> MeshError:
         if isinstance(fault, Refused):
             return fault
     if not faults:
-        return Unreachable("no address is known for that machine", hint="name one: hivemesh connect NODE HOST:PORT")
+        return Unreachable(
+            "no address is known for that machine", hint="name one: hivemesh machine connect MACHINE HOST:PORT"
+        )
     if len(faults) == 1:
         return Unreachable(faults[0].message)
     return Unreachable("no address answered: " + "; ".join(fault.message for fault in faults[:4]))

@@ -53,8 +53,8 @@ TELL_S = 60.0
 
 CONTROL = frozenset(number for number, rule in KINDS.items() if rule.category is Category.CONTROL)
 ADVICE = (
-    "on the copy, run `hivemesh leave`, which gives it a key of its own; "
-    "or on the original `hivemesh mesh rotate-key`, which ends the copy's key"
+    "on the copy, run `hivemesh machine leave`, which gives it a key of its own; "
+    "or on the original `hivemesh machine key rotate`, which ends the copy's key"
 )
 
 log = logging.getLogger(__name__)

@@ -154,7 +154,7 @@ class Overlay:
         held = self.links.get(node)
         if held is None:
             self.look_for(node)
-            raise Unreachable("there is no link to that machine now", hint="see `hivemesh peers`")
+            raise Unreachable("there is no link to that machine now", hint="see `hivemesh machine list`")
         await held.wait_settled()
         if reduced := held.exchange.reduced:
             raise Unreachable(

@@ -98,12 +98,14 @@ def read_file_untrusted(text: str, mesh: MeshId, root: NodeId) -> list[Record]:
         body = decode_untrusted(RootBody, b64decode("".join(rest.split()), validate=True), bytes_max=FILE_BYTES_MAX)
         records = [parse_untrusted(wire) for wire in body.records]
     except (Malformed, ValueError):
-        raise Usage("that is not a file signed with the root key", hint="make one: hivemesh mesh root sign") from None
+        raise Usage(
+            "that is not a file signed with the root key", hint="make one: hivemesh machine key root sign"
+        ) from None
     if body.mesh != mesh:
         raise Usage("that file belongs to another mesh", hint="apply it on a machine of the mesh it was made for")
     if any(record.author != root for record in records):
         raise Usage(
-            "that file contains records that the root key did not sign", hint="make one: hivemesh mesh root sign"
+            "that file contains records that the root key did not sign", hint="make one: hivemesh machine key root sign"
         )
     return records
 

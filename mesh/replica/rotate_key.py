@@ -162,7 +162,7 @@ class KeyRotation:
                 f"this machine's key has issued {len(kept)} certificates; "
                 f"a rotation can keep at most {KEEP_MAX} of them valid",
                 reason="limit",
-                hint="let another admin machine renew some of them first: hivemesh mesh renew NODE",
+                hint="let another admin machine renew some of them first: hivemesh machine key renew MACHINE",
             )
         return tuple(kept)
 
@@ -236,7 +236,7 @@ class KeyRotation:
             raise Refused(
                 f"another new key was already approved for {old.name}: one of the two may belong to an attacker",
                 reason="contested",
-                hint=f"expel the machine, and invite the right one again: hivemesh expel {old.name}",
+                hint=f"expel the machine, and invite the right one again: hivemesh machine remove {old.name}",
             )
         when_ms = self.possible_ms(asked.old)
         if when_ms is not None:
@@ -289,8 +289,8 @@ class KeyRotation:
                 f"{old.name} is an admin machine: only the root key can approve its new key",
                 reason="root",
                 hint=(
-                    f"hivemesh mesh root sign rotation {old.name} --out FILE, with the words of the root key; "
-                    "then hivemesh mesh root apply FILE"
+                    f"hivemesh machine key root sign rotation {old.name} --out FILE, with the words of the root key; "
+                    "then hivemesh machine key root apply FILE"
                 ),
             )
         if not is_root and not self._replica.may(Role.ADMIN):

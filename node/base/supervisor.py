@@ -31,7 +31,7 @@ WARNED_S = 3600.0
 """Time for which ``status`` names a failure."""
 WARNED_MAX = 8
 """Failed parts that ``status`` names; those whose last failure is oldest make room."""
-REPORT_HINT = "to report it: hivemesh debug bundle"
+REPORT_HINT = "to report it: hivemesh self debug"
 REPLACED = "HiveMesh's files were replaced or deleted under the running node"
 RESTART_HINT = "restart the node: hivemesh down, then hivemesh up -d"
 

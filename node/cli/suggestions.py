@@ -107,7 +107,7 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
 
         indexed = [(path.stem, "indexed") for path in home.index_dir.glob(f"*{FILE_SUFFIX}")]
         return [*indexed, *_from_node(home, "fleet", lambda row: (row["project"] or "", ""), _OWN)]
-    if action.metavar == "NODE":
+    if action.metavar == "MACHINE":
         anywhere = (
             [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
         )

@@ -76,7 +76,9 @@ def read_answer(kind: str, word: str, reason: str, named: str = "ID") -> tuple[b
     if reason:
         raise Usage("--reason can only be used with deny")
     if kind == QUESTION and word == "allow":
-        raise Usage("that item is a question and needs a text as its answer", hint=f'hivemesh answer {named} "TEXT"')
+        raise Usage(
+            "that item is a question and needs a text as its answer", hint=f'hivemesh inbox answer {named} "TEXT"'
+        )
     if kind != QUESTION and word != "allow":
         raise Usage(
             "that item needs allow or deny as its answer", hint=f"hivemesh allow {named}, or hivemesh deny {named}"

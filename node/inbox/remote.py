@@ -56,7 +56,7 @@ async def send_answer(channels: Channels, node: NodeId, answer: Answer) -> Answe
             raise Refused(escaped_exactly(reply.detail), reason=escaped_exactly(reply.reason))
         return Answered(True, "", escaped_exactly(reply.detail), escaped_exactly(reply.note))
     if channel is None:
-        raise Unreachable("there is no link to that machine now", hint="see hivemesh peers")
+        raise Unreachable("there is no link to that machine now", hint="see hivemesh machine list")
     raise Unreachable("no reply came in time; the answer may still arrive there", hint="see hivemesh inbox")
 
 

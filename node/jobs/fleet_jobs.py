@@ -107,7 +107,7 @@ class FleetJobs:
         )
         if member is None:
             raise Unreachable(
-                "the machine of this job is no longer in the mesh, or has a new key", hint="see hivemesh peers"
+                "the machine of this job is no longer in the mesh, or has a new key", hint="see hivemesh machine list"
             )
         return member
 
@@ -151,7 +151,7 @@ class FleetJobs:
         if not found and unheard:
             raise Unreachable(
                 f"no machine that answered has the job {prefix[:40]!r}; unreachable: {', '.join(unheard)}",
-                hint="try again when it is awake; see hivemesh peers",
+                hint="try again when it is awake; see hivemesh machine list",
             )
         if not found:
             raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
@@ -187,7 +187,7 @@ class FleetJobs:
         if not home.linked and home.state != "live":
             raise Unreachable(
                 f"{home.name}, the machine of this job, is away; the job's tasks go on, and nothing new starts",
-                hint="see hivemesh peers",
+                hint="see hivemesh machine list",
             )
         return await call_machine(self._node.channels, home, operation, args, on_event)
 
@@ -294,7 +294,7 @@ class FleetJobs:
     def _admitted(self, operation: str, channel: Channel) -> Member:
         me, sender, live = self._node.replica.me, self._node.replica.member(channel.peer), self._node.live
         if sender is None or operation not in READING | STEERING | WRITING:
-            raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh update {me.name}")
+            raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh machine update {me.name}")
         if operation not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
             raise refusal
         if operation in WRITING:

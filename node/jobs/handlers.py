@@ -76,7 +76,9 @@ class JobHandlers:
         if not cwd.is_absolute() or "\0" in str(cwd):
             raise Usage("cwd must be an absolute path")
         if plan is None and not text:
-            raise Usage("a job needs a goal or a plan", hint='hivemesh job start "TEXT", or hivemesh job run FILE')
+            raise Usage(
+                "a job needs a goal or a plan", hint='hivemesh job start "TEXT", or hivemesh job start --file FILE'
+            )
         if plan is not None and (problems := check_graph(plan)):
             raise PlanError(problems)
         on = call.optional_text("on", bytes_max=128) or ""
@@ -145,7 +147,7 @@ class JobHandlers:
         if before["state"] != "accepted" and not before.get("given_to"):
             short = before["job"][:12]
             hint = (
-                f'accept it first, or add to it: hivemesh job more {short} "TEXT"'
+                f'accept it first, or add to it: hivemesh job revise more {short} "TEXT"'
                 if before["planned"]
                 else f"accept it first: hivemesh job accept {short}"
             )

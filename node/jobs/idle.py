@@ -215,7 +215,7 @@ class IdleWork:
             raise Refused(
                 "no idle work is set on this machine",
                 reason="no_idle_work",
-                hint="in its repository: hivemesh idle FILE",
+                hint="in its repository: hivemesh job idle FILE",
             )
         return self._file.state
 

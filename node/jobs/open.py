@@ -70,7 +70,7 @@ def _open_work(node: Node, nursery: Supervisor) -> Work:
             raise Refused(
                 f"{found.title} is not on this machine and is not asked until you confirm it",
                 reason="no_model",
-                hint="hivemesh gate drill",
+                hint="hivemesh rule drill",
             )
         return found
 

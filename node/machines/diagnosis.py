@@ -30,7 +30,7 @@ _WARNINGS = (
     (" is damaged; restart the node", "database", "; restart the node", "restart the node"),
     (" is damaged; stop the node", "database", "; stop the node", "stop the node"),
     (" was damaged", "lost", ". To end this warning, ", ""),
-    ("is on hold", "hold", "; see hivemesh hold status", "when it is no longer needed: hivemesh hold off"),
+    ("is on hold", "hold", "; see hivemesh fleet holds", "when it is no longer needed: hivemesh fleet release"),
     ("certificate expired at", "certificate", "; renew it", "renew it"),
     ("the certificate of ", "certificate", "; to renew it: ", ""),
 )
@@ -93,7 +93,7 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
         if member.addresses
         else "none of its addresses is known"
     )
-    found, connect = f"{name} is not reached: {why}", f"hivemesh connect {name} HOST:PORT"
+    found, connect = f"{name} is not reached: {why}", f"hivemesh machine connect {name} HOST:PORT"
     if isinstance(failure, Refused):
         mend = (
             failure.hint
@@ -116,7 +116,7 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
         return Check(
             "links", "warn", found, f"start its node, there: hivemesh up -d; if it has moved: {connect}", "unreachable"
         )
-    gone = f"; if it is gone for good: hivemesh peers forget {name}" if member.state == "gone" else ""
+    gone = f"; if it is gone for good: hivemesh machine forget {name}" if member.state == "gone" else ""
     return Check(
         "links",
         "warn",
@@ -148,7 +148,11 @@ def judge_versions(members: Mapping[str, Member], my_name: str, software: str) -
         elif not member.mine:
             mend = f"ask {member.owner_name} to update it"
         else:
-            mend = f"hivemesh update {name}" if takes_updates(member.version) else "hivemesh update --ssh USER@HOST"
+            mend = (
+                f"hivemesh machine update {name}"
+                if takes_updates(member.version)
+                else "hivemesh machine update --ssh USER@HOST"
+            )
         checks.append(Check("version", "warn", found, mend, "version"))
     return sorted(checks, key=lambda check: check.mend.startswith("ask "))[:NAMED_MAX]
 

@@ -140,7 +140,7 @@ class MachineHandlers:
         for node in self.replica.equivocations.authors:
             found.append(
                 f"{self._title(node)} signed two contradicting records: "
-                "its home was restored or copied, or it is hostile. To remove it: hivemesh expel NODE"
+                "its home was restored or copied, or it is hostile. To remove it: hivemesh machine remove MACHINE"
             )
         for node in self.replica.members_now.frozen - self.replica.members_now.contested:
             frozen = self.replica.member(node)
@@ -156,7 +156,8 @@ class MachineHandlers:
             return []
         hours = f"{ahead_ms / 3_600_000:.1f} h"
         held = (
-            f"other machines hold back its records for up to {hours}; wait, or end that now: hivemesh mesh rotate-key"
+            f"other machines hold back its records for up to {hours}; "
+            f"wait, or end that now: hivemesh machine key rotate"
         )
         if self.overlay.links and abs(self.replica.clock_difference_ms) < CLOCK_WARN_MS:
             return [f"this machine's clock was ahead and is right again, but {held}"]
@@ -183,14 +184,15 @@ class MachineHandlers:
                 ]
             return [
                 f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, there: "
-                f"hivemesh mesh renew {me.name}"
+                f"hivemesh machine key renew {me.name}"
             ]
         if "admin" not in me.roles:
             return []
         now_s = self.read_clock().wall_ms // 1000
         ended = (m for m in self.replica.members() if m.state == "expired" and self._ended_s(m) + RENEW_GRACE_S < now_s)
         return [
-            f"the certificate of {title(m)} expired at {self._expiry(m)}; to renew it: hivemesh mesh renew {m.name}"
+            f"the certificate of {title(m)} expired at {self._expiry(m)}; "
+            f"to renew it: hivemesh machine key renew {m.name}"
             for m in ended
         ]
 

@@ -118,7 +118,7 @@ async def apply_records(replica: Replica, records: Sequence[Record]) -> dict[str
         raise Refused(
             "the file contains records that this mesh's root key did not sign, or that have been replaced",
             reason="not_the_root",
-            hint="sign a new file: hivemesh mesh root sign",
+            hint="sign a new file: hivemesh machine key root sign",
         )
     return {
         "records": len(records),
@@ -139,7 +139,7 @@ def check_root(root: SigningKey, identity: Identity) -> None:
         raise Refused(
             "this is not the root key of this mesh",
             reason="not_the_root",
-            hint="enter the words that `hivemesh mesh root export` showed",
+            hint="enter the words that `hivemesh machine key root export` showed",
         )
 
 

@@ -264,7 +264,7 @@ class SessionHandlers:
             if named["session"] is None:
                 raise Usage(
                     f"no agent runs in the terminal {named['terminal_name']}",
-                    hint=f"to see it: hivemesh screen {named['terminal'][:8]}",
+                    hint=f"to see it: hivemesh terminal screen {named['terminal'][:8]}",
                 )
             text = named["session"]
         session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))

@@ -75,13 +75,13 @@ class ClusterHandlers:
             raise Refused(
                 f"a machine is the gateway of at most {CLUSTERS_MAX} clusters",
                 reason="limit",
-                hint="hivemesh cluster remove NAME",
+                hint="hivemesh machine cluster remove NAME",
             )
         if tasks := self._count(name):
             raise Refused(
                 f"{name} has unfinished tasks: {tasks}",
                 reason="busy",
-                hint="wait for them or cancel them: hivemesh tasks",
+                hint="wait for them or cancel them: hivemesh task list",
             )
 
     async def remove(self, call: Call) -> object:
@@ -92,13 +92,13 @@ class ClusterHandlers:
             gateway = table.gateway_of(name, self._replica)
             raise Usage(
                 f"this machine is not the gateway of a cluster {name[:40]!r}",
-                hint=f"remove it on {gateway.name}" if gateway else "see hivemesh cluster list",
+                hint=f"remove it on {gateway.name}" if gateway else "see hivemesh machine cluster list",
             )
         if tasks := self._count(name):
             raise Refused(
                 f"{name} has unfinished tasks: {tasks}",
                 reason="busy",
-                hint="wait for them or cancel them: hivemesh tasks",
+                hint="wait for them or cancel them: hivemesh task list",
             )
         folder = table.named[name].folder
         table.store({other: one for other, one in table.named.items() if other != name})

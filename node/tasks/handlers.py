@@ -49,7 +49,7 @@ SILENCE_LOOK_S = 2.0
 SILENCE_S = 10
 """Seconds for which a worker must be unreachable before the caller is notified."""
 ANY = "any"
-"""NODE that lets the node choose one of the owner's machines."""
+"""MACHINE that lets the node choose one of the owner's machines."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -192,7 +192,7 @@ class Tasks:
             raise Usage(
                 f"no task {text[:40]!r} on this machine",
                 hint=(
-                    "see hivemesh tasks --all; only the submitter machine and the worker know a task. "
+                    "see hivemesh task list --all; only the submitter machine and the worker know a task. "
                     "For a job, see hivemesh job --help"
                 ),
             )

@@ -3,7 +3,7 @@
 ``host`` runs them in tmux; ``attach``, ``picture`` and ``reach`` lead into them from other machines; ``move`` takes a
 session elsewhere, and ``checkouts`` knows the git state of their folders. Start with ``service``.
 
-The way of ``hivemesh new mini --attach``:
+The way of ``hivemesh terminal new mini --attach``:
 
 1. It is offered like a task (``new``), decided by a setting of its own, and started without a slot (``host.host``).
 2. tmux starts a process, which gets the executor's files from the node (``host.server``) and runs the program in the

@@ -254,7 +254,8 @@ class OrderHandlers:
                 raise Usage(f"no task {named!r} on this machine")  # The command then waits for the session's turn.
             if call.operation == "logs":
                 raise Usage(
-                    f"{terminal.name} is a terminal, and has no log", hint=f"hivemesh screen {terminal.id[:12]}"
+                    f"{terminal.name} is a terminal, and has no log",
+                    hint=f"hivemesh terminal screen {terminal.id[:12]}",
                 )
             if not self.terminals.is_here(terminal):
                 raise Usage(

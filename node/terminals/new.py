@@ -191,7 +191,7 @@ class NewHandler:
             return task
         detail = task.detail or f"the terminal was {task.state}"
         if task.reason == "unreachable":
-            raise Unreachable(detail, hint="see hivemesh peers")
+            raise Unreachable(detail, hint="see hivemesh machine list")
         raise error_of(task.reason, detail)
 
     async def _listed_name(self, id_: str) -> str | None:

@@ -69,7 +69,9 @@ async def open_order(terminals: Terminals, node: NodeId, order: TerminalOrder) -
     try:
         channel = await channels.open_channel(node, PURPOSE_TERMINAL.number, request, bulk=order.act == "collect")
     except Unreachable:
-        raise Unreachable(f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh peers") from None
+        raise Unreachable(
+            f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh machine list"
+        ) from None
     async with closing(channel):
         yield channel
 

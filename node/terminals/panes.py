@@ -112,6 +112,8 @@ class Panes:
             return pane
         if not terminal.alive:
             raise Refused(
-                f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}"
+                f"the program in {terminal.name} has ended",
+                reason="ended",
+                hint=f"hivemesh terminal restart {terminal.id[:12]}",
             )
         return await self.own_pane(terminal.id)

@@ -206,7 +206,7 @@ class Service:
             raise _Unauthorized(
                 "this link was used or is too old",
                 reason="code",
-                hint="get a new one: hivemesh dashboard, or hivemesh phone",
+                hint="get a new one: hivemesh dashboard, or hivemesh dashboard phone",
             )
         peer = await connection.peer(fresh=True)
         _refuse_unknown(peer)
@@ -239,7 +239,7 @@ class Service:
             raise Refused(
                 "others can read this connection, so it cannot speak for you",
                 reason="plain_http",
-                hint="use ssh -L, or hivemesh phone",
+                hint="use ssh -L, or hivemesh dashboard phone",
             )
         connection.note_use(token)
         assert route.handler is not None

@@ -115,7 +115,7 @@ class Register:
             # SQLite would go on with the deleted file, and the node and the server would not see each other's changes.
             raise OurFault(
                 f"{self._database.path} was removed or replaced while in use",
-                hint="restart the node and `hivemesh query serve`",
+                hint="restart the node and `hivemesh share index serve`",
             )
         result, head = self._database.write_now(logged)
         self._log.anchor(head)
@@ -203,7 +203,7 @@ class Register:
                 raise Refused(
                     f"{GRANTS_MAX} grants are active already",
                     reason="limit",
-                    hint="revoke one: hivemesh access revoke ID",
+                    hint="revoke one: hivemesh share remove --outsider ID",
                 )
             tables.insert_grant(connection, row)
             self._log.append(connection, wall_ms, token.grant, project, "grant")
@@ -255,7 +255,7 @@ class Register:
             return None
         return (
             f"the clock went back, so grants are judged as of {rfc3339(believed_ms)} and their limits do not refill."
-            " If the clock is right now: hivemesh access reset-clock"
+            " If the clock is right now: hivemesh share reset-clock"
         )
 
     def reset_clock(self, now: Now) -> int | None:
@@ -564,6 +564,6 @@ def _active(connection: Connection, grant: GrantId, wall_ms: int) -> GrantRow:
         raise Refused(
             f"the grant {base32(grant)} is {state}",
             reason=state,
-            hint="create a new one: hivemesh access grant PROJECT",
+            hint="create a new one: hivemesh share add --outsider PROJECT",
         )
     return row

@@ -46,7 +46,7 @@ def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
     found = dict.fromkeys([*by_id, *([name for name in by_label if name.is_active] or by_label)])
     if len(found) == 1:
         return next(iter(found)).grant
-    listing = "list the grants with: hivemesh access list"
+    listing = "list the grants with: hivemesh share list --outsider"
     if found:
         candidates = ", ".join(
             f"{base32(name.grant)} ({name.label})" if name.label else base32(name.grant) for name in list(found)[:5]

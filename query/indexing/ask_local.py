@@ -117,5 +117,5 @@ def _check(index_dir: Path, meta: IndexMeta, on_stale: OnStale) -> bool | None:
             if stale
             else "from an older version, which finds less"
         )
-        on_stale(f"the index is {reason}. To update it: hivemesh query index {path} --project {meta.project}")
+        on_stale(f"the index is {reason}. To update it: hivemesh share index build {path} --project {meta.project}")
     return stale

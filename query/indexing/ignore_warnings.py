@@ -99,6 +99,6 @@ def stored_warnings(index_dir: Path) -> list[str]:
     projects = [project for project in indexed_projects(index_dir) if index_warnings(index_dir, project)]
     return [
         f"the index of {project} may have files that {IGNORE_FILE} is meant to exclude; see: "
-        f"hivemesh query status {project}"
+        f"hivemesh share index status {project}"
         for project in projects
     ]

@@ -152,7 +152,7 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
             if not commit_of(git, meta.commit):
                 raise Usage(
                     f"{root} lacks the indexed commit, so it may be another repository now; run there: "
-                    f"hivemesh query index --project {project}"
+                    f"hivemesh share index build --project {project}"
                 )
             return _index(git, files, branch, stamp, began_s, None, rebuild=False)
         write_json(files.stamp, stamp)
@@ -203,7 +203,7 @@ def _existing(index_dir: Path, project: str) -> ProjectFiles:
     files = ProjectFiles(index_dir, typed_project(project))
     if not files.index_state() and not os.path.exists(files.ledger):
         raise Usage(
-            f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status"
+            f"the project {project} has no index on this machine", hint="list the indexes: hivemesh share index status"
         )
     return files
 

@@ -31,7 +31,7 @@ PROBLEMS = {
 }
 """Ways in which a citation can fail, with their explanations."""
 
-_HINT = "pass an answer of `hivemesh query ask --json` or of the server, or one of its citations"
+_HINT = "pass an answer of `hivemesh share index ask --json` or of the server, or one of its citations"
 
 
 class Citation(NamedTuple):

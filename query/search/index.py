@@ -118,7 +118,7 @@ class Index:
             raise NoIndex(
                 "this project has no index on this machine",
                 reason="no_index",
-                hint="create it: hivemesh query index PATH",
+                hint="create it: hivemesh share index build PATH",
             )
         self._file = WholeFile(path)
         try:
@@ -179,7 +179,7 @@ def _select_meta(connection: Connection) -> dict[str, str]:
 
 
 def _read_meta(values: dict[str, str], path: Path) -> IndexMeta:
-    hint = "build it again: hivemesh query index PATH"
+    hint = "build it again: hivemesh share index build PATH"
     if values.get("format") != str(FORMAT):
         raise Damaged(f"the index {path.name} was built by another version of HiveMesh", path=str(path), hint=hint)
     return IndexMeta(

@@ -26,7 +26,7 @@ DOWNLOAD_S_MAX = 3_600
 DEPTH_MAX = 4
 """Levels of subfolders in which a file is looked for, enough for the hub client's cache; deeper ones are ignored."""
 
-_OTHER_SOURCE = "try again, set HF_ENDPOINT to a mirror, or give a folder: hivemesh query semantic install FOLDER"
+_OTHER_SOURCE = "try again, set HF_ENDPOINT to a mirror, or give a folder: hivemesh share index semantic install FOLDER"
 
 
 def hub_of(environ: Mapping[str, str]) -> str:

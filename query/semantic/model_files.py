@@ -11,7 +11,7 @@ from typing import NamedTuple
 from mesh.base.db import sync
 from mesh.base.errors import Damaged
 
-INSTALL_HINT = "run: hivemesh query semantic install"
+INSTALL_HINT = "run: hivemesh share index semantic install"
 
 
 class Pin(NamedTuple):

@@ -100,7 +100,7 @@ class Indexes:
             raise NoIndex(
                 "this project has no index on this machine",
                 reason="no_index",
-                hint="create it: hivemesh query index PATH",
+                hint="create it: hivemesh share index build PATH",
             )
         index = Index(path, self._reranker)
         if index.meta.project != project:
@@ -108,7 +108,7 @@ class Indexes:
             raise Damaged(
                 f"the index file {path.name} belongs to another project",
                 path=str(path),
-                hint="build it again: hivemesh query index PATH",
+                hint="build it again: hivemesh share index build PATH",
             )
         if not index.meta.is_current:
             _LOG.warning("an older version built the index of %s, so it finds less: build it again", project)

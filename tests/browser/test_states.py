@@ -18,7 +18,7 @@ def test_empty_views_say_what_to_do(page: Page):
         ("sessions", "hivemesh init"),
         ("inbox", "Nothing waits"),
         ("tasks", "No tasks yet"),
-        ("hive", "hivemesh hive learn"),
+        ("hive", "hivemesh lesson add"),
         ("sessions/x/y", "not listed"),
     ):
         page.go(place)

@@ -216,7 +216,7 @@ LEARNING: dict[str, Any] = {
     "gate.insights.shown": {},
     "gate.insights.new": 0,
     "gate.insights": [
-        {"insight": "i", "kind": "friction", "text": HOSTILE, "command": f"hivemesh rules add {HOSTILE}", "new": True}
+        {"insight": "i", "kind": "friction", "text": HOSTILE, "command": f"hivemesh rule add {HOSTILE}", "new": True}
     ],
     "gate.drill": {
         "passed": True,

@@ -327,7 +327,7 @@ ANSWERED = {
     "anthrex --version": "hivemesh ",
     "claudectl man": "hivemesh claudectl",
     "claudectl init --reset": "nothing to reset",
-    "claudectl relay disconnect mini": "hivemesh expel",
+    "claudectl relay disconnect mini": "hivemesh machine remove",
     "claudectl hive accept-mode": "manual",
     "claudectl --brain-prompts": "You review one tool call",
     "claudectl ingest --hook Stop": "by themselves",

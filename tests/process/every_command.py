@@ -63,7 +63,7 @@ def _run(words: list[str], stdin: str) -> list[object]:
 
 
 if __name__ == "__main__":
-    for _module, _ in COMMANDS.values():
+    for _module in COMMANDS.values():
         import_module(f"node.cli.{_module}")
     for _words, _stdin in json.loads(Path(sys.argv[1]).read_text()):
         print(json.dumps(_run(_words, _stdin)), flush=True)

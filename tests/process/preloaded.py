@@ -182,7 +182,7 @@ def _preload() -> None:
     gc.disable()
     from node.cli.commands import COMMANDS
 
-    for module in sorted({module for module, _ in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
+    for module in sorted({module for module in COMMANDS.values() if not module.startswith(NOT_PRELOADED)}):
         importlib.import_module(f"node.cli.{module}")
     importlib.import_module("node.app")
     gc.freeze()

@@ -1,4 +1,4 @@
-"""The real ``hivemesh tui`` in a tmux server of its own, as a person sees it."""
+"""The real ``hivemesh fleet tui`` in a tmux server of its own, as a person sees it."""
 
 from __future__ import annotations
 

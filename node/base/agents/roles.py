@@ -73,7 +73,7 @@ def check_field(field: str, raw: object) -> str:
         else "AGENT:MODEL, such as claude:opus or codex:default"
     )
     raise Usage(
-        f"the {field} cannot be {str(raw)[:60]!r}: it must be {expected}", hint="list the choices: hivemesh models"
+        f"the {field} cannot be {str(raw)[:60]!r}: it must be {expected}", hint="list the choices: hivemesh job models"
     )
 
 

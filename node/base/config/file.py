@@ -29,7 +29,7 @@ class FileChanged(Refused):
         super().__init__(
             f"nothing was saved, because {path} has changed meanwhile",
             reason="changed",
-            hint="look at it again: hivemesh config show",
+            hint="look at it again: hivemesh config list",
         )
 
 

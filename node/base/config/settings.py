@@ -392,7 +392,7 @@ SETTINGS: tuple[Setting, ...] = (
         "terminals.after_boot",
         "choice",
         "wait",
-        "Terminals after a reboot: wait (for hivemesh restart) or resume.",
+        "Terminals after a reboot: wait (for hivemesh terminal restart) or resume.",
         choices=("wait", "resume"),
     ),
     Setting(
@@ -426,15 +426,15 @@ SETTINGS: tuple[Setting, ...] = (
         "bell.attention",
         "switch",
         True,
-        "Ring the bell of hivemesh tui when a session begins to need you.",
+        "Ring the bell of hivemesh fleet tui when a session begins to need you.",
         details="It also rings when a task waits for approval.",
     ),
-    Setting("bell.done", "switch", False, "Ring the bell of hivemesh tui when a session's turn ends."),
+    Setting("bell.done", "switch", False, "Ring the bell of hivemesh fleet tui when a session's turn ends."),
     Setting(
         "tui.keep_finished_s",
         "number",
         300,
-        "Seconds for which hivemesh tui lists a finished sub-agent, session or task.",
+        "Seconds for which hivemesh fleet tui lists a finished sub-agent, session or task.",
         0,
         86_400,
     ),
@@ -442,7 +442,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tui.list_width",
         "number",
         0,
-        "Columns of the list of hivemesh tui, at least 24; 0 takes a quarter of the screen.",
+        "Columns of the list of hivemesh fleet tui, at least 24; 0 takes a quarter of the screen.",
         0,
         60,
     ),
@@ -450,7 +450,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tui.accent",
         "colour",
         "",
-        "Colour by which hivemesh tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue.",
+        "Colour by which hivemesh fleet tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue.",
         details="The names red, green, yellow, blue, magenta, cyan and white work too.",
     ),
     Setting(
@@ -812,7 +812,7 @@ def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str
 
 def how_to_fix(key: str) -> str:
     """Return the command for a setting whose value is invalid."""
-    return "hivemesh rules check" if key == "rules" else f"hivemesh config set {key} VALUE"
+    return "hivemesh rule check" if key == "rules" else f"hivemesh config set {key} VALUE"
 
 
 def _with_types(
@@ -893,7 +893,7 @@ def setting_of(key: str) -> Setting:
     if key.startswith("models."):
         return Setting(key, "model", "", f"The {split_key(key)[1]} of a role in jobs.")
     close = difflib.get_close_matches(key[:64], _BY_KEY, 1)
-    hint = f"did you mean {close[0]}?" if close else "list them with: hivemesh config show"
+    hint = f"did you mean {close[0]}?" if close else "list them with: hivemesh config list"
     raise Usage(f"{key[:64]!r} is not a setting", hint=hint)
 
 
@@ -973,7 +973,7 @@ def _remove_rule(home: Home, text: str) -> list[str]:
     stated = read_keys(home.config_file).get("rules", [])
     lines = [str(line).strip() for line in (stated if isinstance(stated, list) else [stated])]
     if text.strip() not in lines:
-        raise Usage("rules does not contain this line", hint="list them: hivemesh rules")
+        raise Usage("rules does not contain this line", hint="list them: hivemesh rule")
     del lines[place := lines.index(text.strip())]
     remove_item(home.config_file, "rules", place, lines)
     return lines

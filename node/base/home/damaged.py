@@ -127,7 +127,7 @@ def _warning(file: DataFile, found: list[Damage]) -> str:
     kept = [str(one.folder) for one in found if one.kept()]
     where = f"It is kept for {COPY_KEPT_S // 86_400} days in {', '.join(kept)}" if kept else "No copy of it is kept"
     is_saved = any(file in part.members and part.in_backup is InBackup.SAVED for part in PARTS)
-    back = ", restore a backup (hivemesh down; hivemesh restore FILE), or" * is_saved
+    back = ", restore a backup (hivemesh down; hivemesh self restore FILE), or" * is_saved
     return (
         f"{file.name} was damaged{f' {len(found)} times' * (len(found) > 1)}. Lost: {file.lost}. {where}. "
         f"To end this warning{back or ','} run: {ACCEPT}"

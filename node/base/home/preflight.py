@@ -71,7 +71,7 @@ def repair(file: DataFile) -> str:
     """Say how to go on with a damaged file."""
     if file.if_damaged is STOP:
         return (
-            f"stop the node and restore a backup: hivemesh restore FILE. Lost without one: {file.lost}. "
+            f"stop the node and restore a backup: hivemesh self restore FILE. Lost without one: {file.lost}. "
             f"To accept that: hivemesh down; {ACCEPT}"
         )
     return f"restart the node, which keeps a copy and goes on. Lost then: {file.lost}. To do so: {RESTART}"

@@ -78,7 +78,7 @@ def find_gone(text: str, members: Sequence[Member]) -> Member:
     raise Refused(
         f"{title(present)} is {present.state}, not gone",
         reason="not_gone",
-        hint=f"to remove it from the mesh for good: hivemesh expel {present.name}",
+        hint=f"to remove it from the mesh for good: hivemesh machine remove {present.name}",
     )
 
 
@@ -113,7 +113,9 @@ def find_other(text: str, me: Member, others: Sequence[Member], *, prefer_live: 
     found = find_machine(text, [me, *others] if _matching(text, [me]) else others)
     if found.node == me.node:
         raise Refused(
-            "that is this machine itself", reason="self", hint="choose another one; list them with: hivemesh peers"
+            "that is this machine itself",
+            reason="self",
+            hint="choose another one; list them with: hivemesh machine list",
         )
     return found
 

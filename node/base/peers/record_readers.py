@@ -72,7 +72,7 @@ def warnings(keyring: GroupKeys, replica: Replica) -> list[str]:
     old = [one for one in own if one.is_reader and _is_old(one)] if others else []
     return found + [
         f"{one.name} runs an older version, which lets {names} read its work; to end that: "
-        f"hivemesh update {shlex.quote(one.name)}"
+        f"hivemesh machine update {shlex.quote(one.name)}"
         for one in old
     ]
 
@@ -82,7 +82,7 @@ def _has_key(member: Member, name: str, where: str) -> str:
     return (
         f"{name} is neither member nor viewer, but an older version gave it the key to your sessions, "
         "lessons and spending. "
-        f"To replace the key, {where}: hivemesh expel {shlex.quote(title(member))}; then: "
+        f"To replace the key, {where}: hivemesh machine remove {shlex.quote(title(member))}; then: "
         f"hivemesh invite --role {roles}; "
         f"and on {member.name}: hivemesh leave --yes; hivemesh join -"
     )

@@ -26,7 +26,7 @@ from node.base.system.user_service import (
 )
 
 DAEMONS = Path("/Library/LaunchDaemons")
-INSTALL_DAEMON = "hivemesh service install --system"
+INSTALL_DAEMON = "hivemesh self service install --system"
 LOCAL_NETWORK_MEND = (
     "allow Python in System Settings > Privacy & Security > Local Network, or run the node as a LaunchDaemon: "
     f"{INSTALL_DAEMON}"

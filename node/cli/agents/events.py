@@ -85,7 +85,7 @@ def _check(arguments: argparse.Namespace) -> None:
     if arguments.last is not None and (arguments.follow or not 1 <= arguments.last <= LAST_MAX):
         raise Usage(
             "--last does not go with --follow" if arguments.follow else f"--last must be from 1 to {LAST_MAX}",
-            hint="hivemesh events --help",
+            hint="hivemesh self events --help",
         )
     if arguments.event is not None:
         from node.base.journal.events import EVENTS

@@ -25,6 +25,6 @@ def _hook(arguments: argparse.Namespace, console: Console) -> int:
     if os.isatty(0):
         raise Usage(
             "hook reads an agent's JSON from its standard input",
-            hint='to try a rule: hivemesh rules test Bash "COMMAND"',
+            hint='to try a rule: hivemesh rule test Bash "COMMAND"',
         )
     Hook([arguments.event, "--agent", arguments.agent or "", "--home", console.home.data_dir]).run()

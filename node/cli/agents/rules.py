@@ -38,7 +38,7 @@ from node.machines.doctor.protections import plugins_here, sentence, stray_warni
 
 TEMPLATE = """\
 # Rules for the coding agents that work in this repository, read by HiveMesh.
-# Only deny, ask and limit count here. Try one: hivemesh rules test Bash "git push -f"
+# Only deny, ask and limit count here. Try one: hivemesh rule test Bash "git push -f"
 deny command="git push --force*"
 deny command="git push +*"
 # ask path="migrations/**" say="A migration needs a review"
@@ -64,7 +64,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     add.set_defaults(act=_add)
     remove = inner.add_parser("remove")
-    remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rules`")
+    remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rule`")
     remove.set_defaults(act=_remove)
     inner.add_parser("init").set_defaults(act=_init)
     inner.add_parser("check").set_defaults(act=_check)
@@ -169,8 +169,7 @@ def _print(rows: list[Row], console: Console) -> None:
     invalid = [row for row in rows if row["state"] == "invalid"]
     if invalid and invalid[0]["origin"] == "own":
         console.warn(
-            "the node does not start with an invalid line; correct it, or: "
-            f"hivemesh rules remove {invalid[0]['number']}"
+            f"the node does not start with an invalid line; correct it, or: hivemesh rule remove {invalid[0]['number']}"
         )
     if invalid and invalid[-1]["origin"] != "own":
         console.warn("until the repository's file is corrected, every call that changes something there asks")
@@ -184,7 +183,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
         _print(rows, console)
     else:
         console.note(
-            "no rules; only the danger table decides. Add one: hivemesh rules add 'deny command=\"npm publish\"'"
+            "no rules; only the danger table decides. Add one: hivemesh rule add 'deny command=\"npm publish\"'"
         )
     _warn_unprotected(console)
     return 0
@@ -231,7 +230,7 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             found = add_rule(line, console)
         except (NodeError, Refused) as error:
             if error.reason == "agent_caller" and masked(line) != line and arguments.lines != ["-"]:
-                error.hint += ", and paste the line: hivemesh rules add -"
+                error.hint += ", and paste the line: hivemesh rule add -"
             raise
         console.show(
             found,
@@ -253,12 +252,12 @@ def _warn_unmatched(line: str, number: int, console: Console) -> None:
         console.flush()
         console.warn(shown(f"warning: rule {number} may never match: {unmatched.why}"))
         for other in unmatched.instead:
-            console.warn(shown(f"  instead: {console.advice('hivemesh rules add ')}{shlex.quote(other)}"), quotes=True)
+            console.warn(shown(f"  instead: {console.advice('hivemesh rule add ')}{shlex.quote(other)}"), quotes=True)
         # By its text, which stays right after another line was removed.
         command, rule = (
             ("hivemesh config remove rules", shlex.quote(line))
             if masked(line) == line
-            else ("hivemesh rules remove", str(number))
+            else ("hivemesh rule remove", str(number))
         )
         console.warn(shown(f"  to take it out: {console.advice(command)} {rule}"), quotes=True)
 
@@ -310,7 +309,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     home = console.home
     row = next((row for row in _rows(console) if row["number"] == arguments.number), None)
     if row is None:
-        raise Usage(f"there is no rule {arguments.number}", hint="list them: hivemesh rules")
+        raise Usage(f"there is no rule {arguments.number}", hint="list them: hivemesh rule")
     if row["origin"] not in ("own", "remembered"):
         hint = "delete it there and commit; if it is still listed then, remove it again"
         raise Usage(f"rule {arguments.number} is line {row['line']} of {row['file']} ({row['origin']})", hint=hint)
@@ -334,7 +333,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     found = list_rules(console.home.gate_dir, current_folder())
     if found is None:
         raise Usage(
-            "the current folder is not in a git repository", hint="your own rules need none: hivemesh rules add LINE"
+            "the current folder is not in a git repository", hint="your own rules need none: hivemesh rule add LINE"
         )
     path = os.path.join(found["top"], RULES_FILE)
     if created := not os.path.lexists(path):
@@ -368,7 +367,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     if not files:
         raise Usage(
             f"there is no file {' or '.join(wanted)}",
-            hint="name a settings file of claudectl: hivemesh rules import FILE",
+            hint="name a settings file of claudectl: hivemesh rule import FILE",
         )
     parts = [part for file in files for part in _convert(file)]
     rows = [(_take_setting if part.setting else _take)(part, console) for part in parts]
@@ -379,7 +378,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         console.line(", ".join(f"{states.count(state)} {state}" for state in ("added", "present", "off", "skipped")))
         console.flush()
         console.note(
-            'rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"'
+            'rules match words, where claudectl matched any text; try a call: hivemesh rule test Bash "COMMAND"'
         )
     return 0
 
@@ -444,7 +443,7 @@ def _take(part: Part, console: Console) -> Row:
     else:
         state, command = (
             "off",
-            console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-"),
+            console.advice("hivemesh rule add ") + (shlex.quote(line) if line == part.line else "-"),
         )
     if not console.as_json:
         _print_part(console, part, state, line, command)

@@ -107,7 +107,10 @@ def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, s
     if unused := [one.origin for one in (*settings, *models) if not one.key] + [PROTECTED] * (PROTECTED in keys):
         named = ", ".join(one[:60] for one in unused[:10]) + f" and {len(unused) - 10} more" * (len(unused) > 10)
         warn(
-            shown(f"warning: without effect in ANTHREX_CONFIG: {named}; to see why: hivemesh import anthrex --dry-run")
+            shown(
+                f"warning: without effect in ANTHREX_CONFIG: {named}; "
+                f"to see why: hivemesh self import anthrex --dry-run"
+            )
         )
     rows = {f"models.{one.key}.{field}": value for one in models if one.key for field, value in one.value.items()}
     return {one.key: one.value for one in settings if one.key} | rows

@@ -62,7 +62,7 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
             and console.ask("The model may answer only after a drill of 40 calls. Run it now?", default=True)
         ):
             return lines, [NewLine(["gate", "drill"])]
-        console.note("the model only advises; to let it answer: hivemesh gate drill")
+        console.note("the model only advises; to let it answer: hivemesh rule drill")
     return lines, []
 
 
@@ -114,7 +114,7 @@ def _word(option: str, forms: Mapping[str, str]) -> Finish:
 
 def _query(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if "--tool" not in values:
-        raise Usage("--brain-query needs --tool", hint='hivemesh gate ask Bash "COMMAND"')
+        raise Usage("--brain-query needs --tool", hint='hivemesh rule test Bash "COMMAND"')
     if "--project" in values:
         console.warn("warning: --project has no effect; the project is that of the current folder")
     return [*rest, "--", values["--tool"], values.get("--tool-input", "")]
@@ -126,11 +126,9 @@ def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> lis
         return ["--help"]
     with_node(rest, values, console)
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
-        console.note(f"runs: hivemesh gate {mode}")
+        console.note(f"runs: hivemesh rule mode {mode}")
         call(console.home, "gate.mode", {"mode": mode})
-    console.note(
-        f"sessions are compacted and stopped only by your lines: hivemesh rules add {_INTERRUPTS}", quotes=True
-    )
+    console.note(f"sessions are compacted and stopped only by your lines: hivemesh rule add {_INTERRUPTS}", quotes=True)
     return [word for word in rest if word not in _MODE_FLAGS]
 
 
@@ -142,18 +140,18 @@ def _canonical(rest: list[str], values: dict[str, str], console: Console) -> lis
     if not HELP_FLAGS.isdisjoint(rest):
         return rest
     if len(rest) != 1 or not rest[0]:
-        raise Usage("--brain-mark-canonical needs the id of one decision", hint="list them: hivemesh gate decisions")
+        raise Usage("--brain-mark-canonical needs the id of one decision", hint="list them: hivemesh rule log")
     with_node(rest, values, console)
     call(console.home, "gate.review")  # Refuses agents.
     found = [folded(*rows) for rows in find_decisions(console.home.journal_db, shown(rest[0]).lower())]
     if len(found) != 1:
         raise Usage(
             f"{'several decisions have' if found else 'no decision has'} an id that starts like this",
-            hint="list them: hivemesh gate decisions",
+            hint="list them: hivemesh rule log",
         )
     if (answer := found[0]["person"] or gate_answer(found[0])) is None:
         raise Usage(
-            "this decision has no answer yet", hint=f"give it: hivemesh gate review {shown(rest[0])} allow|deny"
+            "this decision has no answer yet", hint=f"give it: hivemesh rule review {shown(rest[0])} allow|deny"
         )
     return [rest[0], answer]
 

@@ -110,7 +110,7 @@ def _init(rest: list[str], values: dict[str, str], console: Console) -> list[str
             "hooks are installed for the user, because limits and claims need all of your sessions",
             hint=(
                 "leave out --scope; to get advice in one project only: "
-                "hivemesh gate off, then hivemesh gate advise --project P"
+                "hivemesh rule mode off, then hivemesh rule mode advise --project P"
             ),
         )
     if "--bus-cwd" in values:
@@ -127,7 +127,7 @@ def _serve(rest: list[str], values: dict[str, str], console: Console) -> list[st
     if not HELP_FLAGS.isdisjoint(rest) or lock_holder(console.home) is None:
         return rest
     if not rest:
-        console.text("the node runs already, and your other machines can reach it; to list them: hivemesh peers")
+        console.text("the node runs already, and your other machines can reach it; to list them: hivemesh machine list")
         console.flush()
         raise SystemExit(0)
     if not console.ask("The node runs already. Restart it here with these options? Tasks and terminals go on."):
@@ -205,7 +205,7 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
         "",
         needless=(
             "members stay linked while their nodes run; to stop this one: hivemesh down; "
-            "to remove the other for good: hivemesh expel NODE"
+            "to remove the other for good: hivemesh machine remove MACHINE"
         ),
     ),
     "--record": Row("tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),

@@ -87,7 +87,8 @@ def _with_machine(rest: list[str], values: dict[str, str], console: Console) -> 
     found = known or [peer for peer in peers if peer["link"] != "direct"] or peers
     if len(found) != 1:
         raise Usage(
-            "it is not known which machine has this address", hint=f"hivemesh connect NODE {shlex.quote(rest[0])}"
+            "it is not known which machine has this address",
+            hint=f"hivemesh machine connect MACHINE {shlex.quote(rest[0])}",
         )
     return [found[0]["node"], *rest]
 

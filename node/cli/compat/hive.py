@@ -32,7 +32,7 @@ _CHOICE: Mapping[str, Option] = {
 
 def _by_person(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if "--from" in rest:
-        console.note("a lesson is a person's, not a machine's; to list the people: hivemesh hive trust")
+        console.note("a lesson is a person's, not a machine's; to list the people: hivemesh lesson share trust")
     return ignoring(_SCORED)(rest, values, console)
 
 
@@ -66,12 +66,12 @@ def _consent(rest: list[str], values: dict[str, str], console: Console) -> list[
     if values.keys() & {"--expires-in", "--min-tier"}:
         raise Usage(
             "a lesson is shared with people by name, until you take it back",
-            hint="hivemesh hive share LESSON --with PERSON; later: hivemesh hive hide LESSON",
+            hint="hivemesh lesson share add LESSON --with PERSON; later: hivemesh lesson share remove LESSON",
         )
     if rest.count("--with") + rest.count("--from") + rest.count("--clear") != 1 and HELP_FLAGS.isdisjoint(rest):
         raise Usage(
             "hive consent takes one --allow-peer, --exclude-peer or --clear at a time",
-            hint="to see who gets what: hivemesh hive preview",
+            hint="to see who gets what: hivemesh lesson share list",
         )
     return ["hive", "hide" if "--from" in rest else "share", *(word for word in rest if word != "--clear")]
 
@@ -80,7 +80,7 @@ def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> l
     if rest not in ([], ["manual"]):
         raise Usage(
             "a skill can run commands, so none is installed without your yes",
-            hint="to see what is offered: hivemesh skills",
+            hint="to see what is offered: hivemesh lesson skills",
         )
     console.text("manual")
     console.flush()
@@ -110,7 +110,7 @@ CLAUDECTL_HIVE: Mapping[str, Row] = {
     "hive archive": Row(
         "hive lessons --all",
         {"--prune": None},
-        ignoring({"--prune": "the archive has a limit; to delete a lesson: hivemesh hive forget LESSON"}),
+        ignoring({"--prune": "the archive has a limit; to delete a lesson: hivemesh lesson remove LESSON"}),
     ),
     "hive dead-weight": Row("hive lessons --all --state stale", dict.fromkeys(_AGED), ignoring(_AGED)),
     **dict.fromkeys(

@@ -50,7 +50,7 @@ _WITHOUT_EFFECT = {
     **dict.fromkeys(("--interval", "-i"), "changes are shown when they happen"),
     "--theme": "the view uses your terminal's colours, and none with NO_COLOR=1",
     "--notify-cooldown": "a notice is repeated after 30 s at the earliest",
-    "--log": "the node keeps a log; hivemesh debug bundle collects it",
+    "--log": "the node keeps a log; hivemesh self debug collects it",
     "--debug": "for more in the node's log: hivemesh config set log.level debug",
 }
 _VARIABLES = {
@@ -187,7 +187,7 @@ def _warn_of_rules(console: Console) -> None:
         if missing := set(wanted).difference(str(parse_rule_untrusted(line)) for line in own_lines(console.home)):
             console.warn(
                 f"warning: {counted(len(missing), 'rule')} of {_SETTINGS} not in force; move that file away, or: "
-                "hivemesh import claudectl"
+                "hivemesh self import claudectl"
             )
 
 

@@ -100,7 +100,7 @@ def _print_taken(console: Console, found: Any) -> None:
     how = f" exclusively, token {found['token']}," if found["token"] else ""
     console.text(f"claimed {_paths(found)}{how} until {local_time(found['expires_at'])}", indent=2)
     console.flush()
-    console.note(f"to give it back: hivemesh claim free {found['claim']}")
+    console.note(f"to give it back: hivemesh claim remove {found['claim']}")
 
 
 def _paths(claim: Mapping[str, Any]) -> str:

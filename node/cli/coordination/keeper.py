@@ -1,4 +1,4 @@
-"""``claim keeper [NODE]``."""
+"""``claim keeper [MACHINE]``."""
 
 from __future__ import annotations
 
@@ -19,11 +19,13 @@ def show_keeper(console: Console, folder: str, node: str | None) -> int:
     elif not name:
         console.text(f"{project} has no keeper yet; the first machine to claim a path exclusively becomes it", indent=2)
         console.flush()
-        console.note("that needs more than half of your machines; to name one without them: hivemesh claim keeper NODE")
+        console.note(
+            "that needs more than half of your machines; to name one without them: hivemesh claim keeper MACHINE"
+        )
     elif not found["reachable"]:
         console.text(f"{name} is the keeper of {project}, and cannot be reached", indent=2)
         console.flush()
-        console.note("if it is gone for good, name another: hivemesh claim keeper NODE")
+        console.note("if it is gone for good, name another: hivemesh claim keeper MACHINE")
     else:
         console.text(f"{name} is the keeper of {project}", indent=2)
         if waits_s:

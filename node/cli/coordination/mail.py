@@ -114,7 +114,7 @@ def _arguments(console: Console, **args: object) -> dict[str, object]:
     with suppress(OSError):
         args["cwd"] = os.getcwd()
     if len(json.dumps(args)) > REQUEST_BYTES_MAX - 1024:
-        raise Usage("the text is too long", hint="commit it or use hivemesh put, and send its name")
+        raise Usage("the text is too long", hint="commit it or use hivemesh terminal put, and send its name")
     return {name: value for name, value in args.items() if value is not None} | {"yes": console.yes}
 
 
@@ -153,7 +153,7 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
     ):
         to = session_named(console, to)
     if text is None and not parts:
-        raise Usage("the text is missing", hint='hivemesh send TO "TEXT"')
+        raise Usage("the text is missing", hint='hivemesh mail send TO "TEXT"')
     if text == "-":
         text = sys.stdin.buffer.read(REQUEST_BYTES_MAX).decode(errors="surrogateescape").rstrip("\n")
     wait_s, ttl_s = (parse_duration_s(one) if one is not None else None for one in (arguments.wait, arguments.ttl))
@@ -192,7 +192,7 @@ def _print_sent(console: Console, row: Any, arguments: argparse.Namespace, text:
     if is_for_nobody and (meant := session_named(console, arguments.to)) != arguments.to:
         console.note(
             f"{shown(arguments.to)} was taken as a role; for the session of that name: "
-            f"hivemesh send {shown(quote(meant[:13]))} TEXT"
+            f"hivemesh mail send {shown(quote(meant[:13]))} TEXT"
         )
 
 

@@ -76,14 +76,14 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(
             f"this {'folder' if found['kind'] == 'person' else 'session'} has no role; to give it one: "
-            "hivemesh role bind NAME"
+            "hivemesh mail role bind NAME"
         )
     return 0
 
 
 def _bind(arguments: argparse.Namespace, console: Console) -> int:
     if empty := next((name for name in ("session", "cwd") if getattr(arguments, name) == ""), None):
-        raise Usage(f"role bind: --{empty} is empty", hint="hivemesh role bind --help")
+        raise Usage(f"role bind: --{empty} is empty", hint="hivemesh mail role bind --help")
     try:
         folder = arguments.cwd and os.path.abspath(os.path.expanduser(arguments.cwd))
     except FileNotFoundError:
@@ -130,7 +130,9 @@ def _print_roles(console: Console, found: Any, unheard: list[str]) -> None:
         )
         for row in found
     ]
-    print_table(console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh role bind NAME")
+    print_table(
+        console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh mail role bind NAME"
+    )
 
 
 def _bound_to(row: Mapping[str, Any]) -> str:

@@ -41,7 +41,7 @@ def parse_arguments_untrusted(text: str) -> list[str]:
     except ValueError:
         raise Usage("a quote in the arguments is not closed") from None
     if "--watch" in words:
-        raise Usage("a slash command cannot keep running", hint="in a terminal of your own: hivemesh tui")
+        raise Usage("a slash command cannot keep running", hint="in a terminal of your own: hivemesh fleet tui")
     return words
 
 
@@ -100,6 +100,6 @@ def _print_insights(console: Console, rows: Any) -> None:
     console.text(
         console.advice(
             f"{'' if rows else 'No insights for this project. '}Those of all projects, in a terminal of your own: "
-            "hivemesh gate insights"
+            "hivemesh rule suggest"
         )
     )

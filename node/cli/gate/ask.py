@@ -79,7 +79,7 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
 
 def _ask(arguments: argparse.Namespace, console: Console) -> int:
     if not re.fullmatch(r"[\w.:-]+", arguments.tool):
-        raise Usage("TOOL must be the name of a tool", hint='for example: hivemesh gate ask Bash "git push"')
+        raise Usage("TOOL must be the name of a tool", hint='for example: hivemesh rule test Bash "git push"')
     found = check_call(
         console.home.gate_dir,
         compiled_rules(console),

@@ -36,7 +36,7 @@ def _instructions(arguments: argparse.Namespace, console: Console) -> int:
     for line in INSTRUCTIONS.splitlines():
         console.text(line)
     console.flush()
-    console.note("this text is fixed, because the drill vouches for it; your own wishes are rules: hivemesh rules")
+    console.note("this text is fixed, because the drill vouches for it; your own wishes are rules: hivemesh rule")
     return 0
 
 
@@ -71,9 +71,9 @@ def _drill(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_acceptance(console: Console, found: Any) -> None:
     if found["accepted"]:
-        console.text(f"{shown(found['line'])}; to end that: hivemesh gate remove model")
+        console.text(f"{shown(found['line'])}; to end that: hivemesh rule remove --accepted model")
     elif found["passed"]:
-        console.text("the model only advises; to let it answer: hivemesh gate drill --yes")
+        console.text("the model only advises; to let it answer: hivemesh rule drill --yes")
 
 
 def _print_case(console: Console, row: Mapping[str, Any]) -> None:

@@ -21,7 +21,7 @@ def mention_new(console: Console) -> None:
     """Say if the node has found insights that were not shown."""
     with suppress(NodeError):  # A node of an older version still runs.
         if isinstance(count := call(console.home, "gate.insights.new"), int) and count:
-            console.note(f"{counted(count, 'new insight')}: hivemesh gate insights")
+            console.note(f"{counted(count, 'new insight')}: hivemesh rule suggest")
 
 
 def _insights(arguments: argparse.Namespace, console: Console) -> int:
@@ -33,9 +33,7 @@ def _insights(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(rows)
     elif not rows:
-        console.note(
-            "no new insights; for those shown before: hivemesh gate insights --all" if found else "no insights"
-        )
+        console.note("no new insights; for those shown before: hivemesh rule suggest --all" if found else "no insights")
     else:
         for row in rows:
             console.text(shown(f"{row['kind'].replace('_', ' ')}: {row['text']}"))

@@ -18,7 +18,10 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         parser.set_defaults(act=act)
     parser = inner.add_parser("remove")
     parser.add_argument(
-        "ids", metavar="ID", nargs="+", help="start of an id from `hivemesh gate lines`, or `starter` for that set"
+        "ids",
+        metavar="ID",
+        nargs="+",
+        help="start of an id from `hivemesh rule list --accepted`, or `starter` for that set",
     )
     parser.set_defaults(act=_remove)
 
@@ -29,7 +32,7 @@ def _lines(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_lines(console: Console, found: Any) -> None:
     rows = [(row["id"], row["kind"], row["project"] or "all", row["line"]) for row in found]
-    empty = "no line is accepted; for a first set: hivemesh gate starter"
+    empty = "no line is accepted; for a first set: hivemesh rule suggest --starter"
     print_table(console, ("ID", "KIND", "PROJECT", "LINE"), rows, empty=empty, below=[() for _ in rows])
 
 

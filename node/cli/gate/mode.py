@@ -78,5 +78,5 @@ def _print(console: Console, found: Any) -> int:
     if found["proposed"]:
         console.note("to see the proposals: hivemesh inbox")
     if found["mode"] == "auto" and not found["lines"]:
-        console.note("to let reads, searches and test runs pass: hivemesh gate starter")
+        console.note("to let reads, searches and test runs pass: hivemesh rule suggest --starter")
     return 0

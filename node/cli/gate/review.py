@@ -23,8 +23,8 @@ from node.cli.table import local_time
 _OPPOSITE = {"allow": "deny", "deny": "allow"}
 _SKIP, _QUIT = ("s", " "), ("q", "\x04")
 STILL_HOLDS = {
-    "rule": "your rule still decides such calls; to find and remove it: hivemesh rules",
-    "repository": "the repository's rule still decides such calls: hivemesh rules",
+    "rule": "your rule still decides such calls; to find and remove it: hivemesh rule",
+    "repository": "the repository's rule still decides such calls: hivemesh rule",
     "danger": "the danger table still decides such calls: hivemesh help rules",
 }
 
@@ -44,7 +44,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.decision is not None:
         if arguments.verdict is None:
-            raise Usage("the right answer is missing", hint="hivemesh gate review ID allow|deny")
+            raise Usage("the right answer is missing", hint="hivemesh rule review ID allow|deny")
         _judge(console, arguments.decision, arguments.verdict)
         return 0
     call(console.home, "gate.review")
@@ -52,7 +52,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
     waiting = (
         one for one in found if one["decision"] and not one["forgotten"] and (arguments.all or needs_review(one))
     )
-    empty = "nothing to review" + "; for your own answers too: hivemesh gate review --all" * (not arguments.all)
+    empty = "nothing to review" + "; for your own answers too: hivemesh rule review --all" * (not arguments.all)
     if (first := next(waiting, None)) is None:
         print_decisions(console, waiting, empty)
     elif console.may_ask() and console.on_terminal:
@@ -61,7 +61,7 @@ def _review(arguments: argparse.Namespace, console: Console) -> int:
         print_decisions(console, chain([first], waiting), empty)
         console.flush()
         if not console.as_json:
-            console.note("to confirm or correct one: hivemesh gate review ID allow|deny")
+            console.note("to confirm or correct one: hivemesh rule review ID allow|deny")
     return 0
 
 

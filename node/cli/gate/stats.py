@@ -69,7 +69,7 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
             _print_groups(console, found, field, found[plural(field)])
     console.flush()
     if found["decisions"] and found["judged"] < JUDGED_MIN:
-        console.note(f"a dash needs {JUDGED_MIN} judged decisions; to judge more: hivemesh gate review")
+        console.note(f"a dash needs {JUDGED_MIN} judged decisions; to judge more: hivemesh rule review")
     return 0
 
 

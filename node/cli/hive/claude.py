@@ -71,7 +71,7 @@ def _print_written(console: Console, found: Any, count: str, undo: bool) -> None
     if found["written"]:
         console.text(
             console.advice(
-                f"changed {count}" + ("" if undo else "; to take it back: hivemesh hive export --claude --undo")
+                f"changed {count}" + ("" if undo else "; to take it back: hivemesh lesson export --claude --undo")
             )
         )
     elif not found["files"]:

@@ -37,7 +37,8 @@ def _print_curriculum(console: Console, found: Any) -> None:
         console.line(found["text"])
     elif found["enabled"]:
         console.note(
-            f"a session in {found['project'] or 'this folder'} gets no lessons; a text needs hivemesh hive accept first"
+            f"a session in {found['project'] or 'this folder'} gets no lessons; "
+            f"a text needs hivemesh lesson accept first"
         )
     else:
         console.note("sessions get no lessons: hive.lessons is off, or hive.max_prompt_units is 0")

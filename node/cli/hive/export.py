@@ -65,7 +65,7 @@ def _write(path: str, content: dict[str, Any]) -> None:
             with open(path, "rb") as earlier:
                 start = b"".join(earlier.read(200).split())
             if not start.startswith(f'{{"format":"{content["format"]}"'.encode()):
-                hint = "choose another name; for Claude Code's files: hivemesh hive export --claude"
+                hint = "choose another name; for Claude Code's files: hivemesh lesson export --claude"
                 raise Usage(f"{shown(path)} exists, and is no export of lessons", hint=hint)
             write(Path(path).resolve(), data)
         else:
@@ -118,4 +118,4 @@ def _print_imported(console: Console, found: Any, arguments: argparse.Namespace)
         for one in found["rejected"][:_REJECTED_SHOWN]:
             console.warn(shown(f"warning: entry {one['entry']}: {one['reason']}"))
         if found["imported"]:
-            console.note("imported lessons are suggestions; to use one: hivemesh hive accept LESSON")
+            console.note("imported lessons are suggestions; to use one: hivemesh lesson accept LESSON")

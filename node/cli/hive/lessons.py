@@ -149,7 +149,8 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     if not console.as_json and any(row["state"] in ("suggested", "trial") for row in found):
         console.flush()
         console.note(
-            "to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust"
+            "to use a suggested one: hivemesh lesson accept LESSON; "
+            "to weigh other people's: hivemesh lesson share trust"
         )
     return 0
 
@@ -183,7 +184,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
         found: Any = call(console.home, "hive.learn", timeout_s=SLOW_S, on_event=console.show_event)
         return console.show(found, print_fields)
     if not pair and arguments.text is None:
-        raise Usage("the lesson is missing", hint='put it first: hivemesh hive learn "TEXT" --files PATH')
+        raise Usage("the lesson is missing", hint='put it first: hivemesh lesson add "TEXT" --files PATH')
     if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
         raise Usage(f"--{empty} is empty")
     found = call(console.home, "hive.teach", args)
@@ -256,7 +257,7 @@ def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     named, is_one = arguments.lessons, len(arguments.lessons) == 1
     if bool(named) == arguments.reset:
-        raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh hive lessons")
+        raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh lesson list")
     if arguments.reset:
         done: Any = call(console.home, "hive.forget", {"reset": True}, timeout_s=SLOW_S)
         return console.show(

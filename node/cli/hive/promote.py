@@ -52,7 +52,7 @@ def _print_promoted(console: Console, found: Any) -> None:
         console.line(found["text"])
     for finding in found["findings"]:
         console.text(f"the last hand-over has a finding: {shown(finding['text'])}", indent=2)
-        console.text(f"to make it a lesson: hivemesh hive promote {shown(finding['message'][:12])}")
+        console.text(f"to make it a lesson: hivemesh lesson add --evidence {shown(finding['message'][:12])}")
 
 
 def _promote_message(arguments: argparse.Namespace, console: Console) -> int:

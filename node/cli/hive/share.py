@@ -17,7 +17,7 @@ REASONS = {
     "limit": "over the limit of size or number",
     "role": "this machine lacks the role member",
     "hidden": "hidden",
-    "not_accepted": "nobody has accepted the text (hivemesh hive accept LESSON)",
+    "not_accepted": "nobody has accepted the text (hivemesh lesson accept LESSON)",
 }
 """Reasons why a lesson is withheld, in words."""
 
@@ -57,7 +57,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace) 
     )
     console.flush()
     if not found["offered"] and (arguments.project or arguments.language):
-        console.warn("warning: this machine has learned no such lesson yet; check the name: hivemesh hive lessons")
+        console.warn("warning: this machine has learned no such lesson yet; check the name: hivemesh lesson list")
     for reason in found["withheld"] if found["people"] else ():
         console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
 

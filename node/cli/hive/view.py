@@ -136,7 +136,7 @@ def _advise(arguments: argparse.Namespace, console: Console) -> int:
     if not re.fullmatch(r"[\w.:-]+", arguments.tool) or not arguments.subject.strip():
         raise Usage(
             "give the name of a tool, then its command, path or URL",
-            hint='for example: hivemesh hive advise Bash "git push"',
+            hint='for example: hivemesh rule test --lessons Bash "git push"',
         )
     folder, rules = current_folder(), compiled_rules(console)
     if rules is not None:  # an allow line can waive the danger table for the gate, but not for lessons
@@ -173,7 +173,7 @@ def _trust(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.person is not None:
         if arguments.level is None:
             raise Usage(
-                "give the trust too: high, normal or none", hint="to list the present ones: hivemesh hive trust"
+                "give the trust too: high, normal or none", hint="to list the present ones: hivemesh lesson share trust"
             )
         return _report(
             console, call(console.home, "hive.trust", {"person": arguments.person, "level": arguments.level})

@@ -107,7 +107,9 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
         except (Usage, NodeError) as error:
             items.append(Item("repository", folder.name, note=error.message))
     if PROTECTED in keys and not folders:
-        items.append(Item("setting", PROTECTED, note="in each repository: hivemesh profile edit protected PATTERNS"))
+        items.append(
+            Item("setting", PROTECTED, note="in each repository: hivemesh job profile edit protected PATTERNS")
+        )
     advice = (
         "for profiles and lessons: hivemesh up -d, then import again"
         if folders and not is_running

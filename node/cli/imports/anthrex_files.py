@@ -72,7 +72,7 @@ _WHY_NOT = {
     r"orchestrator\.(models|routes|agent|builtin_models|default_runtime)\b.*": (
         "an older form of [models]; save once in anthrex's Settings, which rewrites it"
     ),
-    r"orchestrator\.profile\..*": "a profile belongs to one repository: hivemesh profile edit",
+    r"orchestrator\.profile\..*": "a profile belongs to one repository: hivemesh job profile edit",
     r"lessons\..*": "the bounds of lessons are fixed",
 }
 _NO_COUNTERPART = "no counterpart"

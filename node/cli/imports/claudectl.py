@@ -53,7 +53,7 @@ _MODES = {
 }
 _SUBJECTS = {"setting": r"(\S+) = ", "role": r"(.+) are \S+\Z", "lesson": r"(?:approve|deny) (.+)"}
 """By kind, the part of an item's text that says what it decides about."""
-_ADVICE = 'rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"'
+_ADVICE = 'rules match words, where claudectl matched any text; try a call: hivemesh rule test Bash "COMMAND"'
 
 Listing = Callable[[str], Any]
 """Returns the rows of an operation; none while no node runs."""
@@ -113,7 +113,7 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
             if arguments.file is not None
             else f"neither {OWN_FILES[0]} nor {FOLDER} has anything of claudectl"
         )
-        raise Usage(missing, hint="name a file: hivemesh import claudectl FILE")
+        raise Usage(missing, hint="name a file: hivemesh self import claudectl FILE")
     items: list[Item] = []
     for path in files:
         if not os.path.isfile(path):
@@ -242,7 +242,7 @@ def _price(console: Console, name: str, lines: list[str]) -> Item:
         "replaces the price that is known here" if is_known else "",
         write,
         is_known,
-        console.advice("hivemesh import claudectl"),
+        console.advice("hivemesh self import claudectl"),
     )
 
 
@@ -294,7 +294,7 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
         ensure_node(console)
         call(console.home, "role.bind", {"role": role, "folder": folder}, timeout_s=60)
 
-    command = console.advice("hivemesh role bind ") + shlex.join([role, "--cwd", folder])
+    command = console.advice("hivemesh mail role bind ") + shlex.join([role, "--cwd", folder])
     return Item(
         "role", origin, text, f"the folder has the role {min(bound)} now" if bound else "", write, bool(bound), command
     )
@@ -354,7 +354,7 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
             note,
             partial(_teach, console, statement),
             needs_yes,
-            console.advice("hivemesh hive learn ") + shlex.join([*scope, *words]),
+            console.advice("hivemesh lesson add ") + shlex.join([*scope, *words]),
         )
 
 

@@ -60,7 +60,7 @@ def rule_item(console: Console, origin: str, line: str, note: str = "") -> Item:
     rule, text = parse_rule_untrusted(line), masked(line)
     if any(own == line or own == str(rule) for own in own_lines(console.home)):
         return Item("rule", origin, text, note)
-    command = console.advice("hivemesh rules add ") + (shlex.quote(line) if text == line else "-")
+    command = console.advice("hivemesh rule add ") + (shlex.quote(line) if text == line else "-")
     # The question shows the host of a URL, and hides nothing that a shell would run.
     rest = r"\S*" if rule.pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
     question = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", line)

@@ -71,7 +71,7 @@ def _print_idle_work(console: Console, found: Any) -> None:
     if not found["file"]:
         console.text("no idle work is set on this machine")
         console.flush()
-        console.note("to set it, in its repository: hivemesh idle FILE")
+        console.note("to set it, in its repository: hivemesh job idle FILE")
     else:
         terms = (
             f"after {age(found['after_s'])} away, up to ${found['usd']:.2f}, {counted(found['slots'], 'step')} at a "

@@ -163,7 +163,7 @@ def _add_starts(commands: Any) -> None:
     add.add_argument("--max-retries", metavar="2", type=int, help="attempts after the first")
     add.add_argument("--timeout-min", metavar="45", type=float, help="minutes of one attempt")
     for parser in (run, start, add):
-        parser.add_argument("--on", metavar="NODE", help="let this machine keep the job, so that this one may sleep")
+        parser.add_argument("--on", metavar="MACHINE", help="let this machine keep the job, so that this one may sleep")
         parser.add_argument(
             "--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable"
         )

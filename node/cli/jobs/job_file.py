@@ -27,8 +27,8 @@ from node.jobs.plan.protected import protected_in
 
 EXAMPLE = """\
 # Each task is a step with a copy of your tree, on whichever machine fits.
-# Check this file:  hivemesh job check FILE
-# Run it:           hivemesh job run FILE
+# Check this file:  hivemesh job file check FILE
+# Run it:           hivemesh job start --file FILE
 # All keys:         hivemesh help jobs
 
 [[task]]
@@ -80,7 +80,7 @@ def read_file(path: str) -> bytes:
             if os.path.lexists(path)
             else 'for a goal in words: hivemesh job start "TEXT"'
             if " " in path
-            else "write one: hivemesh job init"
+            else "write one: hivemesh job file init"
         )
         raise Usage(f"{path[:200]}: {error.strerror}", hint=hint) from None
 
@@ -239,5 +239,5 @@ def init(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.line(f"wrote {shown(arguments.file)}")
         console.flush()
-        console.note(f"edit it, then: hivemesh job run {shown(named)}")
+        console.note(f"edit it, then: hivemesh job start --file {shown(named)}")
     return 0

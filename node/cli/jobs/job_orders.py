@@ -37,7 +37,9 @@ _DONE = {
 def at_gate(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job approve``, ``reject``, ``changes``, ``back`` or ``rethink``."""
     if arguments.verb == "changes" and not arguments.text:
-        raise Usage("job changes needs your note for the planner", hint=f'hivemesh job changes {arguments.id} "TEXT"')
+        raise Usage(
+            "job changes needs your note for the planner", hint=f'hivemesh job revise plan {arguments.id} "TEXT"'
+        )
     job, _, name = arguments.id.partition("/")
     name, digest = arguments.hold or name, arguments.digest
     if arguments.gate is not None:
@@ -199,7 +201,7 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused(
             "no plan of this job waits for you",
             reason="state",
-            hint=f"to change a job that runs: hivemesh job change {short(job)} FILE",
+            hint=f"to change a job that runs: hivemesh job revise replace {short(job)} FILE",
         )
     _check_kind(named, gate, arguments.gate)
     document = gate["kind"] if gate["kind"] in ("brainstorm", "spec") else "plan"
@@ -215,7 +217,9 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
             _order(console, {"job": job["job"], "text": data.decode(errors="replace"), **args})
     except MeshError as error:
         if arguments.file is None:
-            error.hint = f"your version is kept; correct it, then: hivemesh job edit {arguments.id} {quote(path)}"
+            error.hint = (
+                f"your version is kept; correct it, then: hivemesh job revise edit {arguments.id} {quote(path)}"
+            )
         raise
     if arguments.file is None:
         os.unlink(path)
@@ -233,7 +237,8 @@ def _edit_copy(console: Console, job: Any, document: str) -> str | None:
         raise Usage(
             "there is no terminal for an editor",
             hint=(
-                f"hivemesh job show {short(job)} --document {document} > FILE, then hivemesh job edit {short(job)} FILE"
+                f"hivemesh job show {short(job)} --document {document} > FILE, "
+                f"then hivemesh job revise edit {short(job)} FILE"
             ),
         )
     found: Any = call(console.home, "job.show", {"job": job["job"], "document": document})

@@ -46,7 +46,7 @@ def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
         empty = (
             f"no job is {arguments.state}"
             if arguments.state
-            else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job run FILE'
+            else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job start --file FILE'
         )
         print_table(console, heads, [_row(job) for job in found["jobs"]], empty="" if found["unreachable"] else empty)
         console.flush()
@@ -113,7 +113,7 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
             raise Refused(
                 "the job's machine has an older version, which keeps no versions of documents",
                 reason="version",
-                hint="hivemesh update --all",
+                hint="hivemesh machine update --all",
             )
         return found
 

@@ -36,7 +36,7 @@ def run(arguments: argparse.Namespace, console: Console) -> int:
 def add(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job add``, which is ``job run`` with a file of one step."""
     if bool(arguments.text) == (arguments.prompt is not None):
-        raise Usage("job add takes one prompt", hint='hivemesh job add "PROMPT" --verify "COMMAND"')
+        raise Usage("job add takes one prompt", hint='hivemesh job start --single "PROMPT" --verify "COMMAND"')
     prompt = read_text(arguments.text or [arguments.prompt], arguments, console)
     keys = ("name", "cwd", "agent", "model", "role", "budget_usd", "max_retries", "timeout_min", "verify")
     step = {"name": "task", "prompt": prompt} | {
@@ -115,7 +115,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
     for note in job.pop("notes", ()):
         console.note(shown(note))
     if lacks_profile(job) and _is_anthrex(arguments.command_line):
-        console.warn(f"job {short(job)} waits until this repository has a profile: hivemesh profile show")
+        console.warn(f"job {short(job)} waits until this repository has a profile: hivemesh job profile show")
         return EXIT_OF_ANTHREX_WITHOUT_PROFILE
     if args.get("plan_only") and not arguments.detach:
         return _print_plan(job, console)
@@ -165,6 +165,7 @@ def _print_plan(job: Any, console: Console) -> int:
     print_document(found["text"], console)
     console.flush()
     console.note(
-        f"to run it: hivemesh job show {short(job)} --document plan > plan.toml, then hivemesh job run plan.toml"
+        f"to run it: hivemesh job show {short(job)} --document plan > plan.toml, "
+        f"then hivemesh job start --file plan.toml"
     )
     return 0

@@ -59,7 +59,7 @@ def _print_models(console: Console, rows: Any) -> None:
         if rows[0]["choices"]
         else "no agent is installed here, so there are no choices to list"
     )
-    console.note("a dash leaves it to the agent; to change a row: hivemesh models set ROLE AGENT:MODEL")
+    console.note("a dash leaves it to the agent; to change a row: hivemesh job models set ROLE AGENT:MODEL")
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:

@@ -17,9 +17,9 @@ TAIL_LINES = 12
 """Lines of a failed command's output that are printed, the last; ``--json`` has more."""
 _Found = Mapping[str, Any]
 _NEXT = {
-    "none": 'to set it up: hivemesh profile detect, or hivemesh profile edit check "COMMAND"',
-    "proposed": "to use it: hivemesh profile use",
-    "stale": "to review it: hivemesh profile detect; to keep it: hivemesh profile use",
+    "none": 'to set it up: hivemesh job profile detect, or hivemesh job profile edit check "COMMAND"',
+    "proposed": "to use it: hivemesh job profile use",
+    "stale": "to review it: hivemesh job profile detect; to keep it: hivemesh job profile use",
 }
 
 

@@ -57,11 +57,11 @@ def _print(found: Any, console: Console) -> None:
             one["note"],
             one["inbox"] and f"waits for you: hivemesh inbox {one['inbox'][:8]}",
             one["fix"] and f"is being mended: hivemesh job show {one['fix'][:12]}",
-            one["state"] == "skipped" and f"to be asked again: hivemesh job deliver {short(found)}",
+            one["state"] == "skipped" and f"to be asked again: hivemesh job pr open {short(found)}",
         )
         for line in filter(None, lines):
             console.note(f"stage {one['stage']}: {shown(line)}")
     if found["trouble"]:
         console.warn(f"the last look failed: {shown(found['trouble'])}")
     if not found["watched"] and found["state"] not in ("accepted", "discarded", "cancelled"):
-        console.note(f"not watched, so nothing is pushed or mended; to resume: hivemesh job watch {short(found)}")
+        console.note(f"not watched, so nothing is pushed or mended; to resume: hivemesh job pr watch {short(found)}")

@@ -57,9 +57,9 @@ def _not_empty(name: str) -> str:
 def _word(arguments: argparse.Namespace) -> str:
     word = _WORDS.get(arguments.word) or ("off" if arguments.release else "on" if arguments.all else "status")
     if arguments.release and word != "off":
-        raise Usage(f"hold: --release means off, not {word}", hint="hivemesh hold off")
+        raise Usage(f"hold: --release means off, not {word}", hint="hivemesh fleet release")
     if arguments.reason is not None and word != "on":
-        raise Usage("hold: --reason belongs to on", hint='hivemesh hold on --reason "TEXT"')
+        raise Usage("hold: --reason belongs to on", hint='hivemesh fleet hold --reason "TEXT"')
     return word
 
 
@@ -193,4 +193,4 @@ def _print_advice(console: Console, found: Mapping[str, Any], word: str) -> None
     if old := ", ".join(shown(one["name"]) for one in found["machines"] if one["too_old"]):
         console.warn(f"warning: {old} cannot hold, and starts what it has accepted; no holding machine sends it more")
     if any(one["scope"] != "session" for one in found["holds"]):
-        console.note("what has begun finishes; to start again: hivemesh hold off")
+        console.note("what has begun finishes; to start again: hivemesh fleet release")

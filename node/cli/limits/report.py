@@ -73,7 +73,7 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
         for first, *more in rows[:rows_max]:
             yield from (f"  {first}", *(f"    {line}" for line in more if line))
         if rows_max is not None and len(rows) > rows_max:
-            yield from (f"  and {len(rows) - rows_max} more", "    hivemesh report")
+            yield from (f"  and {len(rows) - rows_max} more", "    hivemesh fleet report")
 
     here, spent = report["node"], report["spent_usd"]
     yield (

@@ -80,7 +80,9 @@ def _print_clusters(console: Console, found: Any) -> None:
         ]
         for one in found
     ]
-    print_table(console, heads, rows, empty="no clusters; on a machine with sbatch: hivemesh cluster add slurm NAME")
+    print_table(
+        console, heads, rows, empty="no clusters; on a machine with sbatch: hivemesh machine cluster add slurm NAME"
+    )
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:

@@ -17,10 +17,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "leave":
         parser.set_defaults(act=_leave)
         return
-    parser.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
     parser.add_argument(
         "--keep",
-        metavar="NODE",
+        metavar="MACHINE",
         action="append",
         default=[],
         help=(
@@ -67,7 +67,7 @@ def _print_left(console: Console, left: Any, members: int) -> None:
     if left["told"] < members - 1:
         console.note(
             "the others list this machine as stale until they can connect to it, or to a member that was "
-            "notified; to end it there at once, on an admin machine: hivemesh expel NODE"
+            "notified; to end it there at once, on an admin machine: hivemesh machine remove MACHINE"
         )
 
 
@@ -90,4 +90,4 @@ def _show_plan(console: Console, plan: dict[str, Any]) -> None:
     if not all(issued["kept"] for issued in plan["issued"]):
         # --keep replaces the default, so it must name the machines that would stay too.
         keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
-        console.note(f"to keep machines that are yours: hivemesh expel {name} {keep}")
+        console.note(f"to keep machines that are yours: hivemesh machine remove {name} {keep}")

@@ -189,7 +189,9 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
 def _print_revoked(console: Console, found: Any) -> None:
     console.line(f"revoked {shown(found['id'])}")
     if found["joined"]:
-        console.note(f"still members: {shown(', '.join(found['joined']))}; to remove one: hivemesh expel NODE")
+        console.note(
+            f"still members: {shown(', '.join(found['joined']))}; to remove one: hivemesh machine remove MACHINE"
+        )
 
 
 def _draw(link: str, console: Console) -> None:
@@ -310,7 +312,7 @@ def start_node(console: Console) -> None:
         facts = start_in_background(console, {})
         console.note(
             f"started this machine's node in the background ({shown(facts['name'])}); "
-            "`hivemesh down` stops it, `hivemesh service install` starts it at every login"
+            "`hivemesh down` stops it, `hivemesh self service install` starts it at every login"
         )
 
 

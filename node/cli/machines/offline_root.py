@@ -30,7 +30,7 @@ def declare(parser: argparse.ArgumentParser) -> None:
         choices=("expel", "admin", "rotation"),
         help="expel a machine, make it an admin, or approve an admin's new key",
     )
-    sign.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+    sign.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
     sign.add_argument("--out", metavar="FILE", required=True, help="file to write; it is not secret")
     sign.set_defaults(act=_sign)
     apply = inner.add_parser("apply")
@@ -115,7 +115,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(
         {"file": arguments.out, "records": 1},
         lambda *_: console.line(
-            f"signed; apply it on any machine of the mesh: hivemesh mesh root apply {shown(arguments.out)}"
+            f"signed; apply it on any machine of the mesh: hivemesh machine key root apply {shown(arguments.out)}"
         ),
     )
 
@@ -130,10 +130,10 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     except OSError as error:
         raise Usage(
             f"{arguments.file} cannot be read: {error.strerror}",
-            hint="give the file that `hivemesh mesh root sign` wrote",
+            hint="give the file that `hivemesh machine key root sign` wrote",
         ) from None
     if len(text) > FILE_BYTES_MAX:
-        raise Usage("this file is not signed by the root key", hint="create one: hivemesh mesh root sign")
+        raise Usage("this file is not signed by the root key", hint="create one: hivemesh machine key root sign")
     try:
         found = call(console.home, "mesh.root.apply", {"file": text})
     except NotRunning:

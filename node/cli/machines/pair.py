@@ -99,7 +99,7 @@ class _Screen:
         if kind == "looking":
             say(
                 f"looking for another machine on this LAN for two minutes, visible there as {name}. "
-                "On the other machine, run: hivemesh pair",
+                "On the other machine, run: hivemesh machine pair",
                 quotes=True,
             )
         elif kind == "found":

@@ -43,14 +43,14 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
         parser.set_defaults(act=_discover)
     elif name == "connect":
-        parser.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+        parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
         parser.add_argument("address", metavar="HOST[:PORT]", help=f"its address; default port: {MESH_PORT}")
         parser.set_defaults(act=_connect)
     elif name == "mesh":
         inner = parser.add_subparsers(required=True)
         inner.add_parser("show").set_defaults(act=_mesh_show)
         renew = inner.add_parser("renew")
-        renew.add_argument("node", metavar="NODE", help="name or fingerprint of a member")
+        renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
         renew.set_defaults(act=_renew)
         inner.add_parser("identity").set_defaults(act=_mesh_identity)
         from node.cli.machines.offline_root import declare
@@ -69,7 +69,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         inner = parser.add_subparsers()
         forget = inner.add_parser("forget")
         forget.add_argument(
-            "nodes", metavar="NODE", nargs="*", help="name or fingerprint of a gone or expelled machine"
+            "nodes", metavar="MACHINE", nargs="*", help="name or fingerprint of a gone or expelled machine"
         )
         forget.add_argument("--gone", action="store_true", help="all of them")
         forget.set_defaults(act=_forget)
@@ -122,7 +122,7 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     if bool(arguments.nodes) == arguments.gone:
-        raise Usage("peers forget needs machines or --gone", hint="hivemesh peers forget --gone")
+        raise Usage("peers forget needs machines or --gone", hint="hivemesh machine forget --gone")
     found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
     return console.show(found, _print_forgotten)
 
@@ -137,7 +137,7 @@ def _print_forgotten(console: Console, found: Any) -> None:
 def _discover(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > DISCOVER_S_MAX:
-        raise Usage(f"--timeout is at most {DISCOVER_S_MAX}s", hint="hivemesh discover --timeout 10s")
+        raise Usage(f"--timeout is at most {DISCOVER_S_MAX}s", hint="hivemesh machine discover --timeout 10s")
     found: Any = call(console.home, "discover", {"timeout": arguments.timeout}, timeout_s=timeout_s + ANSWER_S)
     return console.show(found, _print_discovered)
 

@@ -23,7 +23,7 @@ def declare_rotate(parser: argparse.ArgumentParser) -> None:
 
 def declare_approve(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``mesh approve``."""
-    parser.add_argument("node", metavar="NODE", help="name or fingerprint of the machine with the new key")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of the machine with the new key")
     parser.add_argument(
         "--key",
         metavar="FINGERPRINT",
@@ -36,7 +36,7 @@ def declare_approve(parser: argparse.ArgumentParser) -> None:
 def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     timeout_s = parse_duration_s(arguments.timeout)
     if timeout_s > TIMEOUT_S_MAX:
-        raise Usage("--timeout is at most 1h", hint="hivemesh mesh rotate-key --timeout 10m")
+        raise Usage("--timeout is at most 1h", hint="hivemesh machine key rotate --timeout 10m")
     plan: Any = call(console.home, "mesh.rotate.plan")
     if not console.as_json:
         console.note(f"the present key of {shown(plan['name'])}: {shown(plan['fingerprint'])}")
@@ -55,7 +55,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     except KeyboardInterrupt:
         console.note(
             "stopped; `hivemesh status` shows which key is in use. The new key can still be approved. To continue: "
-            "hivemesh mesh rotate-key"
+            "hivemesh machine key rotate"
         )
         return 130
     return console.show(found, _print_rotated)
@@ -80,13 +80,13 @@ def _show_event(console: Console, event: Mapping[str, object]) -> None:
         name = shown(event.get("name"))
         if event.get("let_in_by") == "root":
             console.note(
-                f"approve it with the root key: hivemesh mesh root sign rotation {name} --out FILE; "
-                "hivemesh mesh root apply FILE"
+                f"approve it with the root key: hivemesh machine key root sign rotation {name} --out FILE; "
+                "hivemesh machine key root apply FILE"
             )
         else:
             console.note(
                 "waiting for the approval. Compare the new key on an admin machine, there: "
-                f"hivemesh mesh approve {name}"
+                f"hivemesh machine key approve {name}"
             )
 
 

@@ -71,7 +71,7 @@ def require(console: Console, text: str, *, machines: bool = False) -> Target:
         raise Usage(
             f"no session, terminal, task or job has the name {text[:40]!r}",
             hint=_similar(console, text)
-            or "list them: `hivemesh fleet --all`, `hivemesh tasks --all`, `hivemesh jobs`",
+            or "list them: `hivemesh fleet --all`, `hivemesh task list --all`, `hivemesh job list`",
         )
     return target
 

@@ -108,7 +108,7 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, 
     console.line(f"{arguments.key} = {_text(found['value'])}")
     console.note("applied" if found["applied"] else "applies at the next start of the node")
     if key == "brain.url" and found["value"]:
-        console.note("to test the model, and to confirm one that is not on this machine: hivemesh gate drill")
+        console.note("to test the model, and to confirm one that is not on this machine: hivemesh rule drill")
 
 
 def _reload(arguments: argparse.Namespace, console: Console) -> int:

@@ -87,7 +87,7 @@ def install_service(console: Console, *, system: bool = False) -> Service:
     if system and not DARWIN:
         raise Usage(
             "--system is for macOS; here the usual service starts at boot if you let it linger",
-            hint="hivemesh service install",
+            hint="hivemesh self service install",
         )
     if system and os.getuid() == 0 and "SUDO_USER" in console.environ:
         raise Usage(
@@ -252,7 +252,7 @@ def offer_service(console: Console) -> None:
         # The command that asked has another task, and goes on with it.
         console.warn(f"warning: {shown(error.message)}\n  {shown(error.hint)}")
         return
-    console.note("the node now starts at login; to change that: hivemesh service remove")
+    console.note("the node now starts at login; to change that: hivemesh self service remove")
     _keep_after_logout(console, service)
 
 
@@ -343,13 +343,13 @@ def _missing(definition: Definition, environ: Mapping[str, str]) -> list[str]:
 def judge(facts: Mapping[str, Any]) -> Check:
     """Judge a service for ``doctor``, by the facts of ``service status``."""
     if not facts["installed"]:
-        return Check("service", "ok", "the node does not start at login; `hivemesh service install` changes that")
+        return Check("service", "ok", "the node does not start at login; `hivemesh self service install` changes that")
     if facts["missing"]:
         return Check(
             "service",
             "warn",
             f"the service does not find {', '.join(facts['missing'])}",
-            "in a terminal that finds them: hivemesh service install",
+            "in a terminal that finds them: hivemesh self service install",
             "service",
         )
     if not facts["enabled"]:
@@ -357,7 +357,7 @@ def judge(facts: Mapping[str, Any]) -> Check:
             "service",
             "warn",
             f"{facts['file']} exists, but {facts['manager']} does not start it at login",
-            "hivemesh service install",
+            "hivemesh self service install",
             "service",
         )
     if facts["linger"] is False:

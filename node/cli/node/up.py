@@ -96,7 +96,7 @@ def _settings(pairs: list[str], console: Console) -> dict[str, Value]:
         if not equals or key in ("rules", "policy"):
             raise Usage(
                 "--set takes SETTING=VALUE, of any setting but rules and policy",
-                hint="the settings: hivemesh config show",
+                hint="the settings: hivemesh config list",
             )
         found[key] = parse_setting(key, text)
     if found:
@@ -180,6 +180,6 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
         if (service := find_service(console.home, console.environ)).file.exists():
             console.note(
                 f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; "
-                "to change that: hivemesh service remove"
+                "to change that: hivemesh self service remove"
             )
     return 0

@@ -127,7 +127,7 @@ def _target(console: Console, stated: str | None, name: str) -> Path:
     from node.machines.backup.archive import MAGIC
 
     if stated == "-":
-        raise Usage("a backup is written to a file, so that it can be checked", hint="hivemesh backup FILE")
+        raise Usage("a backup is written to a file, so that it can be checked", hint="hivemesh self backup FILE")
     target = Path(os.path.abspath(os.path.expanduser(stated or ".")))
     if os.path.isdir(target) or (stated or "").endswith("/"):
         plain = "".join(letter if letter.isalnum() else "-" for letter in name[:40])
@@ -191,7 +191,9 @@ def _open_backup(stated: str) -> IO[bytes]:
 
     handle = open_plain(os.path.expanduser(stated), follow=True)
     if handle is None:
-        raise Usage(f"{stated[:200]} is not a file that can be read", hint="name a file that `hivemesh backup` wrote")
+        raise Usage(
+            f"{stated[:200]} is not a file that can be read", hint="name a file that `hivemesh self backup` wrote"
+        )
     return open(handle, "rb")
 
 

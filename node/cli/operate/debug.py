@@ -52,7 +52,7 @@ def _bundle(arguments: argparse.Namespace, console: Console) -> int:
     except OSError as error:
         raise OurFault(
             f"{target} cannot be written: {error.strerror}",
-            hint="name another file, or print it: hivemesh debug bundle -",
+            hint="name another file, or print it: hivemesh self debug -",
         ) from None
     if console.as_json:
         console.json({"file": target, "bytes": len(data)})

@@ -70,7 +70,7 @@ def _serve(address: str, console: Console) -> None:
         if error.errno == errno.EADDRINUSE:
             raise PortTaken(
                 port_taken(wanted.host, wanted.port).message,
-                hint=f"choose another: hivemesh metrics --serve {HOST}:PORT",
+                hint=f"choose another: hivemesh self metrics --serve {HOST}:PORT",
             ) from None
         raise OurFault(f"{wanted} cannot be used: {error.strerror}") from None
     with exporter:

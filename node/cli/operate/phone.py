@@ -47,7 +47,8 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.push is not None:
         if arguments.name is not None:
             raise Usage(
-                "--push is for all devices, and takes no --name", hint="first pair with: hivemesh phone --name NAME"
+                "--push is for all devices, and takes no --name",
+                hint="first pair with: hivemesh dashboard phone --name NAME",
             )
         return _push(arguments, console)
     if arguments.webhook or arguments.content:
@@ -67,15 +68,18 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         _print_code(found, console)
     elif (device := found["device"]) is None:
         console.warn(
-            "the code was not used; check that the phone reaches this address, and get a new one: hivemesh phone"
+            "the code was not used; "
+            "check that the phone reaches this address, and get a new one: hivemesh dashboard phone"
         )
         return 1
     else:
         console.text(shown(f"paired {device['name']} from {device['address']}; it may look, deny, and allow once"))
         console.flush()
-        console.note(f"if that was not you, or the phone is lost: hivemesh phone revoke {device['id']}")
+        console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
         if not found["push"]:
-            console.note("to be told when something waits: hivemesh phone --push https://ntfy.sh/SECRET_TOPIC")
+            console.note(
+                "to be told when something waits: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC"
+            )
     return 0
 
 
@@ -111,7 +115,7 @@ def _print_push(console: Console, found: Any) -> None:
         console.text(shown(f"sent a test notice, and saved the rule: {found['rule']}"))
         console.flush()
         if not found["opens"]:
-            console.note("a tap on a notice opens the page once a phone is paired: hivemesh phone")
+            console.note("a tap on a notice opens the page once a phone is paired: hivemesh dashboard phone")
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
@@ -123,12 +127,12 @@ def _print_devices(console: Console, found: Any) -> None:
         (one["id"], one["name"], local_time(one["last_seen"]), one["address"], local_time(one["expires_at"])[:10])
         for one in found
     ]
-    print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh phone")
+    print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh dashboard phone")
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     if (arguments.device is None) != arguments.all:
-        raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh phone list")
+        raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh dashboard phone list")
     found: Any = call(console.home, "phone.revoke", {"device": arguments.device})
     return console.show(
         found,

@@ -25,7 +25,7 @@ _WORDS = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``update``."""
-    parser.add_argument("nodes", nargs="*", metavar="NODE", help="machines of yours that get this machine's version")
+    parser.add_argument("nodes", nargs="*", metavar="MACHINE", help="machines of yours that get this machine's version")
     parser.add_argument("--all", action="store_true", help="all your other machines")
     parser.add_argument("--older", action="store_true", help="also replace a newer version")
     parser.add_argument("--ssh", metavar="USER@HOST", help="update one machine over ssh, as version 0.1.0 needs it")
@@ -36,7 +36,7 @@ def _update(arguments: argparse.Namespace, console: Console) -> int:
     if sum((bool(arguments.nodes), arguments.all, arguments.ssh is not None)) != 1:
         raise Usage(
             "update: name machines, or give one of --all and --ssh",
-            hint="`hivemesh peers` lists them with their versions",
+            hint="`hivemesh machine list` lists them with their versions",
         )
     if arguments.ssh is not None:
         return _over_ssh(arguments, console)
@@ -48,7 +48,7 @@ def _update(arguments: argparse.Namespace, console: Console) -> int:
             console.home, "update", args, timeout_s=None, on_event=partial(_show, console), data=build_wheel().content
         )
     except KeyboardInterrupt:
-        console.note("\nstopped; an update that has started goes on, and `hivemesh peers` shows the versions")
+        console.note("\nstopped; an update that has started goes on, and `hivemesh machine list` shows the versions")
         raise
     if console.as_json:
         console.json(found)
@@ -81,7 +81,7 @@ def _show_machine(console: Console, row: Mapping[str, Any]) -> None:
         console.line(f"  hivemesh allow {shown(row['item'])}")
     elif state == "too_old":
         console.text(f"{name} has {before}, which takes no update over the link. Once, type:", indent=2)
-        console.line(console.advice(f"  hivemesh update --ssh USER@{name}"))
+        console.line(console.advice(f"  hivemesh machine update --ssh USER@{name}"))
         console.text(
             "  or there, in a copy of this version's repository: `uv tool install --force .` (or pipx), "
             "`hivemesh down`, `hivemesh up -d`"
@@ -97,7 +97,8 @@ def _over_ssh(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.older:
         raise Usage(
-            "update: --older cannot be combined with --ssh, which has no way back", hint="hivemesh update NODE --older"
+            "update: --older cannot be combined with --ssh, which has no way back",
+            hint="hivemesh machine update MACHINE --older",
         )
     refuse_agents_here("update", console.home, creates=False)
     with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:

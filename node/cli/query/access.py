@@ -79,7 +79,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
     from query.access.token import expiry_from, scope_from
 
     if arguments.project is None and arguments.parent is None:
-        raise Usage("the project is missing", hint="hivemesh access grant PROJECT")
+        raise Usage("the project is missing", hint="hivemesh share add --outsider PROJECT")
     project = None if arguments.project is None else typed_project(arguments.project)
     scopes = {scope_from(name) for given in arguments.scope for name in given.replace(",", " ").split() or [given]}
     if (expires := arguments.expires) is not None:
@@ -154,7 +154,7 @@ def _print_issued(console: Console, found: Any) -> None:
 
 def _print_commands(console: Console, found: dict[str, Any]) -> None:
     token, where = (found["token"], "") if _may_repeat_token() else ("$TOKEN", ", with the token in $TOKEN")
-    console.note(f"anyone who has the token can ask while `hivemesh query serve` runs here{where}:")
+    console.note(f"anyone who has the token can ask while `hivemesh share index serve` runs here{where}:")
     for line in (found["curl"], found["mcp"], f"in a browser: {found['page']}"):
         console.note(shown(line.replace(found["token"], token)), quotes=True)
     if found["certificate"]:
@@ -227,7 +227,9 @@ def _print_grants(console: Console, found: Any) -> None:
         console,
         HEADS,
         rows,
-        empty="" if rows else empty_note(console, "grants", "no grants yet; create one: hivemesh access grant PROJECT"),
+        empty=""
+        if rows
+        else empty_note(console, "grants", "no grants yet; create one: hivemesh share add --outsider PROJECT"),
     )
 
 

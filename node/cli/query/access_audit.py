@@ -106,5 +106,5 @@ def _verify(arguments: argparse.Namespace, console: Console, grants: Register) -
         console.text(f"the audit log was cut: on {local_time(cut['noticed_at'])}, {shown(cut['evidence'])}")
     if cuts:
         console.flush()
-        console.note("if a restored backup or a power cut explains this: hivemesh access audit --accept")
+        console.note("if a restored backup or a power cut explains this: hivemesh share audit --accept")
     return 0 if is_intact else 1

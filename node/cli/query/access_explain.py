@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 ROWS_MAX = 200
 """Newest audit rows of a grant in which refusals are looked for."""
 
-_NEW = "create a new one: hivemesh access grant PROJECT"
-_ROTATE = "create a new token: hivemesh access rotate GRANT"
+_NEW = "create a new one: hivemesh share add --outsider PROJECT"
+_ROTATE = "create a new token: hivemesh share rotate GRANT"
 _REASONS = {
     "unknown": (
         "this machine has no such grant",
-        "it may be of another machine, or lost by a restore: hivemesh access list",
+        "it may be of another machine, or lost by a restore: hivemesh share list --outsider",
     ),
     "bad_secret": ("the token is not the current one of its grant", _ROTATE),
     "rotated": ("the token was replaced, and its overlap is over", f"use the new token, or {_ROTATE}"),
@@ -37,14 +37,17 @@ _REASONS = {
     ),
     "project": (
         "the request names another project than the grant",
-        "see the grant's project: hivemesh access show GRANT",
+        "see the grant's project: hivemesh share show GRANT",
     ),
     "scope": ("the grant lacks the scope of the request", f"{_NEW} --scope query,docs"),
     "rate": ("the grant's questions of this minute are used up", ""),
     "budget": ("the grant's questions of this day are used up", ""),
     "parent_rate": ("a parent's questions of this minute are used up", ""),
     "parent_budget": ("a parent's questions of this day are used up", ""),
-    "no_index": ("the project has no index on this machine", "create it: hivemesh query index PATH --project PROJECT"),
+    "no_index": (
+        "the project has no index on this machine",
+        "create it: hivemesh share index build PATH --project PROJECT",
+    ),
     "token_in_url": ("the token was in the URL; it belongs in the header Authorization", ""),
     "token_in_body": ("the token was in the body; it belongs in the header Authorization", ""),
     "route": ("the server has no such path or method", ""),
@@ -109,7 +112,7 @@ def _diagnose(
         reason = reason or "no_index"
     project = row.project if row else "PROJECT"
     message, hint = _REASONS.get(
-        reason, (f"requests about {project} are answered while `hivemesh query serve` runs", "")
+        reason, (f"requests about {project} are answered while `hivemesh share index serve` runs", "")
     )
     refusals = {one.reason: one.at_ms for one in reversed(grants.audit_rows(ROWS_MAX, grant)) if one.reason}
     believed_ms = grants.believed_ms(now)

@@ -21,7 +21,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--machine",
         "--node",
         dest="node",
-        metavar="NODE",
+        metavar="MACHINE",
         help="ask the index on this machine: yours, or that of a person who shares the project",
     )
     ask.set_defaults(act=_ask)

@@ -112,7 +112,10 @@ def _admit(console: Console, may_replace: bool, project: str, root: Path) -> Non
                 if not may_replace:
                     was = "an earlier repository in this folder" if old.folder == new.folder else old.folder
                     revokes = f" and revoke {counted(len(grants), 'grant')}" * bool(grants)
-                    keep = f"hivemesh query index {shlex.quote(str(root))} --project {other_name(project, new.folder)}"
+                    keep = (
+                        f"hivemesh share index build {shlex.quote(str(root))} --project "
+                        f"{other_name(project, new.folder)}"
+                    )
                     message = (
                         f"the {'index' if has_index else 'grants'} of {project} {'is' if has_index else 'are'} for "
                         f"{was}, and {new.folder} is another repository"
@@ -149,7 +152,7 @@ def _update_former(console: Console, report: IndexReport, on_wait: Callable[[], 
         )
         console.note(
             f"also updated {former}, its index under the former name; to remove that: "
-            f"hivemesh query index --remove --project {former}"
+            f"hivemesh share index build --remove --project {former}"
         )
 
 
@@ -157,7 +160,7 @@ def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable
     from query.indexing.indexer import remove_index, stop_following
 
     if arguments.rebuild:
-        raise Usage("--rebuild goes with neither --remove nor --no-follow", hint="hivemesh query index --help")
+        raise Usage("--rebuild goes with neither --remove nor --no-follow", hint="hivemesh share index build --help")
     project = (
         _indexed_project(arguments.path or ".", console.home.index_dir)
         if arguments.project is None
@@ -189,7 +192,7 @@ def _indexed_project(word: str, index_dir: Path) -> str:
         and not Path(word).exists()
     ):
         return project_from(word)
-    hint = "name the project with --project; list them: hivemesh query status"
+    hint = "name the project with --project; list them: hivemesh share index status"
     try:
         root = str(locate(Path(word))[0])
     except Usage:
@@ -222,7 +225,7 @@ def _show_notes(console: Console, report: IndexReport) -> None:
         for reason, count in left_out.items():
             console.note(f"  {counted(count, noun)} left out: {REASONS[reason]}")
     if report.skipped or report.spans_dropped:
-        console.note(f"  list them: hivemesh query status {report.project}")
+        console.note(f"  list them: hivemesh share index status {report.project}")
     if report.follows:
         console.note(f"while the node runs, it indexes each commit of {branch_name(report.follows)}, pushed or not")
 

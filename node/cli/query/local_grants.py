@@ -40,7 +40,7 @@ def open_grants(console: Console) -> Iterator[Register]:
     from query.access.grant_store import Register
 
     if not has_grants(console):
-        raise Usage("this machine has no grants", hint="create one: hivemesh access grant PROJECT")
+        raise Usage("this machine has no grants", hint="create one: hivemesh share add --outsider PROJECT")
     with closing(Register(console.home.grants_db)) as register:
         _merge(console, register)
         before = register.endings()

@@ -64,11 +64,11 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.quantities import parse_duration_s
 
     if arguments.watch is None:
-        raise Usage("--name needs --watch", hint="hivemesh share ID --watch 1h --name NAME")
+        raise Usage("--name needs --watch", hint="hivemesh share add ID --watch 1h --name NAME")
     if arguments.person is not None or arguments.see is not None:
         raise Usage(
             "--watch takes neither --with nor --see: anybody who has the link can watch",
-            hint="hivemesh share ID --watch 1h",
+            hint="hivemesh share add ID --watch 1h",
         )
     asked = {"session": arguments.project, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
     found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
@@ -89,7 +89,7 @@ def _print_link(console: Console, found: Any) -> None:
         )
     )
     console.note("it shows prompts, replies, commands and their output, without the secrets that are recognised")
-    console.note(f"to end it: hivemesh unshare {found['id']}")
+    console.note(f"to end it: hivemesh share remove {found['id']}")
 
 
 def _share(arguments: argparse.Namespace, console: Console) -> int:
@@ -100,7 +100,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
             return _list(console)
         raise Usage(
             "share needs --with PERSON",
-            hint="hivemesh share PROJECT --with PERSON, hivemesh share ID --watch 1h, or: hivemesh share list",
+            hint="hivemesh share add PROJECT --with PERSON, hivemesh share add ID --watch 1h, or: hivemesh share list",
         )
     found: Any = call(
         console.home,
@@ -118,14 +118,14 @@ def _print_shared(console: Console, found: Any) -> None:
     console.text(shown(f"shared {project} with {_person(found)}, from all your machines"))
     console.text(shown(f"{found['person']} (on {theirs}) sees {SEEN[found['see']]}, and can ask its index"))
     if found.get("lessons"):
-        console.text("its lessons are included; to see which: hivemesh hive preview")
+        console.text("its lessons are included; to see which: hivemesh lesson share list")
     else:
         console.text("its lessons are not included, because they name commands; --see detail includes them")
     console.flush()
     if not index_path(console.home.index_dir, project).exists():
         if found["sessions"]:
             console.note(
-                f"{project} has no index on this machine; to make one, in its repository: hivemesh query index"
+                f"{project} has no index on this machine; to make one, in its repository: hivemesh share index build"
             )
         else:
             console.warn(
@@ -136,7 +136,7 @@ def _print_shared(console: Console, found: Any) -> None:
         console.warn(f"warning: not confirmed by {pending}; the change applies there after the next sync")
     if old := _machines(found, "old_version"):
         console.warn(f"warning: an older version runs on {old}; nothing is shared from there until it is updated")
-    console.note(shown(f"to end it: hivemesh unshare {project} --with {shlex.quote(found['person'])}"))
+    console.note(shown(f"to end it: hivemesh share remove {project} --with {shlex.quote(found['person'])}"))
 
 
 def _unshare(arguments: argparse.Namespace, console: Console) -> int:
@@ -177,7 +177,9 @@ def _print_shares(console: Console, found: Any) -> None:
         if one["see"] == "watch"
     ]
     if rows or not links:
-        print_table(console, _HEADS, rows, empty="you share no project; for shared lessons, see: hivemesh hive preview")
+        print_table(
+            console, _HEADS, rows, empty="you share no project; for shared lessons, see: hivemesh lesson share list"
+        )
     if rows and links:
         console.line()
     if links:

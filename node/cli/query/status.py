@@ -51,9 +51,9 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         _show(console, row, None if arguments.all else FILES_SHOWN)
     console.flush()
     if not rows:
-        console.note("no project has an index; create one: hivemesh query index PATH")
+        console.note("no project has an index; create one: hivemesh share index build PATH")
     elif not arguments.project and not arguments.all:
-        console.note("name the files that were left out: hivemesh query status PROJECT")
+        console.note("name the files that were left out: hivemesh share index status PROJECT")
     return 0
 
 
@@ -62,7 +62,7 @@ def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
 
     project, exists = shown(row["project"]), os.path.isdir(row.get("repository", ""))
     again = console.advice(
-        f"hivemesh query index {shown(shlex.quote(row['repository'])) if exists else 'PATH'} --project {project}"
+        f"hivemesh share index build {shown(shlex.quote(row['repository'])) if exists else 'PATH'} --project {project}"
     )
     if "problem" in row:
         console.text(f"{project}: {shown(row['problem'])}")

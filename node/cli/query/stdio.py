@@ -38,11 +38,13 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     index_dir = console.home.index_dir
     project = current_project(index_dir) if arguments.project is None else typed_project(arguments.project)
     if not os.path.isfile(index_path(index_dir, project)):
-        console.warn(f"warning: {project} has no index yet; create it: hivemesh query index PATH --project {project}")
+        console.warn(
+            f"warning: {project} has no index yet; create it: hivemesh share index build PATH --project {project}"
+        )
     if sys.stdin.isatty():
         console.note(
             "waiting for an MCP client; Ctrl-D ends. To add it to Claude Code: "
-            f"claude mcp add {project} -- hivemesh query stdio {project}"
+            f"claude mcp add {project} -- hivemesh share index stdio {project}"
         )
     with suppress(ConnectionError), open(protocol, "wb") as sink, ExitStack() as stack:
         opened = cache(lambda: stack.enter_context(closing(Indexes(index_dir, load_reranker(index_dir, console.warn)))))
@@ -76,7 +78,7 @@ def current_project(index_dir: Path) -> str:
     try:
         root, git = locate(Path())
     except Usage as error:
-        raise Usage(error.message, hint="name the project: hivemesh query stdio PROJECT") from None
+        raise Usage(error.message, hint="name the project: hivemesh share index stdio PROJECT") from None
     own = project_of(git)
     for project in (own, *indexed_projects(index_dir)):
         with suppress(MeshError):

@@ -80,7 +80,7 @@ def _citations(source: str | None, folder: Path, projects: list[str]) -> Iterabl
 
     if source is None and not _has_input():
         if not projects:
-            raise Usage("there is nothing to verify", hint="pass an answer: hivemesh query verify FILE")
+            raise Usage("there is nothing to verify", hint="pass an answer: hivemesh share index verify FILE")
         return itertools.chain.from_iterable(stored_citations(index_path(folder, project)) for project in projects)
     if source is None or source == "-":
         return citations_untrusted(sys.stdin.buffer.read(INPUT_BYTES_MAX + 1))
@@ -93,7 +93,7 @@ def _citations(source: str | None, folder: Path, projects: list[str]) -> Iterabl
             return citations_untrusted(file.read(INPUT_BYTES_MAX + 1))
     except OSError as error:
         problem = f"{source[:200]} is neither an indexed project nor a readable file ({error.strerror})"
-        raise Usage(problem, hint="hivemesh query verify --help") from None
+        raise Usage(problem, hint="hivemesh share index verify --help") from None
 
 
 def _has_input() -> bool:

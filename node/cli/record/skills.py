@@ -27,7 +27,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     install = inner.add_parser("install")
     for one, act in ((show, _show), (install, _install)):
         one.add_argument("name", metavar="NAME", help="its name in the list")
-        one.add_argument("--from", dest="source", metavar="NODE", help="take it from this machine")
+        one.add_argument("--from", dest="source", metavar="MACHINE", help="take it from this machine")
         one.set_defaults(act=act)
     install.add_argument(
         "--digest", metavar="DIGEST", help="do not ask: install it if it is what `skills show` printed with this digest"
@@ -58,7 +58,7 @@ def _print_skills(console: Console, found: Any) -> None:
     for one in found["unheard"]:
         console.note(f"  {shown(one['reason'])}")
     if groups:
-        console.note("to read one and install it: hivemesh skills install NAME")
+        console.note("to read one and install it: hivemesh lesson skills install NAME")
     elif not found["unheard"]:
         console.note("no other machine has a skill or command that this one lacks, and no prompt was typed five times")
 

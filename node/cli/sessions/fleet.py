@@ -40,7 +40,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         choices=STATUSES,
         help=f"only sessions with this status: {', '.join(STATUSES)}",
     )
-    parser.add_argument("--node", metavar="NODE", help="only sessions on this machine")
+    parser.add_argument("--node", metavar="MACHINE", help="only sessions on this machine")
     parser.add_argument("--project", metavar="P", help="only sessions of this project")
     parser.add_argument(
         "--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words"
@@ -167,7 +167,7 @@ def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
     items = [item for item in items if item["kind"] in ("permission", "question")]
     if not items:
         return (
-            f"to answer it: hivemesh attach {row['terminal'][:8]}"
+            f"to answer it: hivemesh terminal attach {row['terminal'][:8]}"
             if row.get("terminal")
             else f"answer it in its terminal on {row['name']}"
         )
@@ -219,7 +219,7 @@ def _cut(found: list[FleetRow]) -> list[str]:
 def _no_sessions(args: Mapping[str, object]) -> str:
     """Return the note for an empty table."""
     if args.get("focus") == "over-budget":
-        return 'no such sessions; a budget is a rule with a cost: hivemesh rules add "when cost_usd=5 then=notify"'
+        return 'no such sessions; a budget is a rule with a cost: hivemesh rule add "when cost_usd=5 then=notify"'
     filtered = bool(args.keys() - {"all"})
     which = "no such sessions" if filtered else "no sessions"
     if args.get("all") or "status" in args:

@@ -35,14 +35,16 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
         Refused: The session is another person's.
     """
     if not target.row:
-        raise misfit(target, "ended long ago", f"to continue it: hivemesh new --resume {target.short_name}")
+        raise misfit(target, "ended long ago", f"to continue it: hivemesh terminal new --resume {target.short_name}")
     if "shared_by" in target.row:
         raise Refused(
             f"this session is {target.row['shared_by']}'s, and a share gives no right to send it messages",
             reason="shared",
         )
     if target.session is None:
-        raise Usage(f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh type {target.id[:8]} TEXT")
+        raise Usage(
+            f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
+        )
     args = {key: target.row[key] for key in ("node", "agent", "session")}
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)

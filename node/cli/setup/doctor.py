@@ -147,7 +147,7 @@ def guarded(name: str, work: Callable[[], Check | list[Check]], time_s: float) -
             name,
             "fail",
             f"this check failed: {type(error).__name__}: {error}",
-            "please report this, with the file of: hivemesh debug bundle",
+            "please report this, with the file of: hivemesh self debug",
         )
     ]
 

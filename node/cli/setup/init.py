@@ -59,7 +59,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--answer-from",
-        metavar="NODE,...",
+        metavar="MACHINE,...",
         help="machines that may allow prompts of sessions here and speak to them; '' for none",
     )
     parser.add_argument(
@@ -214,7 +214,7 @@ def _offer_model(console: Console) -> None:
             _set(console, "brain.key_file", "")  # It is another server's key.
         _set(console, "brain.model", chosen.model)
         _set(console, "brain.url", chosen.url)
-        console.note("the model only advises; to let it answer in `gate auto`: hivemesh gate drill")
+        console.note("the model only advises; to let it answer in `gate auto`: hivemesh rule drill")
 
 
 def _set(console: Console, key: str, value: str) -> None:

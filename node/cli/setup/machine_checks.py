@@ -215,7 +215,7 @@ def check_root(home: Home) -> list[Check]:
             "root",
             "warn",
             "the root key of this mesh is on this machine; a thief could expel all others with it",
-            "keep it on paper: hivemesh mesh root export",
+            "keep it on paper: hivemesh machine key root export",
         )
     ]
 

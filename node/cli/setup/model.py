@@ -23,7 +23,7 @@ def check_model(gate_dir: str, settings: Settings) -> tuple[str, str, str]:
         return (
             "warn",
             f"{endpoint.title} is not on this machine and is not asked until you confirm it",
-            "hivemesh gate drill",
+            "hivemesh rule drill",
         )
     try:
         names = trio.run(list_models, endpoint)
@@ -40,4 +40,4 @@ def check_model(gate_dir: str, settings: Settings) -> tuple[str, str, str]:
         return "warn", f"{title} is not among the server's models: {', '.join(names[:5]) or 'it has none'}", mend
     if passed and state.accepted:
         return "ok", f"{title} passed the drill", ""
-    return "ok", f"{title} only advises", "to let it answer: hivemesh gate drill"
+    return "ok", f"{title} only advises", "to let it answer: hivemesh rule drill"

@@ -49,7 +49,7 @@ def check_settings(home: Home, environ: Mapping[str, str], on_loaded: Callable[[
             "config",
             "warn",
             "; ".join(settings.warnings),
-            "edit the file; all settings: hivemesh config show",
+            "edit the file; all settings: hivemesh config list",
             "setting",
         )
     return Check("config", "ok", f"{counted(len(settings.stated), 'setting')} in the file")
@@ -159,8 +159,8 @@ def _stopped(home: Home) -> Check:
         return Check("node", "warn", "not running", START, "stopped")
     mend = {
         "failed": f"{last.hint}; then: {START}" if last.hint else START,
-        "crashed": f"{START}; please report this, with the file of: hivemesh debug bundle",
-        "killed": f"{START}; to start it at every login: hivemesh service install",
+        "crashed": f"{START}; please report this, with the file of: hivemesh self debug",
+        "killed": f"{START}; to start it at every login: hivemesh self service install",
     }
     return Check("node", "warn", f"not running; {last}", mend[last.how], "start" if last.how == "failed" else last.how)
 
@@ -209,7 +209,7 @@ def _check_path(status: Mapping[str, Any], environ: Mapping[str, str]) -> list[C
         for name, agent in KNOWN.items()
         if name not in known and (path := shutil.which(name, path=environ.get("PATH")))
     ]
-    mend = f"restart it from this terminal: {RESTART}; with a service: hivemesh service install"
+    mend = f"restart it from this terminal: {RESTART}; with a service: hivemesh self service install"
     return [
         Check("agent", "warn", f"the node cannot start {title}, which this terminal finds at {path}", mend, "agent")
         for title, path in hidden

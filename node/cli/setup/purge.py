@@ -29,7 +29,8 @@ def purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
             else "this machine's keys"
         )
         console.warn(
-            f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`."
+            f"This deletes {keys} for good. Other machines go on listing it, "
+            f"unless you first run `hivemesh machine leave`."
         )
     if not console.ask("Delete all of this?"):
         raise Refused("nothing was deleted", reason="declined")

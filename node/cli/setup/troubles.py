@@ -31,12 +31,12 @@ TROUBLES = {
     "crashed": Trouble(
         "the node is gone",
         "this is an error in HiveMesh or in Python; running tasks go on",
-        "`hivemesh up -d`; report it with `hivemesh debug bundle`",
+        "`hivemesh up -d`; report it with `hivemesh self debug`",
     ),
     "killed": Trouble(
         "the node is gone",
         "a reboot, a signal or a lack of memory ended the node without warning",
-        "`hivemesh up -d`; `hivemesh service install` starts it at login",
+        "`hivemesh up -d`; `hivemesh self service install` starts it at login",
     ),
     "hung": Trouble(
         "commands say `the node does not answer`",
@@ -56,7 +56,7 @@ TROUBLES = {
     "unreachable": Trouble(
         "a machine is `stale` or `gone`",
         "its node does not run, or its addresses do not lead to it from here",
-        "`hivemesh up -d` there, or `hivemesh connect NODE HOST:PORT`",
+        "`hivemesh up -d` there, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
     "firewall": Trouble(
         "a machine is `stale` or `gone`",
@@ -76,7 +76,7 @@ TROUBLES = {
     "multicast": Trouble(
         "`pair` and `discover` find nothing",
         "machines cannot find each other on this network by themselves",
-        "open UDP port 5353, or `hivemesh connect NODE HOST:PORT`",
+        "open UDP port 5353, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
     "clock": Trouble(
         "times are odd; a machine's sessions come late or not at all",
@@ -86,7 +86,7 @@ TROUBLES = {
     "certificate": Trouble(
         "a machine is `expired`, or soon will be",
         "a certificate lasts 90 days, and only an admin machine renews it",
-        "link it to an admin machine, or `hivemesh mesh renew NODE` there",
+        "link it to an admin machine, or `hivemesh machine key renew MACHINE` there",
     ),
     "restored": Trouble(
         "grants and invites are refused",
@@ -96,19 +96,19 @@ TROUBLES = {
     "clone": Trouble(
         "warnings of a `duplicate identity`",
         "a home or disk was copied, so two nodes have one key",
-        "`hivemesh leave` on the copy, then join again",
+        "`hivemesh machine leave` on the copy, then join again",
     ),
     "version": Trouble(
         "a command is refused for one machine",
         "machines of different versions work together, but only with what the older one knows",
-        "`hivemesh update NODE`",
+        "`hivemesh machine update MACHINE`",
     ),
     "outdated": Trouble(
         "a new command or setting is unknown to the node",
         "a node runs the program that it was started with",
         "`hivemesh down && hivemesh up -d`",
     ),
-    "hold": Trouble("tasks stay `accepted`", "a hold lasts until somebody ends it", "`hivemesh hold off`"),
+    "hold": Trouble("tasks stay `accepted`", "a hold lasts until somebody ends it", "`hivemesh fleet release`"),
     "setting": Trouble(
         "the node does not start, or ignores a setting",
         "config.toml has an invalid value, an unknown key or a syntax error",
@@ -117,17 +117,17 @@ TROUBLES = {
     "rules": Trouble(
         "the node does not start",
         "an invalid rule might have been meant to deny something, so it is not skipped",
-        "`hivemesh rules check`, then `hivemesh rules remove N`",
+        "`hivemesh rule check`, then `hivemesh rule remove N`",
     ),
     "database": Trouble(
         "`... is damaged`",
         "the disk failed, or another program wrote to the file or copied it while it changed",
-        "restart the node, or `hivemesh restore FILE`; `doctor` says which",
+        "restart the node, or `hivemesh self restore FILE`; `doctor` says which",
     ),
     "lost": Trouble(
         "`... was damaged. Lost: ...`",
         "the node went on without a damaged file, which it keeps for a while",
-        "`hivemesh restore FILE`, or `hivemesh doctor --accept-loss`",
+        "`hivemesh self restore FILE`, or `hivemesh doctor --accept-loss`",
     ),
     "disk": Trouble(
         "tasks are refused; `the disk is full`",
@@ -200,7 +200,7 @@ TROUBLES = {
     "service": Trouble(
         "no node after a reboot; tasks miss programs",
         "the service is disabled, or still has the paths from when it was installed",
-        "`hivemesh service install`",
+        "`hivemesh self service install`",
     ),
     "stuck": Trouble(
         "commands hang",

@@ -18,7 +18,7 @@ def without_command(console: Console, parser_of: Callable[[str], argparse.Argume
         code = show_fleet(console, {})
         if console.on_terminal:
             console.flush()
-            console.note("all of it live on one screen: hivemesh tui")
+            console.note("all of it live on one screen: hivemesh fleet tui")
         return code
     except NotRunning:
         pass

@@ -34,7 +34,7 @@ def register(name: str, parser: ArgumentParser) -> None:
         parser.add_argument("-d", "--detach", action="store_true", help="print the id of the new task and return")
         parser.set_defaults(act=_say)
         return
-    parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument(
         "prompt",
         metavar="PROMPT",
@@ -88,7 +88,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
     if target is None:
         raise Usage(
             f"no task {arguments.id[:40]!r} on this machine, and no such session",
-            hint="list them: `hivemesh tasks --all`, `hivemesh fleet`",
+            hint="list them: `hivemesh task list --all`, `hivemesh fleet`",
         )
     if target.kind != "task":
         return _say_to_other(arguments, console, target, text)
@@ -115,11 +115,11 @@ def _reads_mail(task: Target) -> bool:
 
 def _say_to_other(arguments: argparse.Namespace, console: Console, target: Target, text: str) -> int:
     if arguments.allow:
-        raise Usage(f"--allow is for tasks, and this is a {target.kind}", hint="see hivemesh rules --help")
+        raise Usage(f"--allow is for tasks, and this is a {target.kind}", hint="see hivemesh rule --help")
     if target.kind == "job":
         return run_instead(arguments, console, ("job", "say"), target.whole_name, text)
     if target.kind == "item":
-        raise misfit(target, "waits for an answer", f'hivemesh answer {target.short_name} "TEXT"')
+        raise misfit(target, "waits for an answer", f'hivemesh inbox answer {target.short_name} "TEXT"')
     return say_to_session(console, target, text)
 
 

@@ -116,7 +116,7 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
         raise misfit(
             target,
             f"changes its work tree on {target.machine} directly",
-            f"to take it to another machine with its changes: hivemesh move {target.short_name} NODE",
+            f"to take it to another machine with its changes: hivemesh session move {target.short_name} MACHINE",
         )
     job = target.id[:12]
     if target.step:

@@ -409,7 +409,7 @@ def _interrupts(
 
     def leave(number: int, frame: FrameType | None) -> None:
         task = shown(known["task"])
-        hint = f"follow it again: hivemesh logs {task} -f" if task else "list the tasks: hivemesh tasks"
+        hint = f"follow it again: hivemesh logs {task} -f" if task else "list the tasks: hivemesh task list"
         raise Detached(
             "stopped following; the task continues" if task or not cancels else "stopped before the task was created",
             hint=hint,
@@ -523,9 +523,9 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         if own and not task.get("tree") and not tree:
             console.note("the command ran in an empty directory, because no files were sent")
         if task.get("state") == "lost":
-            console.note(f"to run it again: hivemesh retry {shown(str(task.get('task'))[:12])}")
+            console.note(f"to run it again: hivemesh task retry {shown(str(task.get('task'))[:12])}")
         if task.get("reason") == "unreachable":
-            why = f"{why}; see hivemesh peers, or let the task wait for its machine: --detach"
+            why = f"{why}; see hivemesh machine list, or let the task wait for its machine: --detach"
         # The error must be the last line on stderr.
         say = console.note if own else console.warn
         say(text if why in (None, "exit", task.get("state")) else f"{text}: {shown(why)}")

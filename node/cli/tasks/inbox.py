@@ -183,7 +183,8 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     text = "\n".join(texts)
     if not all(texts) or len(text.encode(errors="surrogatepass")) > ANSWER_BYTES_MAX:
         raise Usage(
-            f"an answer must have 1 to {ANSWER_BYTES_MAX} bytes", hint=f"hivemesh answer {shown(arguments.id)} allow"
+            f"an answer must have 1 to {ANSWER_BYTES_MAX} bytes",
+            hint=f"hivemesh inbox answer {shown(arguments.id)} allow",
         )
     item = _find(console, arguments.id, text)
     if len(texts) not in (1, wanted := item.get("questions") or 1):

@@ -26,7 +26,7 @@ to it.
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``run``."""
-    parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
     parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
     parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
@@ -99,7 +99,8 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
 
         if arguments.detach:
             raise Usage(
-                "-t does not go with --detach", hint=f"for a terminal that stays: hivemesh new {shown(arguments.node)}"
+                "-t does not go with --detach",
+                hint=f"for a terminal that stays: hivemesh terminal new {shown(arguments.node)}",
             )
         return start("run_with_tty", {"argv": words, **check_terminal(console)}, arguments, console)
     if arguments.stdin:

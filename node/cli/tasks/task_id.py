@@ -29,12 +29,12 @@ def task_id(arguments: argparse.Namespace, console: Console, *, applied: bool = 
     if arguments.id is not None:
         return str(arguments.id)
     if not console.may_ask():
-        raise Usage("the id of a task is missing", hint="list the tasks: hivemesh tasks")
+        raise Usage("the id of a task is missing", hint="list the tasks: hivemesh task list")
     tasks: Any = call(console.home, "tasks", {"all": True})
     requested = [task for task in tasks if task.get("side") != "worked"]
     newest = min(requested, key=lambda task: applied and not task.get("applied_in"), default=None)
     if newest is None:
-        raise Usage("there is no task yet", hint="start one: hivemesh run NODE -- CMD")
+        raise Usage("there is no task yet", hint="start one: hivemesh run MACHINE -- CMD")
     from node.cli.tasks.task_report import first_line, what
 
     console.note(

@@ -169,7 +169,7 @@ def answer_command(item: Mapping[str, object]) -> str:
     if item.get("complete") is False:
         return f"hivemesh deny {named}; the command is cut here, so only {item.get('name')} itself can allow it"
     return (
-        f'hivemesh answer {named} "TEXT"'
+        f'hivemesh inbox answer {named} "TEXT"'
         if item["kind"] == "question"
         else f"hivemesh allow {named}, or hivemesh deny {named}"
     )

@@ -44,7 +44,7 @@ def _print_tasks(console: Console, found: Any) -> None:
         console,
         HEADS,
         [row(task, now, machine(task)) for task in found],
-        empty="no tasks yet; start one: hivemesh run NODE -- CMD",
+        empty="no tasks yet; start one: hivemesh run MACHINE -- CMD",
     )
 
 

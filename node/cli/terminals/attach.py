@@ -34,7 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _attach(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.id is None:  # The entry point turns a bare ``attach`` into ``tui``.
-        raise Usage("attach --watch needs a terminal to watch", hint="hivemesh attach ID --watch")
+        raise Usage("attach --watch needs a terminal to watch", hint="hivemesh terminal attach ID --watch")
     try:
         return attach(console, arguments.id, watch=arguments.watch)
     except MeshError as error:

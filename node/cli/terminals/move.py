@@ -14,7 +14,7 @@ from node.cli.console import Console, shown
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument("session", metavar="SESSION", help="the start of its id, or the name of its terminal")
-    parser.add_argument("node", metavar="NODE", nargs="?", help="machine on which it goes on")
+    parser.add_argument("node", metavar="MACHINE", nargs="?", help="machine on which it goes on")
     parser.add_argument("--back", action="store_true", help="move it to the machine where it began")
     parser.add_argument("--here", action="store_true", help="after a broken move: let this machine's copy go on")
     parser.add_argument(
@@ -63,9 +63,9 @@ def _print_moved(console: Console, found: Any, arguments: argparse.Namespace) ->
     console.text(f"{shown(found['agent'])} session {session[:13]} {how}, in {shown(found['folder'])}")
     console.flush()
     if arguments.here:
-        console.note(f"to resume it: hivemesh new --resume {session}")
+        console.note(f"to resume it: hivemesh terminal new --resume {session}")
     else:
-        console.note(f"to enter it: hivemesh attach {quote(machine + ':' + shown(found['title']))}")
+        console.note(f"to enter it: hivemesh terminal attach {quote(machine + ':' + shown(found['title']))}")
 
 
 def fork(console: Console, session: str, node: str | None, name: str) -> dict[str, Any]:

@@ -20,7 +20,7 @@ _TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort"
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``new``."""
     parser.add_argument(
-        "node", metavar="NODE", nargs="?", help="another machine; in a repository your work tree goes along"
+        "node", metavar="MACHINE", nargs="?", help="another machine; in a repository your work tree goes along"
     )
     parser.add_argument(
         "--agent",
@@ -40,7 +40,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--prompt", metavar="TEXT|-", help="first message to the agent; - reads it from standard input")
     session = parser.add_mutually_exclusive_group()
     session.add_argument("--resume", metavar="SESSION", help="continue a session that has ended")
-    session.add_argument("--fork", metavar="SESSION", help="continue a copy of a session, here or on NODE")
+    session.add_argument("--fork", metavar="SESSION", help="continue a copy of a session, here or on MACHINE")
     parser.add_argument("--attach", action="store_true", help="enter the terminal")
     parser.set_defaults(act=_new)
 
@@ -48,12 +48,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _new(arguments: argparse.Namespace, console: Console) -> int:
     if empty := next((name for name in (*_TEXTS, "fork", "prompt", "role") if getattr(arguments, name) == ""), None):
         raise Usage(
-            f"new: {'NODE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty",
-            hint="hivemesh new --help",
+            f"new: {'MACHINE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty",
+            hint="hivemesh terminal new --help",
         )
     if arguments.attach and (console.as_json or not (os.isatty(0) and os.isatty(1))):
         raise Usage(
-            "--attach needs a terminal, and does not go with --json", hint="leave it out, and later: hivemesh attach ID"
+            "--attach needs a terminal, and does not go with --json",
+            hint="leave it out, and later: hivemesh terminal attach ID",
         )
     if arguments.role:
         call(console.home, "role.bind", {"role": arguments.role, "check": True})
@@ -72,7 +73,7 @@ def _print_opened(console: Console, found: Any) -> None:
     console.flush()
     console.note(
         f"{shown(found['title'] or 'the terminal')} runs on {shown(found['name'])}; to enter it: "
-        f"hivemesh attach {shown(found['terminal'][:8])}"
+        f"hivemesh terminal attach {shown(found['terminal'][:8])}"
     )
 
 
@@ -85,7 +86,9 @@ def _bind_role(console: Console, role: str, terminal: dict[str, Any]) -> str:
             timeout_s=None,
         )
     except NodeError as fault:
-        fault.hint = f"the terminal runs without the role; to end it: hivemesh kill {shown(terminal['terminal'][:8])}"
+        fault.hint = (
+            f"the terminal runs without the role; to end it: hivemesh terminal kill {shown(terminal['terminal'][:8])}"
+        )
         raise
     return str(bound["role"])
 
@@ -95,7 +98,7 @@ def _fork(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
 
     if arguments.there or any(getattr(arguments, name) for name in (*_TEXTS[3:], "agent", "prompt")):
         raise Usage(
-            "--fork takes agent and folder from the session, and goes only with NODE, --name, --role and --attach"
+            "--fork takes agent and folder from the session, and goes only with MACHINE, --name, --role and --attach"
         )
     return fork(console, arguments.fork, arguments.node, arguments.name or "")
 

@@ -34,7 +34,9 @@ def _put(arguments: argparse.Namespace, console: Console) -> int:
 
 def _read(path: str) -> bytes:
     if path == "-" and sys.stdin.isatty():
-        raise Usage("- reads the file from a pipe, and there is none", hint="COMMAND | hivemesh put ID - --name NAME")
+        raise Usage(
+            "- reads the file from a pipe, and there is none", hint="COMMAND | hivemesh terminal put ID - --name NAME"
+        )
     try:
         with open(0 if path == "-" else path, "rb", closefd=path != "-") as file:
             if (

@@ -30,10 +30,10 @@ def _type(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused(
             "nothing was typed: the text is larger than 1 MiB",
             reason="limit",
-            hint="send it as a file: hivemesh put ID FILE",
+            hint="send it as a file: hivemesh terminal put ID FILE",
         )
     if not (text or arguments.enter):
-        raise Usage("type: there is nothing to type", hint="hivemesh type ID TEXT [--enter]")
+        raise Usage("type: there is nothing to type", hint="hivemesh terminal type ID TEXT [--enter]")
     request = {"terminal": arguments.id, "enter": arguments.enter, "started_ms": started_ms}
     typed = call(console.home, "terminal.type", request, timeout_s=None, data=text)
     if console.as_json:

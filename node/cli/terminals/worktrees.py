@@ -54,12 +54,20 @@ def _print_worktrees(console: Console, found: Any, arguments: argparse.Namespace
         )
         for row in found
     ]
-    empty = "no merged work trees" if arguments.merged else "no work trees (hivemesh new --worktree BRANCH makes one)"
+    empty = (
+        "no merged work trees"
+        if arguments.merged
+        else "no work trees (hivemesh terminal new --worktree BRANCH makes one)"
+    )
     print_table(console, HEADS, rows, empty=empty)
     done = [row["path"] for row in found if row["merged"] and row["changed"] == 0 and not row["in_use"]]
     if done and arguments.merged:
         console.flush()
-        console.note(shown(f"to remove those that are clean and not in use: hivemesh rm {shlex.join(done)} --worktree"))
+        console.note(
+            shown(
+                f"to remove those that are clean and not in use: hivemesh terminal remove {shlex.join(done)} --worktree"
+            )
+        )
 
 
 def _path(path: str, console: Console) -> str:

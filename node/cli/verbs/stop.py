@@ -105,7 +105,7 @@ def _cancel(console: Console, task: Target) -> tuple[str, str]:
             raise Refused(f"{task.label} was not stopped: {sent['reason']}", hint=f"cancel it on {task.machine}")
         return "cancelling", f"on the machine that requested it, type there: hivemesh retry {task.short_name}"
     found: Any = call(console.home, "cancel", {"task": task.id})
-    return "cancelled" if found["state"] in FINAL else "cancelling", f"hivemesh retry {task.short_name}"
+    return "cancelled" if found["state"] in FINAL else "cancelling", f"hivemesh task retry {task.short_name}"
 
 
 def _pause_session(console: Console, target: Target, reason: str | None) -> tuple[str, str]:
@@ -121,14 +121,14 @@ def _pause_session(console: Console, target: Target, reason: str | None) -> tupl
         )
     found: Any = call(console.home, "hold.on", {"session": target.session, "reason": reason})
     _warn_unheard(console, [one for one in found["machines"] if one["node"] == target.row["node"]])
-    return "paused", f"hivemesh hold off --session {quote(str(target.session)[:13])}"
+    return "paused", f"hivemesh session resume {quote(str(target.session)[:13])}"
 
 
 def _end_terminal(console: Console, terminal: Target) -> tuple[str, str]:
     if not console.ask(shown(f"No agent runs in the {terminal.label} on {terminal.machine}. End its processes?")):
         raise Refused("nothing was stopped", reason="needs_yes")
     call(console.home, "terminal.kill", {"terminal": terminal.id}, timeout_s=None, on_event=console.show_event)
-    return "ended", f"hivemesh restart {terminal.short_name}"
+    return "ended", f"hivemesh terminal restart {terminal.short_name}"
 
 
 def _print_stopped(console: Console, target: Target, stopped: Mapping[str, Any]) -> None:
@@ -164,18 +164,18 @@ def _stop_all(console: Console, reason: str | None) -> int:
             else:
                 _print_stopped(console, agent, stopped[-1])
         elif agent.session in paused:
-            stopped.append(_result(agent, "paused", "hivemesh hold off --sessions"))
+            stopped.append(_result(agent, "paused", "hivemesh fleet release --sessions"))
         else:
             left.append(f"{agent.label} on {agent.machine} cannot be paused: hivemesh open {agent.short_name}")
     if commands := sum(task["kind"] == "run" and task["state"] == "running" for task in tasks):
-        left.append(f"commands of run and of jobs go on, here {commands}; see hivemesh tasks")
+        left.append(f"commands of run and of jobs go on, here {commands}; see hivemesh task list")
     sessions = [one for one in stopped if one["did"] == "paused"]
     if console.as_json:
         console.json(stopped)
     else:
         console.text(f"{counted(len(sessions), 'session')} paused, and no task starts on any of your machines")
         console.flush()
-        console.note("  to go on: hivemesh hold off --sessions")
+        console.note("  to go on: hivemesh fleet release --sessions")
         console.note("  a session whose turn has ended then waits for a message")
     for line in left:
         console.warn(f"warning: {shown(line)}")

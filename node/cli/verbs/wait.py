@@ -83,7 +83,7 @@ def _wait_for_any(named: str, console: Console) -> int:
     if target is None:
         raise Usage(
             f"no task {named[:40]!r} on this machine, and no such session",
-            hint="see hivemesh tasks --all, hivemesh fleet --all, hivemesh jobs",
+            hint="see hivemesh task list --all, hivemesh fleet --all, hivemesh job list",
         )
     if target.kind == "item":
         raise misfit(target, "waits for you", f"hivemesh show {target.short_name}")

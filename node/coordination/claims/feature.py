@@ -88,7 +88,7 @@ async def _serve_exclusive(node: Node, incoming: Incoming) -> None:
 EXCLUSIVE: Feature[ExclusiveHandlers] = Feature(
     "exclusive claims",
     "node.coordination.claims.open_exclusive:open_exclusive",
-    operations=(Operation("claim.keeper", "keeper", agents="allowed", person_only={"node": "NODE"}),),
+    operations=(Operation("claim.keeper", "keeper", agents="allowed", person_only={"node": "MACHINE"}),),
     serves={PURPOSE_KEEPER: _serve_exclusive},
     prepare=_prepare_exclusive,
 )

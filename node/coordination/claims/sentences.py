@@ -12,7 +12,7 @@ from node.hooks.gate.expired_claims import lapse_sentence
 NAMED_MAX = 3
 """Paths that a sentence names; further ones are counted."""
 _QUEUE = (
-    "To queue for it, call the tool claim_paths with minutes and wait_s, or run `hivemesh claim PATH --wait 10m`. "
+    "To queue for it, call the tool claim_paths with minutes and wait_s, or run `hivemesh claim add PATH --wait 10m`. "
     "Do not change it in another way."
 )
 

@@ -211,7 +211,7 @@ class Claims:
     def _refusal(self, found: tuple[Claim, str], who: Claimant) -> Refused:
         error = refusal(self.named(found[0]), found[1], self.around.now_ms())
         if who.party.kind == "person":
-            error.hint += f"; to end it: hivemesh claim free {found[0].id}"
+            error.hint += f"; to end it: hivemesh claim remove {found[0].id}"
         return error
 
     def _exclusive_obstacle(self, who: Claimant, wanted: Claim) -> tuple[Claim, str] | None:

@@ -133,7 +133,7 @@ class SoftClaims:
             raise Refused(
                 f"one holder may have {SESSION_CLAIMS_MAX} claims",
                 reason="limit",
-                hint="claim folders, or free some: hivemesh claim free ID",
+                hint="claim folders, or free some: hivemesh claim remove ID",
             )
         self.free([oldest], "limit")
 

@@ -90,7 +90,7 @@ class Interrupts:
             return draft
         if draft.any or draft.to.role in ("person", "supervisor"):
             raise Usage(
-                f"a message of the kind {draft.kind} goes to one session or role", hint="see hivemesh role list"
+                f"a message of the kind {draft.kind} goes to one session or role", hint="see hivemesh mail role list"
             )
         call = args.get("call")
         holders = (
@@ -240,7 +240,7 @@ class Interrupts:
             for agent, gone, its, _ in all_:
                 if its.startswith(BY_MAIL) and gone not in listed:
                     pauses.resume(agent, gone, its)
-        reason = f"by {named(message.sender)}, until `hivemesh send {session.session[:13]} --kind resume`" + (
+        reason = f"by {named(message.sender)}, until `hivemesh mail send {session.session[:13]} --kind resume`" + (
             f"; their words: {one_line(message.text, 200)}" if self._has_words(message) else ""
         )
         was_stopped = pauses.of(session.agent, session.session).get(source, {}).get("stop", False)

@@ -1,6 +1,6 @@
 """Durable messages between the agent sessions of one owner, on any of their machines.
 
-The way of ``hivemesh send``:
+The way of ``hivemesh mail send``:
 
 1. The first message loads the code (``open``). The node checks and routes it (``service``, ``directory``), and commits
    it with an entry in an outbox (``transaction``).

@@ -43,7 +43,7 @@ def clean_text(text: str, what: str, bytes_max: int) -> str:
     if len(text.encode()) > bytes_max:
         raise Usage(
             f"the {what} is longer than {bytes_max // 1024} KiB",
-            hint="commit it or use hivemesh put, and send its name",
+            hint="commit it or use hivemesh terminal put, and send its name",
         )
     return fit(redact_secrets(text), bytes_max)
 

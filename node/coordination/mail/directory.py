@@ -25,7 +25,7 @@ from node.coordination.roles.service import Roles
 
 def without_mail(name: str) -> Refused:
     """Describe a machine that runs an earlier version."""
-    return too_old(name, "without mail", f"hivemesh update {name}")
+    return too_old(name, "without mail", f"hivemesh machine update {name}")
 
 
 @dataclass(frozen=True, slots=True)

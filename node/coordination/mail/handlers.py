@@ -188,12 +188,12 @@ class MailHandlers:
         if not found and unheard:
             raise Unreachable(
                 f"no machine that answered has the message {prefix}; unreachable: {', '.join(sorted(unheard))}",
-                hint="see hivemesh peers",
+                hint="see hivemesh machine list",
             )
         if len(found) != 1:
             raise Usage(
                 f"{'several messages begin with' if found else 'no message'} {prefix}",
-                hint="see hivemesh mail --all, or hivemesh mail sent",
+                hint="see hivemesh mail --all, or hivemesh mail list --sent",
             )
         return found[0]
 

@@ -151,7 +151,7 @@ class Transport:
                     raise without_mail(member.name) from None
                 raise Unreachable(
                     f"{member.name}, which keeps this message, cannot be reached",
-                    hint="try again when it is back; see hivemesh peers",
+                    hint="try again when it is back; see hivemesh machine list",
                 ) from None
             if isinstance(reply, wire.Failed):
                 raise remote_error(reply.reason, reply.message)

@@ -222,7 +222,7 @@ class Mail:
         if len(found) != 1:
             raise Usage(
                 f"{'several messages begin with' if found else 'no message'} {id_prefix(prefix)}",
-                hint="see hivemesh mail --peek, or hivemesh mail sent",
+                hint="see hivemesh mail --peek, or hivemesh mail list --sent",
             )
         return found[0]
 
@@ -429,7 +429,7 @@ class Mail:
             return await self._change(message.id, lambda one: state.take(one, taker, self.database.now_ms()))
         state.check_open(message)
         if (home := self.directory.others().get(message.home)) is None:
-            raise Unreachable("the machine that keeps this message has left the mesh", hint="see hivemesh peers")
+            raise Unreachable("the machine that keeps this message has left the mesh", hint="see hivemesh machine list")
         asked_ms = self.database.now_ms()
         original = next(
             (

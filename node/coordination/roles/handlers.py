@@ -134,7 +134,9 @@ class RoleHandlers:
         if call.flag("check"):  # ``new --role`` asks before it opens a terminal.
             if party.kind != "person":
                 raise Refused(
-                    _ONLY_ITSELF, reason="agent_caller", hint="tell the new session to run: hivemesh role bind NAME"
+                    _ONLY_ITSELF,
+                    reason="agent_caller",
+                    hint="tell the new session to run: hivemesh mail role bind NAME",
                 )
             return {}
         before = self.roles.sessions()
@@ -180,7 +182,7 @@ class RoleHandlers:
             if not found:
                 raise Usage(
                     f"{address} is not bound to this session, but perhaps to its folder",
-                    hint=f"hivemesh role free {address}",
+                    hint=f"hivemesh mail role free {address}",
                 )
         if len(projects := sorted({one.project for _, one in found})) > 1:
             raise Usage(
@@ -194,7 +196,7 @@ class RoleHandlers:
         ):
             raise Usage(
                 f"{address} exists in several repositories of that name",
-                hint=f"choose one: hivemesh role free {address} --session {ids[0]}",
+                hint=f"choose one: hivemesh mail role free {address} --session {ids[0]}",
             )
         machines = {base32(member.node) for member, _ in found} or {one.node for one in self.roles.holders(address)}
         order = FreeOrder(address.role, projects[0] if projects else address.project, session)
@@ -206,10 +208,10 @@ class RoleHandlers:
         if not freed and unheard:
             raise Unreachable(
                 f"{address} is bound on no machine that answered",
-                hint=f"try again when {unheard[0]} is awake; see hivemesh peers",
+                hint=f"try again when {unheard[0]} is awake; see hivemesh machine list",
             )
         if not freed:
-            raise Usage(f"nobody is {address}", hint="see hivemesh role list")
+            raise Usage(f"nobody is {address}", hint="see hivemesh mail role list")
         return {"freed": freed}
 
     async def suggest(self, call: Call) -> object:

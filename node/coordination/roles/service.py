@@ -266,7 +266,7 @@ class Roles:
             raise Refused(
                 f"this machine has {BINDINGS_MAX} roles already",
                 reason="limit",
-                hint="free one: hivemesh role free NAME",
+                hint="free one: hivemesh mail role free NAME",
             )
         return [one for one in bindings if one is not oldest]
 

@@ -102,7 +102,7 @@ class Questions:
         raise Refused(
             f"no machine that is up has an index of {project}{why}",
             reason="not_found",
-            hint="your user makes one in its repository: hivemesh query index",
+            hint="your user makes one in its repository: hivemesh share index build",
         )
 
 

@@ -281,7 +281,7 @@ class Work:
         assert one.order is not None, "it is kept until the start"
         if one.is_starting:
             return replace(
-                one, order=None, failure="the node stopped while it started; hivemesh tasks shows whether it runs"
+                one, order=None, failure="the node stopped while it started; hivemesh task list shows whether it runs"
             )
         while (earlier := self._store.by_id.get(one.order.after)) and not (earlier.target or earlier.failure):
             await self._changed.wait()

@@ -425,7 +425,7 @@ def _by_broken_files(notes: list[dict[str, Any]]) -> dict[str, Any]:
         "ask",
         "repository",
         because,
-        f"the rules at {because[0][0]} cannot be read. `hivemesh rules check` shows the cause.",
+        f"the rules at {because[0][0]} cannot be read. `hivemesh rule check` shows the cause.",
     )
 
 

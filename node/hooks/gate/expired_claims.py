@@ -25,8 +25,8 @@ def lapse_sentence(claim: str, path: str) -> str:
     """Explain why the write of a holder whose exclusive claim has run out is denied."""
     return (
         f"your exclusive claim {claim} on {quoted(path)} has run out, and another may have changed the file. "
-        "Claim it again (the tool claim_paths with mode and minutes, or `hivemesh claim PATH --mode exclusive`), "
-        f"or give it up: `hivemesh claim free {claim}`."
+        "Claim it again (the tool claim_paths with mode and minutes, or `hivemesh claim add PATH --mode exclusive`), "
+        f"or give it up: `hivemesh claim remove {claim}`."
     )
 
 

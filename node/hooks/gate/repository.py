@@ -188,7 +188,7 @@ def end_rule(gate_dir: str, folder: str, text: str) -> None:
 
     rule = find()
     if rule is None:
-        raise Usage("this repository has no such line", hint="list the lines: hivemesh rules")
+        raise Usage("this repository has no such line", hint="list the lines: hivemesh rule")
     if rule["origin"] != "remembered":
         raise Usage(
             f"the line is still in {rule['file']} ({rule['origin']})", hint="delete it there and commit that first"

@@ -76,4 +76,4 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
 
 def answer_command(short: str, questions: int) -> str:
     """Return the command that answers an item in words."""
-    return f"hivemesh answer {short}" + ' "TEXT"' * min(questions, 8)
+    return f"hivemesh inbox answer {short}" + ' "TEXT"' * min(questions, 8)

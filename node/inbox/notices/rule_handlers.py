@@ -41,7 +41,7 @@ def own_lines(home: Home) -> list[str]:
     if not all(isinstance(line, str) for line in lines):
         raise Usage(
             f"{home.config_file}: rules must be a list of texts",
-            hint="convert rules of claudectl: hivemesh rules import FILE",
+            hint="convert rules of claudectl: hivemesh rule import FILE",
         )
     return list(map(str, lines))
 

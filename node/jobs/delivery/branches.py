@@ -140,7 +140,7 @@ class Branches:
     async def _run(self, *args: str) -> None:
         site, config, env = self._site, {}, {}
         if (now := await self._git.locate(self._top, site.remote, site.branch, self._settings)) != site:
-            hint = f"set it back, or if that is the same repository: hivemesh job watch {self._job_branch.job[:12]}"
+            hint = f"set it back, or if that is the same repository: hivemesh job pr watch {self._job_branch.job[:12]}"
             raise Refused(
                 f"{site.remote} has a new address, {now.source if now.address == site.address else now.address}",
                 reason="other_remote",

@@ -60,7 +60,7 @@ class Questions:
                 layer.answers = before
                 raise
             self._forget(key)
-            return f"to follow it: hivemesh job prs {self._run.id[:12]}"
+            return f"to follow it: hivemesh job pr list {self._run.id[:12]}"
 
         if question.name not in layer.answers:
             decision = InboxQuestion(

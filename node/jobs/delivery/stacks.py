@@ -154,7 +154,7 @@ class Stacks:
             raise Refused(
                 f"{whose} has no open pull request",
                 reason="no_pull_request",
-                hint=f"to open one for the job's work: hivemesh job deliver {id_[:12]}",
+                hint=f"to open one for the job's work: hivemesh job pr open {id_[:12]}",
             )
         statuses = []
         for pull, landings in found:
@@ -198,7 +198,7 @@ class Stacks:
             raise Refused(
                 f"this machine watches the pull requests of {WATCHED_MAX} jobs, which is the limit",
                 reason="limit",
-                hint="hivemesh job watch JOB --off",
+                hint="hivemesh job pr watch JOB --off",
             )
 
     def _forge(self, site: Site) -> Forge:
@@ -265,7 +265,7 @@ def _stack_of(run: JobRun) -> Stack:
         raise Refused(
             f"job {run.id[:12]} has no pull requests",
             reason="local",
-            hint=f"to open one when it is ready: hivemesh job deliver {run.id[:12]}",
+            hint=f"to open one when it is ready: hivemesh job pr open {run.id[:12]}",
         )
     return run.origin.stack
 

@@ -137,7 +137,7 @@ class Watcher:
         if run.origin.anchor != self._jobs.anchor:
             raise Refused(
                 COPIED.replace("steps could run", "pull requests could be mended"),
-                hint=f"to go on here: hivemesh job watch {run.id[:12]}",
+                hint=f"to go on here: hivemesh job pr watch {run.id[:12]}",
             )
         is_old = run.job.state in ENDED and self._jobs.now() - run.job.ended > self._jobs.ports.keep_d() * 86_400
         if (
@@ -231,5 +231,5 @@ class Watcher:
         self._failures += 1
         if self._failures == TROUBLE_LOOKS:
             self._jobs.ports.announce(
-                "job.stopped", f"the pull requests of job {short} do not go on: hivemesh job prs {short}"
+                "job.stopped", f"the pull requests of job {short} do not go on: hivemesh job pr list {short}"
             )

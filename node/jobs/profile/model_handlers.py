@@ -56,7 +56,8 @@ class ModelHandlers:
         }
         if bool(given) == is_reset:
             raise Usage(
-                "name a model, an effort or a fallback", hint=f"hivemesh models set {role} claude:default --effort high"
+                "name a model, an effort or a fallback",
+                hint=f"hivemesh job models set {role} claude:default --effort high",
             )
         target = (
             await self.profiles.find(Path(call.text("cwd", bytes_max=_PATH_BYTES_MAX))) if call.flag("repo") else None

@@ -177,7 +177,10 @@ class Profiles:
             ("detecting", "starting") if key is None else state_of(self._store.read(key), {}, self._of(key).progress)
         )
         if state == "proposed":
-            return "the repository's profile waits for your review: hivemesh profile show, then hivemesh profile use"
+            return (
+                "the repository's profile waits for your review: hivemesh job profile show, "
+                "then hivemesh job profile use"
+            )
         return (
             f"the repository has no profile: {why}; name its check: {SET_CHECK}"
             if state == "none"
@@ -238,12 +241,12 @@ class Profiles:
 
         def accept(record: Record) -> Record:
             if digest not in ("", record.digest):
-                raise Refused("the proposal has changed meanwhile", reason="changed", hint="hivemesh profile show")
+                raise Refused("the proposal has changed meanwhile", reason="changed", hint="hivemesh job profile show")
             if not (record.is_proposed or record.is_in_use):
                 raise Refused(
                     f"there is no profile to use: {record.trouble or 'none was proposed'}",
                     reason="no_profile",
-                    hint=f"hivemesh profile detect, or {SET_CHECK}",
+                    hint=f"hivemesh job profile detect, or {SET_CHECK}",
                 )
             agreed.extend(record.unproved)
             if record.proposal:
@@ -269,7 +272,7 @@ class Profiles:
         live = self._of(key := subject if isinstance(subject, str) else key_of(subject))
         if not (self._store.read(key).is_proposed or live.progress or live.waiting):
             raise Refused(
-                "no profile is proposed for this repository", reason="no_proposal", hint="hivemesh profile show"
+                "no profile is proposed for this repository", reason="no_proposal", hint="hivemesh job profile show"
             )
         if by_agent and live.waiting:
             raise Refused(
@@ -319,7 +322,7 @@ class Profiles:
         def change(record: Record) -> Record:
             proposal = record.proposal and with_edit(record.proposal, key, value, checked, now_ms)
             if of_proposal and not (proposal and proposal.profile.check):
-                raise Usage("there is no proposal, or it would have no check", hint="hivemesh profile show")
+                raise Usage("there is no proposal, or it would have no check", hint="hivemesh job profile show")
             used = record.used if of_proposal else with_edit(record.used, key, value, checked, now_ms)
             if key == "check" and not of_proposal:
                 return Record(record.project, record.top, replace(used, manifests=manifests))
@@ -371,7 +374,7 @@ class Profiles:
                 Question(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project)
             )
         elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != _REJECTED:
-            text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh profile show\n  {SET_CHECK}"
+            text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh job profile show\n  {SET_CHECK}"
             await self._decisions.ask_person(
                 Question(
                     name,
@@ -391,7 +394,7 @@ class Profiles:
             await self.reject(key)
             return "the profile is rejected"
         if not option:
-            raise Usage("this item takes allow or deny", hint="to change a row: hivemesh profile edit KEY VALUE")
+            raise Usage("this item takes allow or deny", hint="to change a row: hivemesh job profile edit KEY VALUE")
         repository = await self.find(Path(shown.top))
         if option == "detect":
             self.detect(repository)

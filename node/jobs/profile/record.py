@@ -14,7 +14,7 @@ from node.base.storage.checksummed import digest
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import KEYS, value_of, value_text, with_value
 
-SET_CHECK = 'hivemesh profile edit check "COMMAND" --yes'
+SET_CHECK = 'hivemesh job profile edit check "COMMAND" --yes'
 
 
 class Checked(Struct, frozen=True, omit_defaults=True):

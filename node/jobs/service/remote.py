@@ -139,12 +139,12 @@ async def open_call(
         raise Unreachable("it did not answer in time")
     except Unreachable as error:
         if why_missing(error) == "too_old":
-            raise NoJobs(f"{member.name} is too old for jobs", hint=f"hivemesh update {member.name}") from None
+            raise NoJobs(f"{member.name} is too old for jobs", hint=f"hivemesh machine update {member.name}") from None
         if error.message.startswith(f"on {member.name}: "):
             raise
         raise Unreachable(
             f"{member.name}, the machine of this job, is unreachable: {error.message}",
-            hint="try again when it is awake; see hivemesh peers",
+            hint="try again when it is awake; see hivemesh machine list",
         ) from None
 
 

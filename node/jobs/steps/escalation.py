@@ -298,5 +298,5 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
         }
     words = "" if step.plan.run else "\nOther words go to its next attempt."
     if is_halting(step):
-        words += "\nIf the change is meant, name the file in the step's `owns`\nand run `hivemesh job change`."
+        words += "\nIf the change is meant, name the file in the step's `owns`\nand run `hivemesh job revise replace`."
     return "\n".join(f"{meanings[one]}." for one in options) + words

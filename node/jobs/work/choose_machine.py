@@ -104,7 +104,7 @@ def _judge(
         why = (
             f"no machine fits: {listed}"
             if offers
-            else f"no machine of yours is named {placement.on[:40]!r}; see hivemesh peers"
+            else f"no machine of yours is named {placement.on[:40]!r}; see hivemesh machine list"
         )
         return NoSlot("away" if any(offer.is_away for offer in offers) else "never", why)
     free = [(offer, capacity) for offer, capacity in fitting if not capacity.braked]

@@ -87,7 +87,9 @@ class GateState:
         merged = {line.id: line for line in self.lines} | {line.id: replace(line, accepted_ms=now_ms) for line in lines}
         if len(merged) > LINES_MAX:
             raise Refused(
-                f"at most {LINES_MAX} lines can be accepted", reason="limit", hint="remove some: hivemesh gate lines"
+                f"at most {LINES_MAX} lines can be accepted",
+                reason="limit",
+                hint="remove some: hivemesh rule list --accepted",
             )
         return replace(self, lines=tuple(merged.values()))
 
@@ -119,7 +121,7 @@ class GateState:
             raise Refused(
                 f"at most {PROJECTS_MAX} projects can have a mode",
                 reason="limit",
-                hint="hivemesh gate reset --project P",
+                hint="hivemesh rule mode reset --project P",
             )
         return replace(self, modes=modes)
 
@@ -190,6 +192,6 @@ class Lines(StateFile[GateState]):
         """Name a damaged file."""
         lost = (
             f"{self.path} is damaged: accepted lines and the modes of projects are lost; to go on: "
-            "hivemesh gate advise (or auto)"
+            "hivemesh rule mode advise (or auto)"
         )
         return (lost,) if self.damaged else ()

@@ -71,7 +71,8 @@ class GateHandlers:
             return f"the gate's mode is {self.gate.default_mode()}"
 
         text = (
-            f"A session on this machine asks for: hivemesh gate {mode}\nAccept it only if you typed /gate {mode} there."
+            f"A session on this machine asks for: "
+            f"hivemesh rule mode {mode}\nAccept it only if you typed /gate {mode} there."
         )
         proposal = Proposal(
             "gate.mode", f"set this machine's gate to {mode}", text, settle, (call.agent and call.agent.project) or ""
@@ -134,7 +135,9 @@ class GateHandlers:
             ]
             if not found or (len(found) > 1 and start != "starter"):
                 many = "several accepted lines have" if found else "no accepted line has"
-                raise Usage(f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh gate lines")
+                raise Usage(
+                    f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh rule list --accepted"
+                )
             chosen |= {row["id"]: row for row in found}
         await self.gate.remove([line for line in self.gate.lines.listed() if line.id in chosen])
         for lesson in [self.curator.view.lesson(key) for key in self.curator.view.accepted]:

@@ -189,8 +189,8 @@ class Proposer:
 
     def _effect(self, project: str) -> str:
         if self._gate.mode(project) == AUTO:
-            return "the gate now answers by this; to review it: hivemesh gate lines"
-        return "to let the gate answer by this: hivemesh gate auto" + f" --project {project}" * bool(project)
+            return "the gate now answers by this; to review it: hivemesh rule list --accepted"
+        return "to let the gate answer by this: hivemesh rule mode auto" + f" --project {project}" * bool(project)
 
 
 def _line(one: ProposedLine) -> Line:

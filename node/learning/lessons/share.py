@@ -45,7 +45,7 @@ class LessonShareHandlers:
         if target[1] and policy.hidden_from(target[0], b"") & {person, EVERYBODY}:
             raise Usage(
                 f"all lessons of {target[0]} are hidden",
-                hint=f"undo that first: hivemesh hive share --{target[0].replace(':', ' ')}",
+                hint=f"undo that first: hivemesh lesson share add --{target[0].replace(':', ' ')}",
             )
         old = [entry for entry in entries if entry.person in (person, EVERYBODY)]
         new = [self._entry(LESSONS, target, person)]
@@ -112,7 +112,7 @@ class LessonShareHandlers:
         lesson, project, language = (call.optional_text(name) or "" for name in ("lesson", "project", "language"))
         if sum(map(bool, (lesson, project, language, call.flag("global")))) != 1:
             raise Usage(
-                "name one of LESSON, --project, --language and --global", hint="list the lessons: hivemesh hive lessons"
+                "name one of LESSON, --project, --language and --global", hint="list the lessons: hivemesh lesson list"
             )
         if language and not is_language(language.lower()):
             raise Usage(f"{language[:40]!r} is not the name of a language", hint="for example: --language python")
@@ -124,7 +124,7 @@ class LessonShareHandlers:
             return named.pop()
         found = self.curator.resolve(lesson)
         if not found.mine:
-            hint = f"to remove it here: hivemesh hive forget {found.lesson}"
+            hint = f"to remove it here: hivemesh lesson remove {found.lesson}"
             raise Usage("this lesson is not from your machines, so they never pass it on", hint=hint)
         return found.scope, found.key
 

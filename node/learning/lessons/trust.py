@@ -103,7 +103,7 @@ class ViewHandlers:
         if not view.starting_with(target):
             raise Usage(
                 f"{target[:63]!r} is neither a person nor a lesson",
-                hint="list them: hivemesh hive trust; hivemesh hive lessons",
+                hint="list them: hivemesh lesson share trust; hivemesh lesson list",
             )
         lesson = view.resolve(target)
         await self.curator.trust.mute_lesson(lesson.key, muted=muted)
@@ -115,7 +115,8 @@ class ViewHandlers:
         person = next(member for member in members if person_text(member.owner_name, member.owner) == found)
         if person.mine:
             raise Usage(
-                "that is you; your own machines always count in full", hint="to shut one out: hivemesh expel NODE"
+                "that is you; your own machines always count in full",
+                hint="to shut one out: hivemesh machine remove MACHINE",
             )
         return person
 

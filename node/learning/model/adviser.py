@@ -59,7 +59,7 @@ class Adviser:
             return ()
         if not self._state.may_ask(endpoint):
             return (
-                f"{endpoint.title} is not on this machine and is not asked until you confirm it: hivemesh gate drill",
+                f"{endpoint.title} is not on this machine and is not asked until you confirm it: hivemesh rule drill",
             )
         remote = (endpoint.disclosure,) if endpoint.is_remote else ()
         return (*remote, f"{endpoint.title}: {self._problem[endpoint]}") if endpoint in self._problem else remote
@@ -92,7 +92,7 @@ class Adviser:
             return None
         changed = passed and (reply.served, form) != (state.served, state.form)
         self._problem = (
-            {endpoint: "the server has changed since the drill, so the model only advises: hivemesh gate drill"}
+            {endpoint: "the server has changed since the drill, so the model only advises: hivemesh rule drill"}
             if changed
             else {}
         )
@@ -117,7 +117,7 @@ class Adviser:
         """
         async with self._writing:
             if (endpoint := self._endpoint()) is None or line != endpoint.line or not self._state.has_passed(endpoint):
-                raise Refused("the model or its pass has changed", reason="changed", hint="hivemesh gate drill")
+                raise Refused("the model or its pass has changed", reason="changed", hint="hivemesh rule drill")
             await self._store(replace(self._state, accepted=True))
 
     async def revoke(self) -> None:

@@ -60,7 +60,7 @@ class ReviewHandlers:
         rows = await trio.to_thread.run_sync(find_decisions, self.journal.path, escaped(start).lower()) if start else []
         if len(rows) != 1:
             many = "several decisions have" if rows else "no decision has"
-            raise Usage(f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh gate decisions")
+            raise Usage(f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh rule log")
         one = folded(*rows[0])
         if one["forgotten"]:
             raise Usage("the call of this decision was forgotten, so it can teach nothing")

@@ -104,7 +104,7 @@ class SkillHandlers:
             raise Refused(
                 f"{offer.name} is not what was shown with this digest",
                 reason="changed",
-                hint=f"read it again: hivemesh skills show {offer.name}",
+                hint=f"read it again: hivemesh lesson skills show {offer.name}",
             )
         await trio.to_thread.run_sync(library.install, self.claude_dir(), offer, limiter=self._disk)
         return shown | {"installed": True}
@@ -176,7 +176,7 @@ class SkillHandlers:
         else:
             raise Usage(
                 "; ".join([f"nothing named {text[:60]!r} is offered", *(one["reason"] for one in unheard[:3])]),
-                hint="list them: hivemesh skills",
+                hint="list them: hivemesh lesson skills",
             )
         described = await trio.to_thread.run_sync(library.describe, self.claude_dir(), offer)
         return offer, {

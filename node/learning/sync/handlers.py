@@ -152,7 +152,7 @@ class ClaudeHandlers:
                 reason="not_exportable",
             )
         if not lessons:
-            plan.notes.append("no lesson is accepted on this machine; to choose some: hivemesh hive lessons")
+            plan.notes.append("no lesson is accepted on this machine; to choose some: hivemesh lesson list")
         return plan
 
     def _plan_undo(self, named: list[str]) -> Plan:
@@ -162,7 +162,7 @@ class ClaudeHandlers:
             if len(found) != 1:
                 raise Usage(
                     f"{prefix!r} matches {len(found) or 'no'} exported lessons",
-                    hint="to list them: hivemesh hive export --claude --undo --dry-run",
+                    hint="to list them: hivemesh lesson export --claude --undo --dry-run",
                 )
             keys |= found
         return self._exports.plan_removal({copy for copy in copies if not named or copy.key in keys})
@@ -205,7 +205,7 @@ class ClaudeHandlers:
 def _still_in(path: Path, copy: Copy) -> str:
     return (
         f"lesson {copy.lesson} has ended, but is still in {path}; to remove it: "
-        f"hivemesh hive export --claude --undo {copy.lesson}"
+        f"hivemesh lesson export --claude --undo {copy.lesson}"
     )
 
 

@@ -114,6 +114,6 @@ class OfferProposer:
                 if key.partition("-")[0] not in self._senders():
                     raise Refused("the machine that offered this is no longer in the mesh", reason="policy")
                 await trio.to_thread.run_sync(self._received.accept, key, shown)
-                return f"written; to put the old content back: hivemesh hive sync --undo {shlex.quote(name)}"
+                return f"written; to put the old content back: hivemesh lesson sync --undo {shlex.quote(name)}"
             finally:
                 self._changed.set()

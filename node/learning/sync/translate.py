@@ -54,7 +54,7 @@ def _check_accepted(lesson: Lesson) -> None:
     if lesson.state in ("contested", "muted", "stale"):
         raise left_out(f"it is {lesson.state}")
     if not lesson.accepted:
-        raise left_out(f"it is not accepted on this machine: hivemesh hive accept {lesson.lesson}")
+        raise left_out(f"it is not accepted on this machine: hivemesh lesson accept {lesson.lesson}")
 
 
 def _allow(topic: Topic) -> str:

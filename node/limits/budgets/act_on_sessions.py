@@ -106,7 +106,7 @@ class Acts:
                 if await self._keeps_draft(subject, terminal):
                     return (
                         f"stopped, but not ended: its input box has {DRAFT}; to end it: "
-                        f"hivemesh kill {terminal.id[:12]}"
+                        f"hivemesh terminal kill {terminal.id[:12]}"
                     )
                 await self.host.kill(terminal.id)
             elif not await self._signal(subject):

@@ -61,7 +61,7 @@ class Questions:
                 if standing.doubt == CLOCK_JUMPED
                 else "lets calls pass in spite of that; what is counted still holds"
             )
-        text = f"{line.text}\nA yes {yes}. To change the line for good: hivemesh rules"
+        text = f"{line.text}\nA yes {yes}. To change the line for good: hivemesh rule"
         settle = partial(self._settle, _key(standing), partial(self._meter.go_on, standing))
         return Proposal(
             _key(standing),

@@ -1,8 +1,8 @@
 """Restarts of sessions from their checkpoints, for ``then=restart``.
 
 The order loses no work and leaves no second writer: the turn ends, the checkpoint and the count are stored, the old
-process ends, and only then the new one starts. If the node stops in between, ``hivemesh restart`` resumes the old
-conversation.
+process ends, and only then the new one starts. If the node stops in between, ``hivemesh terminal restart`` resumes the
+old conversation.
 """
 
 from __future__ import annotations
@@ -160,7 +160,8 @@ class Restarts:
                 what = f"{DRAFT} or background work"  # Not their texts, since a notice may leave the machine.
                 self.announce(
                     "session.restart",
-                    f"{terminal.name} is not restarted while it has {what}; to look: hivemesh attach {id_[:12]}",
+                    f"{terminal.name} is not restarted while it has {what}; "
+                    f"to look: hivemesh terminal attach {id_[:12]}",
                 )
             return not found and self._is_ready(key, id_)
 

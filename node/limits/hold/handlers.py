@@ -53,7 +53,7 @@ class HoldHandlers:
             raise Refused(
                 "only a machine with the role member or viewer holds other machines",
                 reason="role",
-                hint="to hold this one: hivemesh hold on --here",
+                hint="to hold this one: hivemesh fleet hold --here",
             )
         reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
         if scope == SESSION and call.agent is not None:
@@ -153,10 +153,10 @@ class HoldHandlers:
         async def settle(yes: bool) -> str:
             if yes:
                 await self.holds.add(SESSION, target, "", by_agent=False)
-            return f"to let it go on: hivemesh hold off --session {session[:8]}" if yes else ""
+            return f"to let it go on: hivemesh session resume {session[:8]}" if yes else ""
 
         await self.proposals.ask_person(
-            Proposal("hold", "an agent asks to pause a session", f"hivemesh hold on --session {session}", settle)
+            Proposal("hold", "an agent asks to pause a session", f"hivemesh session pause {session}", settle)
         )
         hint = "your user was asked in the inbox, or can run"
         raise Refused("an agent pauses only the sessions that it started", reason="agent_caller", hint=hint)
@@ -231,11 +231,11 @@ class HoldHandlers:
         except MeshError as fault:
             return (f"no task starts, because the holds cannot be read: {fault.message}; {fault.hint}",)
         projects = ", ".join(sorted({one.target for one in in_force if one.scope == PROJECT}))
-        found = [f"no task of {projects} starts: it is on hold; see hivemesh hold status"] if projects else []
+        found = [f"no task of {projects} starts: it is on hold; see hivemesh fleet holds"] if projects else []
         if wide := next(filter(is_wide, in_force), None):
             found = [
                 f"no task starts: {'the fleet' if wide.scope == FLEET else 'this machine'} is on hold, "
-                f"set on {wide.by}; see hivemesh hold status"
+                f"set on {wide.by}; see hivemesh fleet holds"
             ]
         found += [f"holds cannot be stored or passed on: {self.holds.trouble}"] if self.holds.trouble else []
         return (

@@ -311,7 +311,7 @@ def _check_room(in_force: Sequence[Hold], hold: Hold) -> None:
         raise Refused(
             f"there is no room for more than these {len(in_force)} holds",
             reason="limit",
-            hint="end one, or hold everything: hivemesh hold status",
+            hint="end one, or hold everything: hivemesh fleet holds",
         )
 
 

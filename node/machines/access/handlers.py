@@ -130,7 +130,9 @@ class AccessHandlers:
 
         close = difflib.get_close_matches(project, [path.stem for path in self.home.index_dir.glob("*.db")], 1)
         message = f"{project} has no index on this machine" + (
-            f"; did you mean {close[0]}?" if close else f"; create it: hivemesh query index PATH --project {project}"
+            f"; did you mean {close[0]}?"
+            if close
+            else f"; create it: hivemesh share index build PATH --project {project}"
         )
         await call.event({"kind": "warning", "text": f"questions get status 404 for now, because {message}"})
 
@@ -171,7 +173,7 @@ class AccessHandlers:
             raise Usage(f"this grant is served by {node}", hint="run the command on that machine")
         raise Usage(
             "this grant was lost when a backup was restored, or with a damaged file",
-            hint="create a new one: hivemesh access grant PROJECT",
+            hint="create a new one: hivemesh share add --outsider PROJECT",
         )
 
     async def list_grants(self, call: Call) -> object:
@@ -226,7 +228,7 @@ class AccessHandlers:
         )
         why = "has active grants and no index, so questions get status 404"
         return [
-            f"{name} {why}; to make it: hivemesh query index PATH --project {name}"
+            f"{name} {why}; to make it: hivemesh share index build PATH --project {name}"
             for name in projects[:LOST_SHOWN_MAX]
         ]
 
@@ -245,7 +247,7 @@ class AccessHandlers:
         names = ", ".join(lost[:LOST_SHOWN_MAX]) + (", ..." if len(lost) > LOST_SHOWN_MAX else "")
         return [
             "grants are missing in the restored backup or were in a damaged file, so their tokens no longer work: "
-            f"{names}. To end this warning: hivemesh access revoke GRANT"
+            f"{names}. To end this warning: hivemesh share remove --outsider GRANT"
         ]
 
     def _replicated(self, entry: Entry, body: GrantBody, now: Now) -> dict[str, Any]:

@@ -107,7 +107,7 @@ def read_header_untrusted(file: IO[bytes]) -> bytes:
         raise Refused(
             "this file is not a backup of HiveMesh",
             reason="not_a_backup",
-            hint="name a file that `hivemesh backup` wrote",
+            hint="name a file that `hivemesh self backup` wrote",
         )
     _, version, passes, memory_mib, _ = _HEADER.unpack(header)
     if version > FORMAT:

@@ -100,5 +100,7 @@ def not_restored(home: Home, new: Path, now_ms: int) -> list[str]:
     if gone:
         found.append(f"the output of {len(gone)} task{'s' * (len(gone) > 1)}")
     for project in sorted(project for project in projects if not (home.index_dir / f"{project}.db").exists()):
-        found.append(f"the index of {project}, which has active grants: hivemesh query index PATH --project {project}")
+        found.append(
+            f"the index of {project}, which has active grants: hivemesh share index build PATH --project {project}"
+        )
     return found

@@ -70,7 +70,7 @@ def _go_on_without(home: Home, file: DataFile, agrees_to_leave: Callable[[str], 
         raise Refused(
             "nothing was changed",
             reason="needs_yes",
-            hint="with a backup this machine keeps its place: hivemesh restore FILE",
+            hint="with a backup this machine keeps its place: hivemesh self restore FILE",
         )
     suspect_mark(data_dir / file.name).unlink(missing_ok=True)
     return folder

@@ -83,7 +83,8 @@ class DoctorHandler:
         if word == "on" or reason == "starting":
             return Check("discovery", "ok", reason or "on")
         mend = (
-            "let UDP port 5353 through the firewall, or connect to members by address: hivemesh connect NODE HOST:PORT"
+            "let UDP port 5353 through the firewall, or connect to members by address: "
+            "hivemesh machine connect MACHINE HOST:PORT"
         )
         return Check("discovery", "warn", f"off: {reason}", mend, "multicast")
 
@@ -140,11 +141,11 @@ class DoctorHandler:
             found = (
                 "this is your only machine; if it is lost, no other one of yours can invite, approve, expel and renew"
             )
-            return [Check("admins", "ok", found, "when a second one has joined: hivemesh mesh promote NODE")]
+            return [Check("admins", "ok", found, "when a second one has joined: hivemesh machine key promote MACHINE")]
         if names := [member.name for member in own if "admin" in member.roles]:
             return [Check("admins", "ok", f"{', '.join(names)} can also invite, approve, expel and renew")]
         found = "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
-        return [Check("admins", "warn", found, f"hivemesh mesh promote {own[0].name}")]
+        return [Check("admins", "warn", found, f"hivemesh machine key promote {own[0].name}")]
 
     def _root(self) -> list[Check]:
         """Replace the command's warning about the root key by advice while there is no other machine that a thief could
@@ -156,4 +157,4 @@ class DoctorHandler:
         ):
             return []
         found = "the key that overrules all admins is here; a thief of this machine could take over the mesh"
-        return [Check("root", "ok", found, "after `mesh promote`, move it to paper: hivemesh mesh root export")]
+        return [Check("root", "ok", found, "after `mesh promote`, move it to paper: hivemesh machine key root export")]

@@ -71,7 +71,7 @@ def _capped(warnings: list[str], noun: str) -> list[str]:
     return (
         warnings
         if len(warnings) <= NAMED_MAX
-        else [*warnings[:NAMED_MAX], f"{len(warnings) - NAMED_MAX} more {noun}: hivemesh rules check"]
+        else [*warnings[:NAMED_MAX], f"{len(warnings) - NAMED_MAX} more {noun}: hivemesh rule check"]
     )
 
 
@@ -79,7 +79,7 @@ def stray_warnings(home: Home, rules: Sequence[str]) -> list[str]:
     """Warn of a file of rules beside ``config.toml``, which nothing reads."""
     paths = [path for path in similar_files(home.config_dir) if rules_in(path, home.config_dir).keys() - set(rules)]
     return [
-        f"the rules in {path} are not in force: your own are in config.toml; to fix: hivemesh rules add - < {path}"
+        f"the rules in {path} are not in force: your own are in config.toml; to fix: hivemesh rule add - < {path}"
         for path in paths
     ]
 
@@ -115,7 +115,7 @@ def repository_warnings(folders: Iterable[str]) -> list[str]:
             if unmatched := _unmatched(tuple(lines)):
                 numbers = ", ".join(str([*lines.values()][place]) for place, _ in unmatched[:NAMED_MAX])
                 found.append(
-                    f"{path} has rules that may never match (line {numbers}); see in that folder: hivemesh rules check"
+                    f"{path} has rules that may never match (line {numbers}); see in that folder: hivemesh rule check"
                 )
             found += [
                 f"the rules in {other} are not in force: only {RULES_FILE} is read" for other in misnamed_files(top)

@@ -60,7 +60,7 @@ class MeshMove:
             leaves = False  # The record would end the membership of the other machine with this key too.
             log.warning(
                 "another machine runs with this machine's key, so the key stays a member; "
-                "`hivemesh expel` on an admin machine ends it"
+                "`hivemesh machine remove` on an admin machine ends it"
             )
         body = encode(LeavingBody(now_ms // 1000))
         if leaves:

@@ -96,7 +96,7 @@ class InviteHandlers:
         if roles is None or roles & Role.ADMIN:
             raise Usage(
                 "an invite can have the roles viewer, member, worker and relay",
-                hint="to make a member an admin: hivemesh mesh promote NODE",
+                hint="to make a member an admin: hivemesh machine key promote MACHINE",
             )
         if roles & Role.MEMBER:
             roles |= Role.RELAY
@@ -152,7 +152,7 @@ class InviteHandlers:
         if admin:
             text = (
                 "an invite can leak, so the machine joins without the role admin; once it has joined: "
-                "hivemesh mesh promote NODE"
+                "hivemesh machine key promote MACHINE"
             )
             await call.event({"kind": "warning", "text": text})
         name = invite.owner_name
@@ -168,7 +168,7 @@ class InviteHandlers:
             instead = (
                 "for a machine of your own, leave out --for"
                 if known.mine
-                else f"{name} can add machines after: hivemesh mesh promote {known.name}"
+                else f"{name} can add machines after: hivemesh machine key promote {known.name}"
             )
             text = (
                 f"this invite makes a second person called {name}, who has none of the rights and sessions of the "
@@ -380,7 +380,7 @@ class InviteHandlers:
             raise Refused(
                 "this machine is already a member of that mesh",
                 reason="member",
-                hint="list the machines: hivemesh peers",
+                hint="list the machines: hivemesh machine list",
             )
         what = self.obstacles()
         if what and not leave:

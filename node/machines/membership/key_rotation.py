@@ -94,7 +94,7 @@ class KeyRotationHandlers:
             raise Refused(
                 f"unfinished tasks or jobs depend on the present key: {busy}",
                 reason="busy",
-                hint="wait for them or cancel them: hivemesh tasks; hivemesh job list",
+                hint="wait for them or cancel them: hivemesh task list; hivemesh job list",
             )
         when_ms = self.rotating.possible_ms(me.node)
         if when_ms is not None:
@@ -139,7 +139,7 @@ class KeyRotationHandlers:
             raise Refused(
                 "a task started meanwhile, so the old key stays valid",
                 reason="busy",
-                hint="wait for its end, and run again: hivemesh mesh rotate-key",
+                hint="wait for its end, and run again: hivemesh machine key rotate",
             )
         with trio.CancelScope(shield=True):
             # Once this is stored, only the new key is valid, so the node must restart its parts even if the caller has
@@ -182,12 +182,12 @@ class KeyRotationHandlers:
             while (certified := self.rotating.certificate_of(new)) is None:
                 await changes.receive()
             return certified
-        name, again = self.replica.me.name, "then run again here: hivemesh mesh rotate-key"
+        name, again = self.replica.me.name, "then run again here: hivemesh machine key rotate"
         text = f"the new key was not approved within {wait_s} s; the old key stays valid"
         if by == "root":
             hint = (
-                f"approve it with the root key: hivemesh mesh root sign rotation {name} --out FILE; "
-                f"hivemesh mesh root apply FILE; {again}"
+                f"approve it with the root key: hivemesh machine key root sign rotation {name} --out FILE; "
+                f"hivemesh machine key root apply FILE; {again}"
             )
             raise Refused(text, reason="not_let_in", hint=hint)
         admins = [m for m in self.replica.members() if "admin" in m.roles and m.is_in]
@@ -220,8 +220,8 @@ class KeyRotationHandlers:
         raise Unreachable(
             f"no other machine has acknowledged the new key within {ACKNOWLEDGE_S:.0f} s; the old key stays valid",
             hint=(
-                "start another machine (hivemesh peers), or expel those that are gone for good; then run again: "
-                "hivemesh mesh rotate-key"
+                "start another machine (hivemesh machine list), or expel those that are gone for good; then run again: "
+                "hivemesh machine key rotate"
             ),
         )
 
@@ -275,10 +275,10 @@ class KeyRotationHandlers:
                 "join again with a new invite"
             )
         elif members.let_in(me.node):
-            found.append("this machine's new key is approved but not in use; to use it: hivemesh mesh rotate-key")
+            found.append("this machine's new key is approved but not in use; to use it: hivemesh machine key rotate")
         elif has_next_key(self.data_dir):
             found.append(
-                "this machine's new key is not approved yet; to continue the rotation: hivemesh mesh rotate-key"
+                "this machine's new key is not approved yet; to continue the rotation: hivemesh machine key rotate"
             )
         if "admin" in me.roles:
             found += [self._waits(member) for member in self.replica.members() if self.rotating.asking(member.node)]
@@ -293,7 +293,7 @@ class KeyRotationHandlers:
         keys = ", ".join(fingerprint_text(asked.said.new_key) for asked in self.rotating.asking(member.node))
         return (
             f"{title(member)} requests to replace its key with {keys}; if the machine shows the same key: "
-            f"hivemesh mesh approve {member.name}"
+            f"hivemesh machine key approve {member.name}"
         )
 
     def _name(self, node: bytes) -> str:

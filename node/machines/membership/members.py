@@ -115,7 +115,7 @@ class MemberHandlers:
             raise Refused(
                 f"{me.name} did not leave the mesh: {'; '.join(doubts)}",
                 reason="needs_yes",
-                hint="to leave anyway: hivemesh leave --yes",
+                hint="to leave anyway: hivemesh machine leave --yes",
             )
         goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=self.read_clock())
         told = await self.move(goods)
@@ -160,7 +160,7 @@ class MemberHandlers:
             raise Refused(
                 f"an admin machine cannot renew the certificate of {title(member)}",
                 reason="root",
-                hint="only the root key certifies admin machines: hivemesh mesh root sign",
+                hint="only the root key certifies admin machines: hivemesh machine key root sign",
             )
         await self._renew(certified)
         end_s = self._certified(member).not_after_s
@@ -300,14 +300,14 @@ def _checklist(member: Member, others: bool) -> list[str]:
     again = "invite the other expelled machines again if they are yours: hivemesh invite"
     final = [
         f"{member.name} is an admin machine and can expel this one too; only the root key prevents that: "
-        f"hivemesh mesh root sign expel {member.name} --out FILE; hivemesh mesh root apply FILE"
+        f"hivemesh machine key root sign expel {member.name} --out FILE; hivemesh machine key root apply FILE"
     ]
     return [
         *(final if "admin" in member.roles else []),
         *([again] if others else []),
         f"replace every API key, token and password that was on {member.name}: its disk keeps them",
         f"no other machine answers the outsiders whose grants are on {member.name}; create new grants: "
-        "hivemesh access grant PROJECT",
-        f"all tasks between {member.name} and your machines have ended; check them: hivemesh tasks",
+        "hivemesh share add --outsider PROJECT",
+        f"all tasks between {member.name} and your machines have ended; check them: hivemesh task list",
         f"machines that are offline now keep accepting {member.name} until they connect to another member",
     ]

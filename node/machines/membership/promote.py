@@ -84,28 +84,30 @@ class PromoteHandlers:
         members = self.replica.members_now
         if not member.is_in or member.node in members.frozen:
             raise Refused(
-                f"{title(member)} is not a member in good standing", reason="not_a_member", hint="hivemesh mesh show"
+                f"{title(member)} is not a member in good standing",
+                reason="not_a_member",
+                hint="hivemesh machine key list",
             )
         if members.asking(member.node):
             raise Refused(
                 f"{title(member)} is replacing its key",
                 reason="rotating",
-                hint=f"approve or reject the new key first: hivemesh mesh approve {member.name}",
+                hint=f"approve or reject the new key first: hivemesh machine key approve {member.name}",
             )
         if "admin" not in member.roles and not self._root_path.exists():
             raise Refused(
                 "the root key is not on this machine",
                 reason="no_root_key",
                 hint=(
-                    f"use its 24 words: hivemesh mesh root sign admin {member.name} --out FILE; "
-                    "hivemesh mesh root apply FILE; then try again"
+                    f"use its 24 words: hivemesh machine key root sign admin {member.name} --out FILE; "
+                    "hivemesh machine key root apply FILE; then try again"
                 ),
             )
         if member.mine and not member.is_reader and member.revision is not None and member.revision < RIGHTS_REVISION:
             raise Refused(
                 f"{title(member)} runs a version that cannot get the group key later",
                 reason="version",
-                hint=f"hivemesh update {member.name}",
+                hint=f"hivemesh machine update {member.name}",
             )
         owner_key = member.mine and self.identity.owner is not None
         already = "admin" in member.roles and (

@@ -63,7 +63,9 @@ class UpdateHandler:
         named = [find_machine(name, [me, *others]) for name in call.texts("nodes", count_max=256, bytes_max=16_384)]
         for member in named:
             if member.node == me.node:
-                raise Usage(f"{me.name} is this machine, whose version the others get", hint="hivemesh update --all")
+                raise Usage(
+                    f"{me.name} is this machine, whose version the others get", hint="hivemesh machine update --all"
+                )
             if not member.mine:
                 raise Refused(
                     f"{member.name} is a machine of {member.owner_name}; only its owner can update it", reason="policy"

@@ -186,7 +186,7 @@ class Receiver:
             f"sha256   {package.digest}",
             *(f"needs    {requirement}" for requirement in added),
             "This code will run as you, without a sandbox.",
-            f"Allow it only if you typed `hivemesh update` on {attempt.name}, which printed this sha256.",
+            f"Allow it only if you typed `hivemesh machine update` on {attempt.name}, which printed this sha256.",
         ]
         what = f"{attempt.name} offers to update this machine to {attempt.after}"
         return await self.box.ask_person(Proposal(_KEY, what, "\n".join(lines), partial(self._settle, attempt)))

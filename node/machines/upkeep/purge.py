@@ -123,7 +123,7 @@ def refuse_running_tasks(home: Home) -> None:
     if in_clusters or running_tasks(home):
         by_node = in_clusters or lock_holder(home) not in (None, os.getpid()) or not stopping_file(home)
         hint = (
-            "find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`"
+            "find it with `hivemesh task list --terminals`, end it with `hivemesh task cancel ID`"
             if by_node
             else "to end it and keep its files: hivemesh down --terminals"
         )

@@ -149,7 +149,7 @@ def _check_readable(session: str | None, row: dict[str, Any]) -> None:
     if session is None:
         raise Usage(
             f"no agent runs in the terminal {row['terminal_name']}",
-            hint=f"to see it: hivemesh screen {row['terminal'][:8]}",
+            hint=f"to see it: hivemesh terminal screen {row['terminal'][:8]}",
         )
     if "shared_by" in row:
         raise Refused(f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared")

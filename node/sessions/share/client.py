@@ -222,7 +222,7 @@ async def _receive(channel: Channel, machine: Member) -> object:
                 machine.name, "that does not answer questions of other machines", "it needs an update"
             ) from None
         raise Unreachable(
-            f"the connection to {machine.name} ended before its answer", hint="see hivemesh peers"
+            f"the connection to {machine.name} ended before its answer", hint="see hivemesh machine list"
         ) from None
 
 

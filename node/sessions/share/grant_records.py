@@ -87,7 +87,7 @@ async def make_room(replica: Replica) -> None:
         if entry.key in revoked or ((body := grant_of(entry)) and body.expires_s <= now_s)
     ]
     if not ended:
-        hint = "end one: hivemesh access revoke GRANT, or: hivemesh unshare PROJECT"
+        hint = "end one: hivemesh share remove --outsider GRANT, or: hivemesh share remove PROJECT"
         raise Refused(f"{RECORDS_MAX} grants and shares of this machine are active already", reason="limit", hint=hint)
     oldest = min(ended)
     for entry in reversed(own):

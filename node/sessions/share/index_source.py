@@ -110,7 +110,7 @@ def check_grant(home: Home, project: str, folder: str | None, *, is_in_use: bool
     elif here and (source := index_source(home, project)) and not source.is_in(here):
         hint = (
             "run this outside it to grant that one; for this one: "
-            f"hivemesh query index --project {other_name(project, here.folder)}"
+            f"hivemesh share index build --project {other_name(project, here.folder)}"
         )
         raise Refused(
             f"the index of {project} is for {source.folder}, not for this repository",
@@ -133,7 +133,7 @@ def nameless_warnings(home: Home) -> list[str]:
     why = "An older version gave that name to every folder without Latin letters, and kept the last index"
     return [
         f"are the grants of {NAMELESS} for {folder}, which they quote? {why}. If not, revoke them. If so: "
-        f"hivemesh query index {shlex.quote(folder)} --project {NAMELESS}"
+        f"hivemesh share index build {shlex.quote(folder)} --project {NAMELESS}"
         for folder in asked
     ]
 

@@ -177,7 +177,7 @@ class Projects:
         if names is None:
             return [
                 f"{self.home.gate_dir}/{FILE_NAME} is damaged, so allow lines with project= do not hold. "
-                "In each of their repositories, run: hivemesh project assign"
+                "In each of their repositories, run: hivemesh rule assign"
             ]
         found = [
             one
@@ -210,13 +210,12 @@ class Projects:
             place, identity = folder, known.seen[folder]
         elif not identity or not os.path.isdir(folder):  # noqa: ASYNC240 - the folder was just read
             raise Usage(
-                f"{folder} is not in a git repository",
-                hint="give the repository's folder: hivemesh project assign FOLDER",
+                f"{folder} is not in a git repository", hint="give the repository's folder: hivemesh rule assign FOLDER"
             )
         elif name not in own:
             raise Usage(
                 f"the project of {tree.top} is {own[0]}, not {name}",
-                hint=f"hivemesh project assign {shlex.quote(tree.top)}",
+                hint=f"hivemesh rule assign {shlex.quote(tree.top)}",
             )
         listed = self._subjects().get(name, set())
         moved = sorted(
@@ -257,7 +256,7 @@ def _questions(name: str, known: Name, subjects: Sequence[str]) -> list[str]:
         )
         found.append(
             f"are the {what} of {name} for {folder}? {now}. If so: "
-            f"hivemesh project assign {shlex.quote(folder)} --project {name}"
+            f"hivemesh rule assign {shlex.quote(folder)} --project {name}"
         )
     return found
 

@@ -266,10 +266,10 @@ class ShareTable:
             raise Refused(
                 f"you have {SHARES_MAX} shares, which is the limit",
                 reason="limit",
-                hint="end one: hivemesh unshare PROJECT",
+                hint="end one: hivemesh share remove PROJECT",
             )
         if hidden and len({*self.shares((HIDDEN,)), *hidden} - set(old)) > SHARES_MAX:
-            hint = "forget the lesson instead, or stop hiding another: hivemesh hive share LESSON"
+            hint = "forget the lesson instead, or stop hiding another: hivemesh lesson share add LESSON"
             raise Refused(f"you hide {SHARES_MAX} lessons or scopes, which is the limit", reason="limit", hint=hint)
         if new:
             await make_room(self._replica)

@@ -104,7 +104,7 @@ class Results:
             Usage: The task was requested elsewhere, has not ended, or changed nothing.
         """
         task = await self._read_task(key, cwd)
-        command = f"hivemesh task {task.text_id[:12]}"
+        command = f"hivemesh show {task.text_id[:12]}"
         if key.side != REQUESTED:
             raise Usage(
                 "that task was requested on another machine, which has the result", hint="run the command there"

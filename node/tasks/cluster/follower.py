@@ -186,7 +186,7 @@ class Follower:
             return Ending(
                 "unstarted",
                 f"a job of {self._name} can see the gateway's home with its keys, so the task was not run; "
-                "see hivemesh help cluster",
+                "see hivemesh help slurm",
             )
         if "exit" not in names or self._exit_code() is None:
             return None

@@ -135,7 +135,7 @@ async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], A
                 await tell(told)
             continue
         if EXPOSED in names:
-            hint = "keep the node's home on a disk of this machine alone (--home); see hivemesh help cluster"
+            hint = "keep the node's home on a disk of this machine alone (--home); see hivemesh help slurm"
             raise Refused(
                 "the cluster's jobs can see this node's home, and with it your keys", reason="home_visible", hint=hint
             )

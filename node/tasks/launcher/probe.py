@@ -112,7 +112,7 @@ async def probe_sandbox(environ: Mapping[str, str], folder: Path, machine: str, 
         return await _probe(environ, folder, machine, shown)
     return Sandbox(
         reason="the test of the sandbox failed with an unexpected error of HiveMesh",
-        mend="to report it: hivemesh debug bundle",
+        mend="to report it: hivemesh self debug",
     )
 
 

@@ -79,7 +79,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
             raise Refused(
                 f"{OPEN_MAX} tasks that this agent started have not ended, which is the limit",
                 reason="agent_limit",
-                hint="wait for one, or cancel one: hivemesh tasks",
+                hint="wait for one, or cancel one: hivemesh task list",
             )
         timeout_s = min(task.spec.timeout_s, TIMEOUT_S, _time_left_s(context, parent) if parent else TIMEOUT_S)
         spec = dataclasses.replace(task.spec, timeout_s=timeout_s)

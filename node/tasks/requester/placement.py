@@ -1,5 +1,5 @@
-"""Placement of tasks that may run on any machine (`NODE any`): picks the one with the most room that may run them and
-meets the requirements.
+"""Placement of tasks that may run on any machine (`MACHINE any`): picks the one with the most room that may run them
+and meets the requirements.
 """
 
 from __future__ import annotations
@@ -129,7 +129,7 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
         message = (
             f"no machine fits: {'; '.join(reasons)}" if reasons else "there is no other machine of yours in this mesh"
         )
-        raise Refused(message, reason="no_machine", hint="drop a requirement of --where, or see hivemesh peers")
+        raise Refused(message, reason="no_machine", hint="drop a requirement of --where, or see hivemesh machine list")
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]

@@ -93,7 +93,7 @@ async def continue_conversation(
     If cancelled: nothing is recorded, or the task is and continues.
     """
     if task.key.side != REQUESTED or task.spec.agent is None:
-        raise Usage("only an agent task that this machine requested can be continued", hint="see hivemesh tasks")
+        raise Usage("only an agent task that this machine requested can be continued", hint="see hivemesh task list")
     if (step := task.spec.step) is not None:
         raise Refused(
             "this task is a step of a job", reason="job", hint=f'hivemesh job say {step.job[:12]}/{step.step} "TEXT"'
@@ -219,7 +219,7 @@ def _check(before: Task) -> None:
         raise Refused(
             "the agent's changes are not on this machine, so it cannot continue from them",
             reason="no_tree",
-            hint=f"see the reason: hivemesh task {name}",
+            hint=f"see the reason: hivemesh show {name}",
         )
     if before.result is not None and before.result.tip and not before.result.ref:
         raise Refused(

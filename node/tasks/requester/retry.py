@@ -114,12 +114,14 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
             "this task is a step of a job", reason="job", hint=f"hivemesh job retry {step.job[:12]}/{step.step}"
         )
     if task.spec.terminal is not None:
-        raise Refused("that is a terminal, not a run", reason="terminal", hint=f"hivemesh restart {task.text_id}")
+        raise Refused(
+            "that is a terminal, not a run", reason="terminal", hint=f"hivemesh terminal restart {task.text_id}"
+        )
     if context.store.get(dataclasses.replace(task.key, attempt=attempt + 1)) is not None:
         raise Refused(
             f"that task was retried already: attempt {attempt + 1} exists",
             reason="not_over",
-            hint=f"hivemesh task {task.text_id}",
+            hint=f"hivemesh show {task.text_id}",
         )
     if attempt >= ATTEMPT_MAX:
         raise Refused(
@@ -135,7 +137,8 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
             "ago, so the task could run twice",
             reason="not_over",
             hint=(
-                f"hivemesh cancel {task.text_id} first, or retry once its machine has been unreachable for {lease_s} s"
+                f"hivemesh task cancel {task.text_id} first, "
+                f"or retry once its machine has been unreachable for {lease_s} s"
             ),
         )
     if task.spec.kind in INPUT_KINDS:

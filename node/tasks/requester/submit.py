@@ -205,18 +205,20 @@ class TaskSubmitter:
         if node == context.me and not cluster:
             raise Usage(
                 "a task cannot be sent to this machine itself",
-                hint="run the command directly, or name another machine: hivemesh peers",
+                hint="run the command directly, or name another machine: hivemesh machine list",
             )
         member = context.directory.me if node == context.me else context.directory.member(node)
         if member is None or member.state in ("expelled", "expired"):
-            raise Usage("no such machine in this mesh", hint="see hivemesh peers")
+            raise Usage("no such machine in this mesh", hint="see hivemesh machine list")
         if cluster and cluster not in (context.clusters.named if node == context.me else member.clusters):
-            raise Usage(f"{member.name} is not running as the gateway of {cluster}", hint="see hivemesh cluster list")
+            raise Usage(
+                f"{member.name} is not running as the gateway of {cluster}", hint="see hivemesh machine cluster list"
+            )
         if len(context.store.live(REQUESTED)) >= REQUESTED_MAX:
             raise Refused(
                 f"this machine already has {REQUESTED_MAX} unfinished tasks, which is the limit",
                 reason="limit",
-                hint="wait for one or cancel one: hivemesh tasks",
+                hint="wait for one or cancel one: hivemesh task list",
             )
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
             raise Refused(

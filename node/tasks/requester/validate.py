@@ -25,7 +25,7 @@ def checked_command(argv: Sequence[str]) -> tuple[bytes, ...]:
     """
     command = tuple(os.fsencode(argument) for argument in argv)
     if not command or not command[0]:
-        raise Usage("no command to run", hint="hivemesh run NODE -- CMD ARG...")
+        raise Usage("no command to run", hint="hivemesh run MACHINE -- CMD ARG...")
     if any(b"\0" in argument for argument in command):
         raise Usage("an argument contains a NUL character, which no program can receive")
     if len(command) > ARGUMENTS_MAX or sum(map(len, command)) > ARGV_BYTES_MAX:

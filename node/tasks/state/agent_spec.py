@@ -110,7 +110,7 @@ def check_prompt(prompt: str) -> None:
         Usage: The prompt is empty, too long, or not valid text.
     """
     if not prompt.strip():
-        raise Usage("the prompt for the agent is empty", hint='hivemesh delegate NODE "fix the failing test"')
+        raise Usage("the prompt for the agent is empty", hint='hivemesh delegate MACHINE "fix the failing test"')
     if "\0" in prompt:
         raise Usage("the prompt contains a NUL character, which no agent can receive")
     try:

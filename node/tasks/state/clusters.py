@@ -129,7 +129,7 @@ class ClusterTable:
         if len(found) > 1:
             raise Usage(
                 f"{len(found)} machines have a cluster called {name}",
-                hint="remove it on all but one; see hivemesh cluster list",
+                hint="remove it on all but one; see hivemesh machine cluster list",
             )
         return found[0]
 
@@ -143,7 +143,7 @@ class ClusterTable:
         if not _is_private(cluster.folder):
             raise OurFault(
                 f"the folder {cluster.folder} of {cluster.name} is missing or no longer private; "
-                "on its gateway repeat hivemesh cluster add"
+                "on its gateway repeat hivemesh machine cluster add"
             )
         self.forget(name)
         try:

@@ -167,5 +167,5 @@ def wait_for_hold(hold: Hold, *, mine: bool) -> Wait:
     return Wait(
         "hold",
         f"{what} is on hold, set by {by}{reason}; to end it{', there' * (hold.scope == MACHINE)}: "
-        f"hivemesh hold off{option}",
+        f"hivemesh fleet release{option}",
     )

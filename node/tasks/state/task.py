@@ -320,7 +320,7 @@ def fault_of(task: Task) -> MeshError | None:
         return None
     detail = task.detail or f"the task is {task.state}"
     if task.reason == "unreachable":
-        return Unreachable(detail, hint="see hivemesh peers; with --detach the task waits for the machine")
+        return Unreachable(detail, hint="see hivemesh machine list; with --detach the task waits for the machine")
     if task.state == "refused":
         return Refused(detail, reason=task.reason)
     return OurFault(detail)

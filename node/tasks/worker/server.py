@@ -251,7 +251,8 @@ class TaskServer:
         if fresh.spec.cluster and fresh.spec.cluster not in context.clusters.named and not isinstance(verdict, Deny):
             verdict = Deny(
                 "cluster",
-                f"{context.directory.me.name} is no longer the gateway of that cluster; see hivemesh cluster list",
+                f"{context.directory.me.name} is no longer the gateway of that cluster; "
+                f"see hivemesh machine cluster list",
             )
         return verdict, (verdict.reason, verdict.detail) if isinstance(verdict, Deny) else self._reached_limit(
             fresh, verdict

@@ -60,7 +60,8 @@ class AttachHandlers:
         terminal = self.node.get(PANES).locate(call.text("terminal"))
         if call.flag("no_tty"):
             raise Usage(
-                "attach needs a terminal on stdin and stdout", hint="in a script, use hivemesh screen and hivemesh type"
+                "attach needs a terminal on stdin and stdout",
+                hint="in a script, use hivemesh terminal screen and hivemesh terminal type",
             )
         if terminal.id == call.optional_text("inside"):
             raise Refused(
@@ -98,7 +99,7 @@ async def _read_data(call: Call) -> bytes:
             raise Refused(
                 "nothing was typed: the text is larger than 1 MiB",
                 reason="limit",
-                hint="send it as a file: hivemesh put ID FILE",
+                hint="send it as a file: hivemesh terminal put ID FILE",
             )
     return bytes(text)
 

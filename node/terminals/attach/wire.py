@@ -149,8 +149,8 @@ async def _first_reply(wire: Wire, machine: str) -> Entered:
                 raise too_old(machine, "without terminals") from None
             if why_missing(closed) == "refused":
                 raise Refused(closed.message, reason="role") from None
-            raise Unreachable(f"the link to {machine} was lost", hint="see hivemesh peers") from None
+            raise Unreachable(f"the link to {machine} was lost", hint="see hivemesh machine list") from None
         if isinstance(reply, Entered):
             return reply
         raise error_of(reply) if isinstance(reply, Closed) else PeerFault(f"{machine} sent an invalid reply")
-    raise Unreachable(f"{machine} does not answer", hint="see hivemesh peers")
+    raise Unreachable(f"{machine} does not answer", hint="see hivemesh machine list")

@@ -77,7 +77,7 @@ def main(top: str, caches: str, keep: str, bytes_max: str) -> None:
         pending.unlink()
     except (OSError, subprocess.CalledProcessError, KeyboardInterrupt) as error:
         cause = f" ({error})" if isinstance(error, OSError) else ""
-        _say(f"the work tree is not set up{cause}; `hivemesh restart` tries again")
+        _say(f"the work tree is not set up{cause}; `hivemesh terminal restart` tries again")
 
 
 def _say(text: str) -> None:

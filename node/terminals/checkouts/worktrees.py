@@ -194,7 +194,9 @@ class Worktrees:
     def _reserve(self, project: str, branch: str) -> Path:
         if len(self.paths()) >= WORKTREES_MAX:
             raise Refused(
-                f"this machine has {WORKTREES_MAX} work trees", reason="limit", hint="see hivemesh worktrees --merged"
+                f"this machine has {WORKTREES_MAX} work trees",
+                reason="limit",
+                hint="see hivemesh terminal worktrees --merged",
             )
         above, name = self._root() / project, re.sub(r"[^\w.-]", "-", branch)
         above.mkdir(parents=True, exist_ok=True)
@@ -327,7 +329,9 @@ class Worktrees:
         tree = WorkTree(str(path))
         if not self._link(path).is_symlink() or path.is_symlink():
             raise Refused(
-                f"{path} is no work tree that hivemesh made", reason="no_worktree", hint="see hivemesh worktrees"
+                f"{path} is no work tree that hivemesh made",
+                reason="no_worktree",
+                hint="see hivemesh terminal worktrees",
             )
         if not tree.linked:
             hint = f"if that was moved, run in it: git worktree repair {path}; else delete the folder yourself"

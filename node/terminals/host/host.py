@@ -154,7 +154,11 @@ class TerminalHost:
     def _check_room(self, name: str) -> None:
         if len(self.terminals.local()) >= TERMINALS_MAX:
             message = f"{self.terminals.context.directory.me.name} has {TERMINALS_MAX} terminals, which is the limit"
-            raise Refused(message, reason="limit", hint="remove ended ones: hivemesh fleet --all, then hivemesh rm ID")
+            raise Refused(
+                message,
+                reason="limit",
+                hint="remove ended ones: hivemesh fleet --all, then hivemesh terminal remove ID",
+            )
         self._check_name_free(name)
 
     def _check_name_free(self, name: str, own_id: str = "") -> None:
@@ -535,7 +539,7 @@ class TerminalHost:
             raise Refused(
                 f"the terminal {other.name} runs in that work tree",
                 reason="in_use",
-                hint=f"first: hivemesh rm {other.id[:12]}",
+                hint=f"first: hivemesh terminal remove {other.id[:12]}",
             )
 
     async def _forget(self, task: Task) -> None:

@@ -116,7 +116,8 @@ class TmuxServer:
         tmux = self._running()
         if tmux is None:
             raise TmuxFailed(
-                "the picture of that terminal is gone with its tmux server", hint=f"hivemesh restart {id_[:12]}"
+                "the picture of that terminal is gone with its tmux server",
+                hint=f"hivemesh terminal restart {id_[:12]}",
             )
         if id_ not in self._panes or self._panes[id_].tmux != tmux:
             self._panes[id_] = _parse_pane(tmux, await tmux.run("list-panes", "-t", f"={id_}:", "-F", _PANE_FORMAT))

@@ -43,7 +43,9 @@ class MoveHandlers:
         """
         text, named = call.text("session", bytes_max=256), call.optional_text("node", bytes_max=256)
         if (named is not None) + call.flag("back") + call.flag("here") != 1:
-            raise Usage("say where the session goes: a machine, --back or --here", hint="hivemesh move SESSION NODE")
+            raise Usage(
+                "say where the session goes: a machine, --back or --here", hint="hivemesh session move SESSION MACHINE"
+            )
         if call.flag("here"):
             return await self._claim(call, text)
         context = self.moves.context
@@ -83,7 +85,7 @@ class MoveHandlers:
             source, Release(move, *key, target, fork, name, call.flag("untracked"), call.flag("abandon")), Arrived, tell
         )
         if not arrived.terminal:
-            hint = f"hivemesh new {context.name(target)} --resume {arrived.session}"
+            hint = f"hivemesh terminal new {context.name(target)} --resume {arrived.session}"
             raise MeshError(
                 f"the session is on {context.name(target)} now, but has no terminal: {arrived.problem}", hint=hint
             )
@@ -149,7 +151,9 @@ class MoveHandlers:
                 return place
             machine, session = NodeId(place.holder), place.session
         between = " and ".join(map(self.moves.context.name, dict.fromkeys((asked[-1], machine))))
-        hint = f"wait a moment, or type on the machine where it is to go on: hivemesh move {session[:13]} --here"
+        hint = (
+            f"wait a moment, or type on the machine where it is to go on: hivemesh session move {session[:13]} --here"
+        )
         raise Refused(f"the session is on its way between {between}", reason="moving", hint=hint)
 
     async def _claim(self, call: Call, text: str) -> object:
@@ -157,7 +161,7 @@ class MoveHandlers:
         place = self.moves.locate(self._guess(text)[1])
         here, other, key = context.name(context.me), context.name(place.holder), (place.agent, place.session)
         if place.holder == context.me:
-            raise Usage(f"the session is already on {here}", hint=f"hivemesh new --resume {place.session}")
+            raise Usage(f"the session is already on {here}", hint=f"hivemesh terminal new --resume {place.session}")
         if not call.flag("sure"):
             message = (
                 f"{other} may have gone on with this session; what it did there stays there, "
@@ -166,7 +170,7 @@ class MoveHandlers:
             raise Refused(
                 message,
                 reason="needs_yes",
-                hint=f"to get its work too: hivemesh move {place.session[:13]} {here}; else add --yes",
+                hint=f"to get its work too: hivemesh session move {place.session[:13]} {here}; else add --yes",
             )
         record = await self.moves.claim(key)
         found = {"terminal": None, "node": base32(context.me), "name": here, "title": None}

@@ -75,7 +75,7 @@ def _refusal(record: Record, peer: str) -> str:
     )
     return (
         f"HiveMesh: this session {where}. To go there: hivemesh open {short}. To go on here instead: "
-        f"hivemesh move {short} --here"
+        f"hivemesh session move {short} --here"
     )
 
 

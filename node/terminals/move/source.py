@@ -87,7 +87,7 @@ class Source:
                     here = context.name(context.me)
                     await tell(
                         f"the session stays on {here}, with its agent ended; to go on there: "
-                        f"hivemesh new {here} --resume {key[1]}"
+                        f"hivemesh terminal new {here} --resume {key[1]}"
                     )
                 raise
             try:
@@ -96,7 +96,8 @@ class Source:
                 here, there = context.name(context.me), context.name(target)
                 message = f"the link broke after {here} had given the session up; it resumes on {there} when they meet"
                 raise Unreachable(
-                    message, hint=f"or type on the machine where it is to go on: hivemesh move {key[1][:13]} --here"
+                    message,
+                    hint=f"or type on the machine where it is to go on: hivemesh session move {key[1][:13]} --here",
                 ) from None
         finally:
             del self.leaving[key]
@@ -145,7 +146,7 @@ class Source:
             raise Refused(
                 message,
                 reason="claimed",
-                hint=f"try again when {peer} is back; if it is gone for good: hivemesh expel {peer}",
+                hint=f"try again when {peer} is back; if it is gone for good: hivemesh machine remove {peer}",
             )
 
     async def _describe(self, key: Key) -> Record:

@@ -96,7 +96,7 @@ class Target:
             raise Refused(
                 "a session with this id exists, and is not replaced",
                 reason="in_use",
-                hint=f"to get a copy with a new id: hivemesh new --fork {key[1][:13]}",
+                hint=f"to get a copy with a new id: hivemesh terminal new --fork {key[1][:13]}",
             )
         if context.is_running(key):
             raise Refused(

@@ -73,7 +73,7 @@ async def open_remote(channels: Channels, member: Member, request: AskPicture | 
         Unreachable: There is no link to it.
     """
     if not is_reachable(member):
-        raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh peers")
+        raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh machine list")
     encoded = SCREEN_MESSAGES.encode(request)
     async with open_with_retries(channels, member.node, member.name, PURPOSE_SCREEN, encoded) as channel:
         yield ChannelPort(channel)
@@ -108,7 +108,7 @@ async def _receive(port: Port, machine: str, timeout_s: float) -> object:
         except Unreachable as closed:
             if why_missing(closed) == "too_old":
                 raise too_old(machine, "without terminals") from None
-            raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh peers") from None
+            raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh machine list") from None
     raise Unreachable(f"{machine} did not answer in time")
 
 

@@ -101,7 +101,7 @@ class PictureServer:
             raise Refused(
                 f"{terminal.name} has ended, and its picture is gone",
                 reason="ended",
-                hint=f"hivemesh restart {terminal.id[:12]}",
+                hint=f"hivemesh terminal restart {terminal.id[:12]}",
             ) from None
 
     async def _send_picture(self, request: AskPicture, peer: NodeId, port: Port) -> None:

@@ -232,7 +232,7 @@ class ReachHandlers:
         if found["task"]:
             raise Usage(
                 "a delegated agent takes no files and has no ports",
-                hint="open a terminal instead: hivemesh new NODE --agent AGENT",
+                hint="open a terminal instead: hivemesh terminal new MACHINE --agent AGENT",
             )
         if found["status"] == "ended":
             raise Refused("that session has ended", reason="ended", hint=f"hivemesh open {found['session']}")

@@ -59,7 +59,7 @@ async def receive(channel: Channel, expected: type[T], timeout_s: float = REPLY_
         if (data := await channel.receive()) is None:
             raise Unreachable("the other machine has ended the connection")
         return parse_untrusted(data, expected)
-    raise Unreachable("the other machine did not answer in time", hint="see hivemesh peers")
+    raise Unreachable("the other machine did not answer in time", hint="see hivemesh machine list")
 
 
 def declined(error: MeshError) -> Declined:
@@ -114,7 +114,7 @@ class Requests:
             return
         member = self.directory.member(node)
         if member is None or not is_reachable(member):
-            raise Unreachable(f"{member.name if member else 'that machine'} is away", hint="see hivemesh peers")
+            raise Unreachable(f"{member.name if member else 'that machine'} is away", hint="see hivemesh machine list")
         channel, reason = await self.channels.open_channel(node, PURPOSE_REACH.number, encoded, bulk=bulk), "broken off"
         try:
             yield channel

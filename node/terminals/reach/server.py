@@ -87,7 +87,9 @@ class ReachServer:
         terminal = self.panes.check(TYPE, id_, peer)
         if not terminal.alive:
             raise Refused(
-                f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}"
+                f"the program in {terminal.name} has ended",
+                reason="ended",
+                hint=f"hivemesh terminal restart {terminal.id[:12]}",
             )
         if terminal.state == "starting":
             raise Refused(f"{terminal.name} is still starting", reason="starting", hint="try again in a moment")

@@ -1,5 +1,5 @@
-"""The server of ``hivemesh metrics --serve``: ``/metrics`` without a token, on the loopback interface, in a process of
-its own.
+"""The server of ``hivemesh self metrics --serve``: ``/metrics`` without a token, on the loopback interface, in a
+process of its own.
 """
 
 from __future__ import annotations

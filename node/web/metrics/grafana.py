@@ -1,4 +1,4 @@
-"""The Grafana dashboard that ``hivemesh metrics --grafana`` prints.
+"""The Grafana dashboard that ``hivemesh self metrics --grafana`` prints.
 
 Every node reports the whole fleet, so those numbers are taken with ``max`` over the scraped nodes; a node's own are
 summed or shown one by one.

@@ -1,4 +1,4 @@
-"""Reads the node's numbers for ``/metrics`` and ``hivemesh metrics``."""
+"""Reads the node's numbers for ``/metrics`` and ``hivemesh self metrics``."""
 
 from __future__ import annotations
 

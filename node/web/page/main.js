@@ -73,7 +73,7 @@ function loggedOut() {
     h("h1", "You are logged out"),
     problem(state.refusal),
     h("p.dim", "For a new link, run this on the machine:"),
-    h("pre", onPhone ? "hivemesh phone" : "hivemesh dashboard"));
+    h("pre", onPhone ? "hivemesh dashboard phone" : "hivemesh dashboard"));
 }
 
 // A view that fails must not leave an old state on the screen.
@@ -82,7 +82,7 @@ function contained(view) {
     return view();
   } catch (error) {
     reportError(error);
-    return h("div.pane", problem({ message: `This view could not be drawn: ${error.message}`, hint: "Reload the page, or use hivemesh tui." }));
+    return h("div.pane", problem({ message: `This view could not be drawn: ${error.message}`, hint: "Reload the page, or use hivemesh fleet tui." }));
   }
 }
 

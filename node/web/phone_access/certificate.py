@@ -21,7 +21,8 @@ RENEW = "renew it, as by `tailscale cert`; the node reads the new files by itsel
 
 
 def _fault(
-    message: str, hint: str = "correct phone.certificate, phone.key or phone.host; see: hivemesh help phone"
+    message: str,
+    hint: str = "correct phone.certificate, phone.key or phone.host; see: hivemesh help screens-and-notices",
 ) -> Refused:
     return Refused(message, reason="certificate", hint=hint)
 

@@ -10,7 +10,10 @@ from dataclasses import dataclass
 from mesh.base.errors import Refused
 from node.web.phone_access.interfaces import Interface
 
-WAYS = "start a VPN such as Tailscale or WireGuard, or set phone.certificate and phone.key; see: hivemesh help phone"
+WAYS = (
+    "start a VPN such as Tailscale or WireGuard, or set phone.certificate and phone.key; "
+    "see: hivemesh help screens-and-notices"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,7 +75,7 @@ class Uses:
             raise Refused(
                 "this device was paired from another address of the VPN",
                 reason="other_address",
-                hint="pair it again: hivemesh phone",
+                hint="pair it again: hivemesh dashboard phone",
             )
         self._uses[token.id] = use
         saved = self._saved.get(token.id)

@@ -168,12 +168,12 @@ class PhoneHandlers:
                 raise Refused(
                     f"{DEVICES_MAX} devices are paired already",
                     reason="limit",
-                    hint="revoke one; see: hivemesh phone list",
+                    hint="revoke one; see: hivemesh dashboard phone list",
                 )
             if wanted in names:
                 raise Usage(
                     f"a device is already called {wanted}",
-                    hint="choose another name, or revoke it; see: hivemesh phone list",
+                    hint="choose another name, or revoke it; see: hivemesh dashboard phone list",
                 )
             name = wanted or next(
                 name
@@ -222,7 +222,8 @@ class PhoneHandlers:
             ]
             if not devices:
                 raise Usage(
-                    f"no device has the name or id {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh phone list"
+                    f"no device has the name or id {named[:NAME_CHARS_MAX]!r}",
+                    hint="list them: hivemesh dashboard phone list",
                 )
         rows = list(map(self.remote.row, devices))
         await self.remote.revoke(devices)

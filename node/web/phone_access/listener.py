@@ -71,7 +71,7 @@ def _listen_at(place: Place) -> list[trio.SocketListener]:
             raise PortTaken(port_taken("", place.port).message, hint=hint) from None
         raise OurFault(
             f"the node cannot listen at {place.url}: {error.strerror}",
-            hint=hint if error.errno == errno.EACCES else "see: hivemesh help phone",
+            hint=hint if error.errno == errno.EACCES else "see: hivemesh help screens-and-notices",
         ) from None
     return listeners
 

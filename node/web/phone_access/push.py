@@ -34,7 +34,7 @@ async def set_push(home: Home, live: LiveSettings, notices: Notices, page_url: C
         if not url.lower().startswith(("https://", "http://")) or not url.isprintable() or " " in url:
             raise Usage(
                 "--push needs a whole URL, - or off",
-                hint="for example: hivemesh phone --push https://ntfy.sh/SECRET_TOPIC",
+                hint="for example: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC",
             )
         content = {"content": "yes"} if call.flag("content") else {}
         line = format_rule(

@@ -174,7 +174,7 @@ def test_a_stopped_task_keeps_its_work_and_undo_takes_the_applied_one(fleet: Fle
     assert laptop.ask("show", task[:4])["state"] == "running"
     assert "asks for nothing" in laptop.fault("allow", task[:12], code=2)["message"]
     [stopped] = laptop.ask("stop", task[:12])
-    assert (stopped["kind"], stopped["id"], stopped["back"]) == ("task", task, f"hivemesh retry {task[:12]}")
+    assert (stopped["kind"], stopped["id"], stopped["back"]) == ("task", task, f"hivemesh task retry {task[:12]}")
     assert laptop.ask("wait", task, code=None)["state"] == "cancelled"
     assert laptop.ask("stop", task)[0]["did"] == "none"
     laptop.run("apply", f"mini:{task[:4]}", cwd=shop)

@@ -73,7 +73,7 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
 def test_another_persons_machine_gets_the_role_and_no_key(network: Network) -> None:
     boss = network.node("boss").up("--runs", "mine")
     bens = network.node("bens").up("--runs", "mine")
-    assert risks(boss) == {"admins": ("ok", "promote NODE"), "root": ("ok", "root export")}, (
+    assert risks(boss) == {"admins": ("ok", "promote MACHINE"), "root": ("ok", "root export")}, (
         "alone, nothing is wrong yet"
     )
     twice = boss.run("-q", "invite", "--for", boss.ask("mesh", "identity")["owner"])

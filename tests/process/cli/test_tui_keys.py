@@ -162,7 +162,7 @@ def test_conversation_role_recording_and_mode(fleet: Fleet):
         (mini.user / ".claude/commands").mkdir(exist_ok=True)
         (mini.user / ".claude/commands/ship.md").write_text("Ship it.\n")
         window.keys("q", "K")
-        window.shows("commands/ship", "on mini", "hivemesh skills install")
+        window.shows("commands/ship", "on mini", "hivemesh lesson skills install")
         window.keys("q", "n")
         window.shows("New terminal")
         window.keys("C-c", "q")

@@ -192,10 +192,10 @@ def test_wrong_settings_and_rules(mini: Node):
             "the node is checked nevertheless"
         )
     settings.write_text(f"{good}rules = ['dney command=x']\n")
-    assert "hivemesh rules check" in named(mini, "rules")["mend"]
+    assert "hivemesh rule check" in named(mini, "rules")["mend"]
     follow(
         {"mend": mini.run("rules", "check", code=1).err.replace(f" --home {mini.home}", "")},
-        "hivemesh rules remove 1",
+        "hivemesh rule remove 1",
         mini,
     )
     gone(mini, "rules", "setting")
@@ -205,7 +205,7 @@ def test_doctor_names_a_forgotten_hold(mini: Node):
     start(mini)
     for scope in ((), ("--here",), ("--project", "shop")):
         mini.run("hold", "on", *scope)
-        follow(named(mini, "hold"), "hivemesh hold off", mini)
+        follow(named(mini, "hold"), "hivemesh fleet release", mini)
         gone(mini, "hold")
 
 
@@ -249,7 +249,7 @@ def test_a_mesh_db_that_breaks_under_the_node_ends_it_with_a_message_that_doctor
     assert (mini.first_line()["error"]["message"], mini.end(None)) == (f"{mini.home}/mesh.db is damaged", 1)
     failed = named(mini, "start", "mesh.db is damaged")
     mini.environ["HIVEMESH_PASSPHRASE"] = "correct horse battery"
-    follow(named(mini, "database", "mesh.db is damaged"), "hivemesh restore FILE", mini, FILE=f"{backup} --yes")
+    follow(named(mini, "database", "mesh.db is damaged"), "hivemesh self restore FILE", mini, FILE=f"{backup} --yes")
     if not pid_of(mini):
         follow(failed, UP, mini)
     gone(mini, "database", "start")
@@ -470,7 +470,7 @@ def test_a_service_that_ends_at_logout_or_has_a_stale_path(mini: Node):
         program(mini, "cargo", "true")
         program(mini, "uv", "true")
         mini.environ["PATH"] += f":{mini.user}/bin"
-        follow(named(mini, "service", "does not find"), "hivemesh service install", mini)
+        follow(named(mini, "service", "does not find"), "hivemesh self service install", mini)
         (managers.folder / "enabled").unlink()
-        follow(named(mini, "service", "does not start it"), "hivemesh service install", mini)
+        follow(named(mini, "service", "does not start it"), "hivemesh self service install", mini)
         gone(mini, "service", "stopped")

@@ -101,7 +101,7 @@ def test_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
     start(laptop, mini)
     follow(
         soon_named(laptop, "unreachable", "connection refused"),
-        "hivemesh connect mini HOST:PORT",
+        "hivemesh machine connect mini HOST:PORT",
         laptop,
         **{"HOST:PORT": address},
     )
@@ -122,7 +122,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
         set_clock(node, 80 * DAY_S)
     row = named(mini, "certificate", "ends in 10 days")
     start(laptop)
-    follow(row, "hivemesh mesh renew mini", laptop)
+    follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
     laptop.run("down")
     for node in (laptop, mini):
@@ -130,7 +130,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
     row = named(mini, "certificate", "expired at")
     start(laptop)
     named(laptop, "certificate", "the certificate of mini")
-    follow(row, "hivemesh mesh renew mini", laptop)
+    follow(row, "hivemesh machine key renew mini", laptop)
     soon_gone(mini, "certificate")
 
 
@@ -142,7 +142,7 @@ def test_doctor_names_a_copied_home(network: Network):
     start(mini)
     until("they are linked again", lambda: laptop.sees(mini))
     start(copy)
-    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh leave", copy, leave="leave --yes")
+    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh machine leave", copy, leave="leave --yes")
     soon_gone(copy, "clone")
     assert copy.id != mini.id
     until("the original is linked", lambda: laptop.sees(mini))
@@ -153,7 +153,9 @@ def test_a_node_of_another_version_here_and_there(network: Network):
     installation = Installation(network.folder / "released", V0_1_0)
     start(laptop, installation.given_to(mini))
     network.pair(laptop, mini)
-    assert soon_named(laptop, "version", "mini runs hivemesh 0.1.0")["mend"] == "hivemesh update --ssh USER@HOST"
+    assert (
+        soon_named(laptop, "version", "mini runs hivemesh 0.1.0")["mend"] == "hivemesh machine update --ssh USER@HOST"
+    )
     installation.install(build(network.folder / "wheel"))  # What that command does there.
     follow(named(mini, "outdated", "the node runs 0.1.0"), "hivemesh down && hivemesh up -d", mini)
     gone(mini, "outdated")

@@ -23,7 +23,8 @@ def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path):
 
         def warned(node) -> bool:
             return any(
-                "duplicate identity" in line and "hivemesh leave" in line for line in node.ask("status")["warnings"]
+                "duplicate identity" in line and "hivemesh machine leave" in line
+                for line in node.ask("status")["warnings"]
             )
 
         until("the witness and the copy warn", lambda: warned(witness) and warned(copy) and warned(first), 50)

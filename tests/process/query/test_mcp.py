@@ -211,7 +211,7 @@ def test_stdout_has_only_the_protocol(server, tmp_path, has_index):
     assert (ran.returncode, ran.stderr.count(b"noise of a")) == (0, 2), ran.stderr
     replies = [json.loads(line) for line in ran.stdout.splitlines()]
     assert [reply.get("error", {}).get("code") for reply in replies] == [None, -32700, -32600, None]
-    assert (FACT if has_index else "hivemesh query index") in replies[-1]["result"]["content"][0]["text"]
+    assert (FACT if has_index else "hivemesh share index build") in replies[-1]["result"]["content"][0]["text"]
 
 
 @pytest.mark.parametrize(

@@ -167,7 +167,7 @@ def test_the_owner_reads_why_requests_were_refused(server):
     server.exchange(request(token, host="other.example.test"))
     server.exchange(request(token, "/v1/projects/pot/ask"))
     said = (server.home / "stderr").read_text()
-    assert "to allow the name of your proxy: hivemesh query serve --host-name " in said
+    assert "to allow the name of your proxy: hivemesh share index serve --host-name " in said
     assert "its grant is for another project" in said
 
 

@@ -246,7 +246,7 @@ class JobPane(ListPane):
                 except MeshError as error:
                     failure = explained(error)
         except SuspendNotSupported:
-            failure = f"this terminal cannot run an editor; use hivemesh job edit {self._id[:12]}"
+            failure = f"this terminal cannot run an editor; use hivemesh job revise edit {self._id[:12]}"
         if failure:
             self.tell(failure, error=True)
         self.reload()

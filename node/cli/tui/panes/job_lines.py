@@ -57,7 +57,7 @@ def known_shape() -> Iterator[None]:
         yield
     except (LookupError, TypeError, AttributeError):
         raise OurFault(
-            "a job has a form that this version cannot show", hint="update both machines: hivemesh update"
+            "a job has a form that this version cannot show", hint="update both machines: hivemesh machine update"
         ) from None
 
 

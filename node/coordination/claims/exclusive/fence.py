@@ -28,7 +28,7 @@ def held_refusal(claims: Iterable[ExclusiveClaim], paths: Sequence[str], is_own:
             f"the result changes {escaped(path)}, which is held exclusively by {holder_name(claim.holder)} for "
             f"{duration(now_ms - claim.since_ms)}"
         )
-        return Refused(message, reason="claimed", hint=f"wait for its end, or end it: hivemesh claim free {claim.id}")
+        return Refused(message, reason="claimed", hint=f"wait for its end, or end it: hivemesh claim remove {claim.id}")
     return None
 
 

@@ -80,9 +80,9 @@ _NO_COUNTERPART = "no counterpart in this version"
 _INSTEAD = {
     "relay.auth_token": "a token is not copied; make one with hivemesh up --api-token-file FILE",
     "relay": "machines are linked anew, by hivemesh invite and hivemesh join",
-    "idle": "work for your absence is a task file, see hivemesh idle --help",
-    "health": "the thresholds are fixed, see hivemesh help health",
-    "models": "prices are taken over by hivemesh import claudectl",
+    "idle": "work for your absence is a task file, see hivemesh job idle --help",
+    "health": "the thresholds are fixed, see hivemesh help states",
+    "models": "prices are taken over by hivemesh self import claudectl",
 }
 """Reasons for keys, or all keys of a table, that are skipped."""
 _BUDGET_HOOKS = {"hooks.on_budget_warning": 0.8, "hooks.on_budget_exceeded": 1.0}

@@ -70,7 +70,7 @@ export function sessionDetail(row, id, shown, searching) {
     about(row),
     hasDiff && h("div", tabs(["Conversation", sessionLink(row), shown !== "diff", "c"], ["Diff", sessionLink(row, "diff"), shown === "diff", "d"])),
     shown === "diff" ? diffView(to, path("sessions", id, "diff")) : [
-      row.session ? turns(row) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh attach ${id.slice(0, 12)}`)),
+      row.session ? turns(row) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
       sayBox(to),
     ]);

@@ -61,7 +61,7 @@ async def test_the_first_link_is_kept_and_both_sides_are_notified(tmp_path: Path
         assert one.overlay.links[two.id].link.session.peer_boot == boot
         (line,) = one.overlay.duplicates.warnings(lambda node: "two")
         assert "duplicate identity" in line
-        assert "hivemesh leave" in line
+        assert "hivemesh machine leave" in line
         (line,) = copy.overlay.duplicates.warnings(lambda node: "two")
         assert "this machine's key" in line
 

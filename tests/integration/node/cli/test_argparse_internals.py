@@ -86,10 +86,10 @@ def test_suggestions_see_subcommands_options_and_their_values(tmp_path):
     def after(line: str) -> dict[str, str]:
         return dict(suggest(line.split(" "), {"HIVEMESH_HOME": str(tmp_path)}))
 
-    assert after("hivemesh cluster r") == {"remove": "stop being a cluster's gateway"}
-    assert list(after("hivemesh cluster add --p")) == ["--partition"]
-    assert list(after("hivemesh cluster add --partition ")) == []
-    assert list(after("hivemesh cluster add --partition p ")) == ["slurm"]
+    assert after("hivemesh machine cluster r") == {"remove": "stop being a cluster's gateway"}
+    assert list(after("hivemesh machine cluster add --p")) == ["--partition"]
+    assert list(after("hivemesh machine cluster add --partition ")) == []
+    assert list(after("hivemesh machine cluster add --partition p ")) == ["slurm"]
 
 
 def test_an_old_command_line_may_have_the_options_of_its_subcommand():
@@ -103,7 +103,7 @@ def test_an_old_command_line_may_have_the_options_of_its_subcommand():
     ("line", "hint"),
     [
         ("job aprove x", "did you mean approve? hivemesh job approve --help"),
-        ("mesh root exprot", "did you mean export? hivemesh mesh root export --help"),
+        ("mesh root exprot", "did you mean export? hivemesh machine key root export --help"),
         ("job zzzz", "hivemesh job --help"),
         ("fleet --wach", "did you mean --watch? hivemesh fleet --help"),
         ("fleet -watch", "did you mean --watch? hivemesh fleet --help"),

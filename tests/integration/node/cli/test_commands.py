@@ -603,7 +603,7 @@ def test_a_bare_word_behind_run_is_never_a_prompt(tmp_path):
         ("start", "did you mean: hivemesh up"),
         ("stop", "for every agent: `hivemesh stop --all`; to stop this machine's node: `hivemesh down`"),
         ("list", "did you mean: hivemesh fleet"),
-        ("hive preview ben", "hivemesh hive preview --help"),
+        ("hive preview ben", "hivemesh lesson share list --help"),
         ("stauts", "did you mean: hivemesh status"),
         ("bogus", "list all commands: hivemesh --help"),
     ],
@@ -736,7 +736,7 @@ def test_short_options_may_be_one_word(homes):
     assert call_here(homes["many"], "-vx", "fleet").code == 2
     assert (
         call_here(homes["many"], "run").err.splitlines()[0]
-        == "hivemesh: run: the following arguments are required: NODE"
+        == "hivemesh: run: the following arguments are required: MACHINE"
     )
 
 

@@ -200,7 +200,7 @@ def test_import_reads_only_own_files_and_yes_accepts_nothing(user):
     own.write_text(f'{README_RULES}\n[webhook]\nurl = "{URL}"\nevents = ["Finished"]\n[health]\nloop_max_calls = 5')
     parts = user.ask("rules import --yes")["parts"]
     assert [part["state"] for part in parts] == ["off", "added", "added", "off", "skipped"]
-    assert (user.hook("cargo test"), parts[3]["command"]) == ("none", "hivemesh rules add -")
+    assert (user.hook("cargo test"), parts[3]["command"]) == ("none", "hivemesh rule add -")
     user.run(parts[0]["command"].removeprefix("hivemesh"))
     assert [user.hook(command) for command in ("cargo test", "rm -rf x", "cargo test; rm -r x")] == [
         "allow",

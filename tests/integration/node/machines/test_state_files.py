@@ -105,7 +105,7 @@ async def test_both_ways_in_the_hint_of_a_refused_start_work(home: Home, name: s
     with pytest.raises(Damaged) as refused:
         await warnings_of(home)
     hint = getattr(explain_crash(refused.value, refused.value, home), "hint", "")
-    assert all(words in hint for words in (FILES[name].lost, "hivemesh restore FILE", ACCEPT))
+    assert all(words in hint for words in (FILES[name].lost, "hivemesh self restore FILE", ACCEPT))
     if way == "accept":
         assert list(accept_loss(home, lambda _: True)[1]) == [name]
     else:
@@ -209,4 +209,4 @@ def test_a_damaged_index_names_the_command_that_builds_it(tmp_path: Path, damage
     USUAL_DAMAGE[damage](path)
     with pytest.raises(Damaged) as found, closing(WholeFile(path)) as file:
         file.read(lambda connection: connection.execute("SELECT * FROM meta").fetchall(), time_ms_max=60_000)
-    assert "hivemesh query index" in found.value.hint
+    assert "hivemesh share index build" in found.value.hint

@@ -53,8 +53,8 @@ def test_an_answer_from_an_outdated_index_is_marked_stale(folder, kettle, commit
     gone = ask_local(folder, "kettle", "boil water", 1, on_stale=notes.append)
     assert (gone["status"], gone["stale"]) == ("ok", True)
     assert commands_of(notes) == [
-        f"hivemesh query index {kettle} --project kettle",
-        "hivemesh query index PATH --project kettle",
+        f"hivemesh share index build {kettle} --project kettle",
+        "hivemesh share index build PATH --project kettle",
     ]
 
 
@@ -143,7 +143,7 @@ def test_invalid_questions_of_the_owner_are_usage_errors(folder, project, questi
 def test_an_unknown_project_has_no_index(folder):
     with pytest.raises(Usage) as caught:
         ask_local(folder, "pot", "x", 3)
-    assert "hivemesh query index" in caught.value.hint
+    assert "hivemesh share index build" in caught.value.hint
     assert "pot" in caught.value.message
 
 
@@ -159,4 +159,4 @@ def test_an_index_of_an_older_version_answers_and_says_that_a_new_one_finds_more
     notes: list[str] = []
     answer = ask_local(folder, "kettle", "boil water", 1, on_stale=notes.append)
     assert (answer["status"], answer["stale"]) == ("ok", False)
-    assert commands_of(notes) == [f"hivemesh query index {kettle} --project kettle"]
+    assert commands_of(notes) == [f"hivemesh share index build {kettle} --project kettle"]

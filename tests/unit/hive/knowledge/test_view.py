@@ -148,7 +148,7 @@ def test_a_lesson_is_found_by_the_start_of_its_id():
 
 def test_an_imported_lesson_asks_for_acceptance_and_not_for_trust():
     (lesson,) = view_of(replace(by("file", 1), owner=IMPORTED)).lessons()
-    assert explain(lesson)["warnings"] == ["an imported lesson has no weight; to use it: hivemesh hive accept LESSON"]
+    assert explain(lesson)["warnings"] == ["an imported lesson has no weight; to use it: hivemesh lesson accept LESSON"]
     assert [one.positive for one in (lesson, *view_of(*lesson.votes[0].parts, by("ann", 1)).lessons())] == [1, 1]
 
 

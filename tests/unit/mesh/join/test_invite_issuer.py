@@ -328,7 +328,7 @@ async def test_the_user_is_warned_when_a_further_machine_comes_with_a_used_invit
     assert outcome.reason == "used"
     (warning,) = node.pairing.warnings()
     assert "after thief (" in warning
-    assert "hivemesh expel thief" in warning
+    assert "hivemesh machine remove thief" in warning
 
 
 async def test_a_use_survives_a_restart_and_so_does_its_being_spent(node: Node):

@@ -40,7 +40,7 @@ async def test_a_service_starts_again_after_ever_longer_pauses_and_is_named(auto
         1001,
     ]
     assert failures.warnings() == (
-        "mail failed 12 times lately: an unexpected error of HiveMesh (KeyError); to report it: hivemesh debug bundle",
+        "mail failed 12 times lately: an unexpected error of HiveMesh (KeyError); to report it: hivemesh self debug",
     )
     assert len(bugs) == 4, "repetitions do not fill the log"
     bugs.clear()

@@ -89,7 +89,7 @@ def test_a_cwd_outside_of_the_repository_gets_a_sentence(call, tmp_path, folders
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ("job run missing.toml", "hivemesh job init"),
+        ("job run missing.toml", "hivemesh job file init"),
         ("job start", "either a goal or --plan"),
         ("job start -", "the text is empty"),
         ("job start x --dry-run", "--plan-only"),

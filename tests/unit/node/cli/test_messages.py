@@ -26,7 +26,7 @@ CASES = [
     (
         "expel boss",
         {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}},
-        "hivemesh expel boss --keep tower --keep old --keep attic\n",
+        "hivemesh machine remove boss --keep tower --keep old --keep attic\n",
     ),
     ("answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
     ("say k7 add a line", {}, 'hivemesh say k7 "add ..."'),

@@ -91,11 +91,12 @@ def test_a_shell_asks_for_its_suggestions(home: Path, tmp_path: Path, shell: str
     (tmp_path / "notes.txt").touch()
     script = {
         "bash": (
-            "source <(hivemesh completion bash); COMP_WORDS=(hivemesh run m); COMP_CWORD=2; _hivemesh; "
+            "source <(hivemesh self completion bash); COMP_WORDS=(hivemesh run m); COMP_CWORD=2; _hivemesh; "
             'printf "%s\\n" "${COMPREPLY[@]}"'
         ),
         "fish": (
-            "hivemesh completion fish | source; complete -C 'hivemesh run m'; complete -C 'hivemesh run mini -- cat no'"
+            "hivemesh self completion fish | source; complete -C 'hivemesh run m'; "
+            "complete -C 'hivemesh run mini -- cat no'"
         ),
     }[shell]
     environ = {**environ_of(home), "HOME": str(tmp_path)}

@@ -66,8 +66,8 @@ def test_the_latest_clock_fits_its_message():
     [
         ("hivemesh 0.2.0+11111111", True, None),
         ("\x1b[31m", True, None),
-        ("hivemesh 0.2.0+22222222", True, "hivemesh update mini"),
-        ("hivemesh 0.1.0", True, "hivemesh update --ssh USER@HOST"),
+        ("hivemesh 0.2.0+22222222", True, "hivemesh machine update mini"),
+        ("hivemesh 0.1.0", True, "hivemesh machine update --ssh USER@HOST"),
         ("hivemesh 0.1.0", False, "ask ana to update it"),
         ("hivemesh 0.3.0", True, "let mini update this machine, there: hivemesh update laptop"),
         ("hivemesh 0.3.0", False, "install the newer version here"),

@@ -163,7 +163,7 @@ async def test_the_owner_is_told_of_a_clock_that_was_ahead_and_can_reset_it(regi
     assert [await outcome(register, new, ahead, is_free=free) for free in (False, True)] == ["ok", "ok"]
     assert register.clock_warning(ahead) is None
     assert [await outcome(register, one, noon) for one in (short, new)] == ["expired", "rate"]
-    assert "hivemesh access reset-clock" in register.clock_warning(noon)
+    assert "hivemesh share reset-clock" in register.clock_warning(noon)
 
     assert [register.reset_clock(noon) for _ in range(2)] == [ahead.wall_ms, None]
     assert register.clock_warning(noon) is None

@@ -84,7 +84,7 @@ def test_a_damaged_model_is_reported_and_no_installation_is_not(tmp_path, monkey
     store(index_dir, dict.fromkeys(FILES.values(), b"damaged"))
     assert missing_files(index_dir) == list(FILES.values())
     assert load_reranker(index_dir, said.append) is None
-    assert "damaged; run: hivemesh query semantic install" in said.pop()
+    assert "damaged; run: hivemesh share index semantic install" in said.pop()
     assert os.environ["ORT_DISABLE_TELEMETRY"] == "1"
 
 

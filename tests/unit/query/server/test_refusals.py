@@ -13,7 +13,7 @@ def test_the_first_refusal_of_each_reason_is_logged_at_once_and_later_ones_toget
     log.add("host", "docs.example.test")
     proxy = (
         "its Host header names docs.example.test; to allow the name of your proxy: "
-        "hivemesh query serve --host-name docs.example.test"
+        "hivemesh share index serve --host-name docs.example.test"
     )
     assert caplog.messages == [
         f"a request was refused: {proxy}",

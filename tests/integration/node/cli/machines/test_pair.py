@@ -85,7 +85,7 @@ def test_two_machines_are_chosen_by_number_and_a_borrowed_name_is_marked(tmp_pat
         assert await call.signals.receive() == "choose 9"
         await call.event({"kind": "again", "reason": "number"})
         assert await call.signals.receive() == "choose 2"
-        raise Unreachable("stud did not begin within two minutes", hint="run `hivemesh pair` on both machines")
+        raise Unreachable("stud did not begin within two minutes", hint="run `hivemesh machine pair` on both machines")
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}), terminal(tmp_path) as screen:
         screen.until("Its number: ")

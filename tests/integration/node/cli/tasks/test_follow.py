@@ -73,7 +73,7 @@ def test_every_end_has_an_exit_code(task):
         ({"kind": "state", "state": "accepted", "ahead": 1}, "queued behind 1 other task on ben"),
         (
             {"kind": "question", "id": "a1", "what": "claude asks", "command": "Why?", "in_words": True},
-            'claude asks: Why?\n  hivemesh answer a1 "TEXT"',
+            'claude asks: Why?\n  hivemesh inbox answer a1 "TEXT"',
         ),
         (
             {
@@ -400,7 +400,7 @@ def test_a_lost_task_names_the_command_that_runs_it_again(tmp_path):
     ):
         lines = call_here(tmp_path, "run", "mini", "--no-tree", "--", "x").err.splitlines()
     assert lines == [
-        f"to run it again: hivemesh retry {TASK['task'][:12]}",
+        f"to run it again: hivemesh task retry {TASK['task'][:12]}",
         "hivemesh: lost on mini: that machine was restarted",
     ]
 

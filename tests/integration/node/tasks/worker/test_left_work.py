@@ -97,7 +97,7 @@ async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path
 async def test_of_a_fetched_tree_only_ignored_files_of_a_person_are_set_aside(tmp_path: Path):
     async with Fleet(tmp_path).machine("mini").up() as works:
         hostile_tree(folder := works._context.folder / ("n" * 16), tmp_path / "trap")
-        copy = await set_work_aside(works._context, folder, "hivemesh rm", only_ignored=True)
+        copy = await set_work_aside(works._context, folder, "hivemesh terminal remove", only_ignored=True)
         assert copy is not None
         assert copy_json(copy) == {"id": copy.id, "files": ["tree/.env", MARK]}
 
