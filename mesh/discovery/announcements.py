@@ -4,7 +4,7 @@ An announcement is untrusted: anybody who can send a packet on the local network
 only if connecting to it stays local (private, tailnet, or on a network of this machine), loopback only if the announcer
 proves that it runs on this host, and the number of remembered announcers is limited.
 
-Source: docs/internals/protocol.md, section 8; docs/THREATS.md, "Strangers".
+Source: docs/internals/protocol.md, section 8; docs/internals/threats.md, "Unauthenticated peers".
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 To outsiders a node looks like a web server without pages: every request that does not come from a member or a joining
 machine gets the same 404, byte for byte. Browsers always send an Origin header, so requests from web pages are refused.
-A foreign Host means that somebody's DNS name points at this machine (docs/THREATS.md, "Web pages").
+A foreign Host means that somebody's DNS name points at this machine (docs/internals/threats.md, "Web pages").
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 A certificate proves who somebody is. The settings of the worker decide what they may run here: the first matching line
 of its policy, or ``runs`` for machines of its own owner if no line matches. Another user's task runs only if a line
-names that user or a role of the requesting machine, and only in a sandbox (docs/THREATS.md, "Delegated work").
+names that user or a role of the requesting machine, and only in a sandbox
+(docs/internals/threats.md, "Delegated work").
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 A sandbox has only a loopback. The proxy variables in the task's environment name an HTTP proxy that connects from
 outside. It accepts ``CONNECT`` and plain HTTP requests, and connects to public addresses only. So a task cannot reach
-this machine, its local network, or the link-local metadata services of cloud machines (docs/THREATS.md, "what may run
-here").
+this machine, its local network, or the link-local metadata services of cloud machines (docs/internals/threats.md,
+"Sandbox").
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ A line has the same text in ``config.toml``, in an answer with ``--always`` and 
 The first line that matches a request decides. A line must name a person or a role. Repository, project and agent are
 claims of the requester, so they can restrict a line but not replace the person. A person is identified by id: anyone
 who makes a certificate chooses a name, so a name that is free again could later belong to somebody else
-(docs/THREATS.md).
+(docs/internals/threats.md).
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@ new objects are sent.
 
 No task can write to a mirror, and git never runs there with access to a task's folder. Each task has a temporary
 repository that reads the mirror as an alternate. A pack is received there first, and moved into the mirror once it was
-checked. Owners never share a mirror, and only an owner's own machines learn what it contains (docs/THREATS.md, "how a
-tree comes in").
+checked. Owners never share a mirror, and only an owner's own machines learn what it contains
+(docs/internals/threats.md, "How a tree comes in").
 
 A mirror is only a cache: if it is missing or damaged, all objects are sent again.
 """

@@ -2,7 +2,7 @@
 
 A new database takes one ``DatabaseFile`` here, and :func:`node.base.storage.databases.open_database` opens it. The
 lists of backups, updates, upkeep, purge, checks, metrics and the debug bundle are derived from the table, and so is the
-one in ``docs/OPERATING.md``.
+one in ``docs/reference/files.md``.
 """
 
 from __future__ import annotations

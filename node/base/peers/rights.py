@@ -1,7 +1,7 @@
 """The five rights that another machine can have on this one, decided from its role and this machine's settings; no I/O.
 
-Callers ask where the effect happens, because several channels and records can lead to the same one (docs/THREATS.md,
-"Rights").
+Callers ask where the effect happens, because several channels and records can lead to the same one
+(docs/reference/security.md, "Rights").
 """
 
 from __future__ import annotations

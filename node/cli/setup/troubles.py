@@ -1,4 +1,4 @@
-"""The table of troubles that ``doctor`` knows; docs/OPERATING.md has the same rows."""
+"""The table of troubles that ``doctor`` knows; docs/reference/troubles.md has the same rows."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ TROUBLES = {
     "local network": Trouble(
         "on a Mac, `no route to host` for a machine that is on",
         "macOS 15 and later keep a program that starts at login from the local network until you allow it",
-        "allow it, or start the node at boot; see [MACOS.md](MACOS.md#the-local-network)",
+        "allow it, or start the node at boot; see [macOS](macos.md#the-local-network)",
     ),
     "refused": Trouble(
         "a machine is `stale` or `gone`, though its node runs",
@@ -151,8 +151,8 @@ TROUBLES = {
     "sandbox": Trouble(
         "tasks are not isolated, or are refused",
         "only a sandbox isolates tasks; without one, those of other people are refused",
-        "on Linux, install bubblewrap and [let it run](#bubblewrap-may-not-run); "
-        "on a Mac, see [MACOS.md](MACOS.md#the-sandbox)",
+        "on Linux, install bubblewrap and [let it run](../guides/troubleshooting.md); "
+        "on a Mac, see [macOS](macos.md#the-sandbox)",
     ),
     "inotify": Trouble(
         "the status of sessions changes late",

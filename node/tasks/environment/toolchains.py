@@ -1,7 +1,7 @@
 """The worker's own toolchains for a task of its owner: which versions it gets, and the folders that show them.
 
 Version managers' shims want a writable home, so a task gets the real programs behind them. Only known programs are
-shown, each with its installation and never with a parent folder of that (docs/THREATS.md, "what may run here").
+shown, each with its installation and never with a parent folder of that (docs/internals/threats.md, "Automatic setup").
 """
 
 from __future__ import annotations

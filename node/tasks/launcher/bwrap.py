@@ -2,7 +2,7 @@
 
 A task sees the system's programs, read-only; a few files in ``/etc`` that programs need; and its own folders, at the
 same paths as outside. It sees no home, no ``/run``, no socket of this machine and no process except its own. It can
-write only to its own folder and to small memory file systems that end with it (docs/THREATS.md, "what may run here").
+write only to its own folder and to small memory file systems that end with it (docs/internals/threats.md, "Sandbox").
 
 ``bwrap`` reads its arguments from a descriptor and has an empty environment itself. So no value appears on a command
 line, and no variable of a task reaches a program outside its sandbox.

@@ -3,7 +3,7 @@
 Namespaces and dropped capabilities isolate a task. The filter blocks calls that have been used to break out all the
 same: new user namespaces, key rings, BPF, io_uring, page faults handled by the task, input into a terminal, and socket
 families that do not belong to a network namespace. Calls for which programs have a fallback fail as unknown to the
-kernel (ENOSYS) (docs/THREATS.md, "what may run here").
+kernel (ENOSYS) (docs/internals/threats.md, "Sandbox").
 """
 
 from __future__ import annotations

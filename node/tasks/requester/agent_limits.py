@@ -1,7 +1,7 @@
 """Limits of tasks that agents submit: number, depth, running time and budget, taken from what the calling agent has
 left.
 
-An agent may delegate work with at most its own rights (docs/THREATS.md, "Coding agents"). So its tasks get no
+An agent may delegate work with at most its own rights (docs/internals/threats.md, "Coding agents"). So its tasks get no
 permissions in advance, and the tasks of a chain of agents together stay within the budget of the first one.
 """
 

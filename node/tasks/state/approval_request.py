@@ -1,6 +1,6 @@
 """A task's approval request: its text and digest, and the rules for answers to it and to its agent's prompts.
 
-An answer is valid if all of this holds (docs/THREATS.md, "answers"):
+An answer is valid if all of this holds (docs/internals/threats.md, "Delegated work"):
 
 - It is signed by a machine with the role ``member`` that may answer here: one in the setting ``answer_from``, or
   without that setting any machine of the worker's owner.

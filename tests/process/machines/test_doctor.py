@@ -75,7 +75,7 @@ def table_row(key: str) -> str:
 
 
 def test_the_table_of_failures_is_that_of_the_code():
-    lines = (ROOT / "docs/OPERATING.md").read_text().splitlines()
+    lines = (ROOT / "docs/reference/troubles.md").read_text().splitlines()
     first = lines.index("| trouble | what you see | cause | what to do |") + 2
     assert [*lines, ""][first : first + len(TROUBLES) + 1] == [*map(table_row, TROUBLES), ""]
 

@@ -1,4 +1,4 @@
-"""Converts claudectl's settings to rule lines and settings (docs/MIGRATING.md).
+"""Converts claudectl's settings to rule lines and settings (docs/reference/other-tools.md).
 
 claudectl matches substrings and HiveMesh words, so no conversion is exact. An ``allow`` line never covers more than its
 original did; a part that has no such line is named instead.

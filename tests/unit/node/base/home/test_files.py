@@ -57,9 +57,9 @@ def test_a_backup_of_0_2_0_deletes_no_file_that_was_added_later() -> None:
 
 
 def test_the_manual_states_the_fate_of_every_file() -> None:
-    lines, rows = (ROOT / "docs/OPERATING.md").read_text().splitlines(), table_of_fates()
+    lines, rows = (ROOT / "docs/reference/files.md").read_text().splitlines(), table_of_fates()
     first = lines.index("| file | if damaged | what is lost | in a backup |") + 2
-    assert lines[first : first + len(rows) + 1] == [*rows, ""], "\n".join(["docs/OPERATING.md needs:", *rows])
+    assert lines[first : first + len(rows) + 1] == [*rows, ""], "\n".join(["docs/reference/files.md needs:", *rows])
 
 
 def test_every_database_and_every_file_of_a_backup_is_declared() -> None:

@@ -115,9 +115,9 @@ def test_every_file_of_a_home_is_classified() -> None:
     ``tests/process``.
     """
     page = (
-        (Path(__file__).parents[5] / "docs" / "OPERATING.md")
+        (Path(__file__).parents[5] / "docs/reference/files.md")
         .read_text()
-        .partition("### Files of a home")[2]
+        .partition("## Files of a home")[2]
         .partition("\n## ")[0]
     )
     names = [

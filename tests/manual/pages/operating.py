@@ -1,0 +1,31 @@
+"""Scene of the guide on keeping HiveMesh running."""
+
+from __future__ import annotations
+
+from node import VERSION
+from tests.manual.machines import Machine
+from tests.manual.reader import Reader
+from tests.manual.scenes import scene
+from tests.released.installation import Installation
+from tests.released.updates import _borrow_byte_code, saved, variant
+
+
+def install_earlier_build(machine: Machine) -> None:
+    """Give a machine a real installation, since a checkout takes no update."""
+    wheel = saved(variant(VERSION, {"node/__init__.py": lambda text: f"{text}# earlier\n"}), machine.user)
+    installed = Installation(machine.user / "venv", wheel, compiles=False)
+    _borrow_byte_code(installed.packages / "hivemesh/packages")
+    (machine.programs / "hivemesh").symlink_to(installed.program)
+    del machine.environ["PYTHONPATH"]
+
+
+@scene("guides/operating.md")
+def operating(read: Reader) -> None:
+    laptop, mini = read.machines["laptop"], read.machines["mini"]
+    read.to("machine update")
+    install_earlier_build(mini)
+    mini.join(laptop)
+    mini.ask("config.set", key="updates", value="mine")
+    before = mini.ask("status")["node"]["build"]
+    read.run("machine update")
+    assert mini.ask("status")["node"]["build"] != before

@@ -1,0 +1,28 @@
+"""Scene of the guide on Slurm, with stand-ins for its commands. ``tests/soak`` uses the real ones."""
+
+from __future__ import annotations
+
+from tests.manual.reader import Reader
+from tests.manual.scenes import fleet, scene
+from tests.process.nodes import until
+
+SBATCH = """#!/bin/sh
+for word; do case $word in --job-name=*) name=${word#*=};; esac; done
+cat > ~/job-$$
+echo "$$|RUNNING|$name|None" >> ~/queue
+setsid unshare --mount sh -c 'mount -t tmpfs none ~/.local/share/hivemesh && mount -t tmpfs none ~/.config && sh "$0"' \\
+    ~/job-$$ > /dev/null 2>&1 &
+echo $$
+"""
+"""Starts the job at once. Like a compute node, it does not see the gateway's keys and settings."""
+
+
+@scene("guides/slurm.md")
+def slurm(read: Reader) -> None:
+    mini = read.machines["mini"]
+    for name, script in {"sbatch": SBATCH, "squeue": "#!/bin/sh\ncat ~/queue\n", "scancel": "#!/bin/sh\n"}.items():
+        (mini.programs / name).write_text(script)
+        (mini.programs / name).chmod(0o755)
+    laptop, _ = fleet(read)
+    read.run("cluster add")
+    until("the laptop knows the cluster", lambda: laptop.ask("cluster.list"))
