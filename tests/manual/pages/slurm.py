@@ -10,8 +10,8 @@ SBATCH = """#!/bin/sh
 for word; do case $word in --job-name=*) name=${word#*=};; esac; done
 cat > ~/job-$$
 echo "$$|RUNNING|$name|None" >> ~/queue
-setsid unshare --mount sh -c 'mount -t tmpfs none ~/.local/share/hivemesh && mount -t tmpfs none ~/.config && sh "$0"' \\
-    ~/job-$$ > /dev/null 2>&1 &
+hide='mount -t tmpfs none ~/.local/share/hivemesh && mount -t tmpfs none ~/.config'
+setsid unshare --mount sh -c "$hide && sh ~/job-$$; echo '$$|COMPLETED|$name|None' >> ~/queue" > /dev/null 2>&1 &
 echo $$
 """
 """Starts the job at once. Like a compute node, it does not see the gateway's keys and settings."""
