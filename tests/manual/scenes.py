@@ -14,12 +14,13 @@ import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 from tests.fakes.transcripts import Claude
 from tests.manual.blocks import Command, commands
 from tests.manual.machines import Machine
 from tests.manual.reader import ENTER, Keys, Reader
-from tests.process.nodes import until
+from tests.process.nodes import START_S, until
 
 AGENTS = ("tmux", "bwrap", "claude", "codex")
 FIX = "find out why the login test fails, and fix it"
@@ -95,7 +96,7 @@ def found(pattern: str, printed: str) -> str:
 
 
 def root_words(printed: str) -> list[str]:
-    """Copy the words of ``mesh root export``."""
+    """Copy the words of ``machine key root export``."""
     return re.findall(r"\b\d+ ([a-z]+)", printed.partition("type word")[0])
 
 
@@ -138,7 +139,22 @@ def past_session(machine: Machine, session: Claude | None = None) -> str:
 
 def live_session(machine: Machine, prompt: str = "say hello", status: str = "your_turn", name: str = "api") -> str:
     """Start Claude Code in a terminal, and wait for its status; returns the session's id."""
-    machine.sh(f"hivemesh new --agent claude --name {name} --prompt '{prompt}'")
+    machine.sh(f"hivemesh terminal new --agent claude --name {name} --prompt '{prompt}'")
+    return wait_session(machine, status)
+
+
+def ask_to_deploy(machine: Machine) -> Path:
+    """Start Claude Code as a user does, and wait for its prompt in the inbox; returns the file that a yes creates."""
+    (machine.shop / "Makefile").write_text("deploy:\n\ttouch ../deployed\n")
+    machine.agents.models.scripts["deploy the shop"] = "DO make deploy"
+    machine.sh("git add Makefile; git commit -qm Deploy; tmux -S ~/tmux new-session -d claude 'deploy the shop'")
+    wait_session(machine, "needs_you")
+    until("the prompt is in the inbox", lambda: any(item["mode"] == "dialog" for item in machine.ask("inbox")))
+    return machine.shop.parent / "deployed"
+
+
+def wait_session(machine: Machine, status: str) -> str:
+    """Wait until a session of a machine has had a reply and has a status; returns its id."""
 
     def rows() -> list[dict]:
         return [
@@ -148,9 +164,9 @@ def live_session(machine: Machine, prompt: str = "say hello", status: str = "you
         ]
 
     try:
-        return until(f"the session is {status}", rows)[0]["session"]
+        return until(f"the session is {status}", rows, START_S)[0]["session"]
     except AssertionError as missing:
-        raise AssertionError(f"{missing}\n{machine.sh(f'hivemesh fleet; hivemesh screen {name}')}") from None
+        raise AssertionError(f"{missing}\n{machine.sh('hivemesh fleet')}") from None
 
 
 def vpn(machine: Machine) -> None:
