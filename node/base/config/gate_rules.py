@@ -1,4 +1,4 @@
-"""Grammar of rule lines: an action, then ``name=value`` pairs (docs/RULES.md).
+"""Grammar of rule lines: an action, then ``name=value`` pairs (docs/reference/rule-language.md).
 
 A line has the same text in the setting ``rules``, in a repository's file and in an explanation::
 

@@ -1,4 +1,4 @@
-"""Finds valid rule lines that cannot match what they seem to name, and the lines that would (docs/RULES.md).
+"""Finds valid rule lines that cannot match what they seem to name, and the lines that would.
 
 Such a line stays valid, because a released version took it. Only spellings that no right line has are reported.
 """

@@ -1,0 +1,11 @@
+"""The scene of the guide to spending."""
+
+from __future__ import annotations
+
+from tests.manual.reader import Reader
+from tests.manual.scenes import alone, past_session, scene
+
+
+@scene("guides/spending.md")
+def spending(read: Reader) -> None:
+    past_session(alone(read))
