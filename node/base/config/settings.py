@@ -579,8 +579,7 @@ SETTINGS: tuple[Setting, ...] = (
         "line",
         "",
         "Address of that forge, and the only one that gets its token; every forge but github.com needs it.",
-        details="No other address gets the token. After a change, the pull requests on the earlier forge wait. "
-        "Example: `https://git.example.org`.",
+        details="After a change, the pull requests on the earlier forge wait. Example: `https://git.example.org`.",
     ),
     Setting(
         "forge.token_file", "file", "", "File with your token for Gitea.", details="It must be readable only by you."

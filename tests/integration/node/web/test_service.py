@@ -310,10 +310,6 @@ def test_the_openapi_document_has_exactly_the_routes_that_are_served(tmp_path: P
         for method in rule.methods - {"HEAD"}
     }
     assert described == rules - {("GET", path) for path in read_page()}
-    page = (Path(__file__).parents[4] / "docs/HTTP.md").read_text()
-    assert not [
-        f"{method} {path}" for method, path in described if f"`{method} {re.sub('{.*}', 'ID', path)}`" not in page
-    ]
 
 
 def test_the_openapi_document_is_valid(tmp_path: Path):

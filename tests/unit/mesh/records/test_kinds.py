@@ -304,4 +304,4 @@ def test_storage_per_author_is_limited_and_refusals_are_reported(roles: Role, to
     rules = [*(rule for rule in KINDS.values() if any(roles & role for role in rule.authors)), rule_of(999)]
     total = sum(rule.quota * (rule.body_bytes_max + RECORD_BYTES_MAX - BODY_BYTES_MAX) for rule in rules)
     assert round(total / 1000) == told_kb
-    assert f"{told_kb} kB" in (Path(__file__).parents[4] / "docs" / "LIMITS.md").read_text()
+    assert f"{told_kb} kB" in (Path(__file__).parents[4] / "docs/reference/limits.md").read_text()

@@ -1,7 +1,6 @@
 """Each row of the danger table asks about what it names, and about nothing near it."""
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -215,7 +214,6 @@ def test_a_row_stops_what_it_names_and_nothing_near_it(gate, row):
         if found["verdict"] != "deny" or row not in [cause["id"] for cause in found["because"]]
     ]
     assert not gate.other_than("none", near)
-    assert f"`{row}`" in (Path(__file__).parents[5] / "docs/RULES.md").read_text()
 
 
 def test_everyday_commands_get_no_verdict(gate):

@@ -168,12 +168,11 @@ def test_only_a_change_of_an_own_session_rings():
         assert rings() is expected
 
 
-def test_each_key_has_one_command_that_exists_and_its_line_in_help_and_manual():
+def test_each_key_has_one_command_that_exists_and_its_line_in_the_help():
     for column in ("in_list", "prefixed"):
         named = [name for key in keys.KEYS for name in getattr(key, column).split()]
         assert len(named) == len(set(named))
     help_text = "\n".join(plain(*keys.help_lines("Ctrl-b", None, 76)))
-    manual = (Path(__file__).parents[5] / "docs/TUI.md").read_text()
     for key in keys.KEYS:
         kind, _, word = key.command.partition(":")
         assert (
@@ -183,8 +182,6 @@ def test_each_key_has_one_command_that_exists_and_its_line_in_help_and_manual():
             or hasattr(FleetApp, f"_press_{kind}")
         )
         assert f"{keys.spelled(key.in_list or key.prefixed)} {key.meaning}" in help_text
-        cells = [" ".join(f"`{one}`" for one in keys.spelled(column).split()) for column in (key.in_list, key.prefixed)]
-        assert " ".join(f"| {cells[0]} | {cells[1]} | {key.meaning} |".split()) in manual
 
 
 @given(st.text(max_size=60), st.integers(-2, 30))

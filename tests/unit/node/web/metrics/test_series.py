@@ -114,11 +114,6 @@ def test_the_dashboard_is_printed_without_a_node(tmp_path: Path):
     assert json.loads(call_here(tmp_path, "metrics", "--grafana").out) == dashboard()
 
 
-def test_every_series_is_in_the_docs():
-    page = Path(__file__).parents[5].joinpath("docs/METRICS.md").read_text()
-    assert set(re.findall(r"`((?:hivemesh|claudectl)_\w+)`", page)) == SERIES.keys()
-
-
 @needs("promtool")
 def test_promtool_accepts_the_text_and_the_queries(tmp_path: Path):
     subprocess.run(["promtool", "check", "metrics"], input=render({}), check=True)

@@ -1,0 +1,6 @@
+"""Write the generated blocks of docs/reference: ``python -m tests.reference``."""
+
+from tests.reference.pages import BLOCKS, REFERENCE, generated
+
+for name in BLOCKS:
+    (REFERENCE / name).write_text(generated(name), "utf-8")

@@ -1,0 +1,207 @@
+"""The parts of docs/reference that are made from the code.
+
+A page has written text around its blocks. A block stands between ``<!-- generated: FUNCTION -->`` and
+``<!-- end -->``. It must not depend on the machine or on the version of Python.
+"""
+
+from __future__ import annotations
+
+import pkgutil
+import re
+import textwrap
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
+from unittest import mock
+
+from node.base.config.live import LIVE_KEYS
+from node.base.config.setting import Setting
+from node.base.config.settings import SETTINGS, setting_of
+from node.cli.tui import keys, panes
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, ListPane
+from node.hooks.gate import danger
+from node.hooks.mcp.tools import TOOLS
+from node.hooks.plugins.commands import _COMMANDS as SLASH_COMMANDS
+from node.tasks.state.run_times import RunTimes
+from node.web.metrics.series import SERIES
+from node.web.openapi import openapi_document
+from node.web.service import Service
+
+ROOT = Path(__file__).parents[2]
+REFERENCE = ROOT / "docs/reference"
+_SIZES = {"TiB": 1 << 40, "GiB": 1 << 30, "GB": 10**9, "MiB": 1 << 20, "MB": 10**6, "KiB": 1 << 10}
+_TIMES = {"days": 86_400, "h": 3_600, "min": 60}
+
+
+def generated(name: str) -> str:
+    """Return a page with its blocks as the code has them now."""
+    text = (REFERENCE / name).read_text("utf-8")
+    for block in BLOCKS[name]:
+        before, start, rest = text.partition(f"<!-- generated: {block.__name__} -->")
+        _, end, after = rest.partition("<!-- end -->")
+        assert end, f"{name} lacks the block {block.__name__}"
+        text = "\n\n".join([before + start, *block(), end + after])
+    return text
+
+
+def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = ["| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in (heads, *rows)]
+    return "\n".join([lines[0], "|---" * len(heads) + "|", *lines[1:]])
+
+
+def code(words: Iterable[str], between: str = ", ") -> str:
+    return between.join(f"`{word}`" for word in words)
+
+
+def paragraph(*sentences: str) -> str:
+    return textwrap.fill(" ".join(filter(None, sentences)), 120, break_on_hyphens=False, break_long_words=False)
+
+
+def quantity(name: str, value: float) -> str:
+    """Write the value of a constant or setting; its name tells whether it is a size, a time or a count."""
+    words = name.rpartition(".")[2].lower().split("_")
+    if value and "bytes" in words:
+        return next((f"{value // one} {unit}" for unit, one in _SIZES.items() if not value % one), f"{value:,} bytes")
+    for word, unit_ms in {"ms": 1, "s": 1_000, "h": 3_600_000, "d": 86_400_000}.items():
+        if value and word in words:
+            seconds = value * unit_ms / 1000
+            whole = (f"{seconds / one:g} {unit}" for unit, one in _TIMES.items() if not seconds % one)
+            return "1 day" if seconds == _TIMES["days"] else next(whole, f"{seconds:g} s")
+    return f"{int(value) if value == int(value) else value:,}"
+
+
+def settings() -> Iterator[str]:
+    for one in sorted(SETTINGS, key=lambda one: ("." in one.key, one.key)):
+        yield f"### {one.key}"
+        applies = "Applies at once." if one.key in LIVE_KEYS else "Applies at the next start."
+        yield paragraph(one.about, one.details)
+        yield paragraph(_values(one), applies, "An invalid value prevents the start." * one.stops)
+
+
+def _values(one: Setting) -> str:
+    if one.kind == "number":
+        default, low, high = (quantity(one.key, number) for number in (one.default, one.low, one.high))
+        unit = f" ({default})" if " " in default else ""
+        return f"Default: `{one.default}`{unit}. Range: {low} to {high}."
+    if one.kind == "switch":
+        return f"Default: `{'on' if one.default else 'off'}`."
+    default = ",".join(one.default) if isinstance(one.default, list) else one.default
+    choices = f" Values: {code(one.choices)}." if one.choices else ""
+    return (f"Default: `{default}`." if default else "Default: empty.") + choices
+
+
+def limits() -> Iterator[str]:
+    """Fill in limits.md of this folder, where braces hold a constant, a field of ``RunTimes`` or a setting."""
+
+    def value(match: re.Match[str]) -> str:
+        name = match[1]
+        owner, _, field = name.rpartition(".")
+        if field.isupper():
+            return quantity(name, pkgutil.resolve_name(f"{owner}:{field}"))
+        if owner == "RunTimes":
+            return quantity(name, getattr(RunTimes(), field))
+        return f"{quantity(name, setting_of(name).default)} (`{name}`)"
+
+    yield re.sub(r"{([\w.]+)}", value, Path(__file__).with_name("limits.md").read_text("utf-8").strip())
+
+
+def routes() -> Iterator[str]:
+    rows = []
+    for path, methods in openapi_document(Service(mock.MagicMock()).routes)["paths"].items():
+        for method, one in methods.items():
+            fields = {field["name"]: field["required"] for field in one["parameters"] if field["in"] == "query"}
+            if "requestBody" in one:
+                body = one["requestBody"]["content"]["application/json"]["schema"]
+                fields = {name: name in body["required"] for name in body["properties"]}
+            right = (code(one["security"][0]["bearer"]) or "any token") if one["security"] else "no token"
+            named = code(name if required else f"{name}?" for name, required in fields.items())
+            rows.append((f"`{method.upper()} {path}`", right, named, one["summary"]))
+    yield table(("route", "right", "fields", "what it gives or does"), rows)
+
+
+def series() -> Iterator[str]:
+    rows = [(f"`{name}`", one.kind, code(one.labels), one.help) for name, one in SERIES.items()]
+    yield table(("series", "type", "labels", "value"), rows)
+
+
+def _pressed(names: str) -> str:
+    return code(keys.spelled(names).split(), " ")
+
+
+def _key_table(rows: Iterable[tuple[str, str]]) -> str:
+    return table(("keys", "what they do"), ((f"`{names}`", meaning) for names, meaning in rows))
+
+
+def list_keys() -> Iterator[str]:
+    rows = [(_pressed(key.in_list), _pressed(key.prefixed), key.meaning) for key in keys.KEYS]
+    yield table(("in the list", "after the prefix", "what it does"), rows)
+    yield table(("mouse", "what it does"), keys.MOUSE)
+
+
+def overview_keys() -> Iterator[str]:
+    yield _key_table((keys.spelled(key.in_list), key.meaning) for key in keys.OVERVIEW if key not in keys.KEYS)
+
+
+def pane_keys() -> Iterator[str]:
+    common = (*MOVE_KEYS, *ListPane.DETAIL_KEYS, *CLOSE_KEYS)
+    yield _key_table(common)
+    for name in sorted(module.name for module in pkgutil.iter_modules(panes.__path__)):
+        pane = getattr(pkgutil.resolve_name(f"{panes.__name__}.{name}"), f"{name.title()}Pane", None)
+        if pane and (own := [row for row in vars(pane).get("HELP", ()) if row not in common]):
+            yield f"### {name.title()}"
+            yield _key_table(own)
+
+
+def dashboard_keys() -> Iterator[str]:
+    rows = re.findall(r'(?m)^  \["(.+)", "(.+)"\],$', (ROOT / "node/web/page/keys.js").read_text("utf-8"))
+    assert rows
+    yield _key_table(rows)
+
+
+def dangers() -> Iterator[str]:
+    yield table(("id", "the call"), ((f"`{row}`", about) for row, about in danger.ROWS.items()))
+
+
+def danger_patterns() -> Iterator[str]:
+    for row in danger.ROWS:
+        if lines := (*danger.COMMANDS.get(row, ()), *danger.LITERAL_COMMANDS.get(row, ())):
+            yield f"### {row}"
+            yield "\n".join(["```text", *lines, "```"])
+
+
+def danger_paths() -> Iterator[str]:
+    rows = [(f"`{row}`", "changing", code(paths)) for row, paths in danger.WRITTEN.items()]
+    rows.append(("`read-keys`", "reading or changing", code(f"~/{path}" for path in danger.KEYS)))
+    yield table(("id", "access", "paths"), rows)
+
+
+def tools() -> Iterator[str]:
+    for name, tool in TOOLS.items():
+        yield f"### {name}"
+        yield paragraph(tool.about, f"Effect: {tool.effect}.")
+        rows = [
+            (
+                f"`{argument}{'' if argument in tool.required else '?'}`",
+                code(schema.get("enum", ())) or schema["type"],
+                schema.get("description", ""),
+            )
+            for argument, schema in tool.arguments.items()
+        ]
+        if rows:
+            yield table(("argument", "value", "meaning"), rows)
+
+
+def slash_commands() -> Iterator[str]:
+    rows = [(code([f"{name} {hint}".strip()]), about) for name, (hint, about) in SLASH_COMMANDS.items()]
+    yield table(("command", "what it does"), rows)
+
+
+BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
+    "dangers.md": (dangers, danger_paths, danger_patterns),
+    "http.md": (routes,),
+    "keys.md": (list_keys, overview_keys, pane_keys, dashboard_keys),
+    "limits.md": (limits,),
+    "metrics.md": (series,),
+    "settings.md": (settings,),
+    "tools.md": (tools, slash_commands),
+}
+"""The blocks of each page. Each function yields paragraphs."""
