@@ -1,12 +1,10 @@
-"""The documents say what there is: every command, setting, record kind, message tag, error and module that they must
-name.
+"""The manual matches the code, and keeps its shape: names, index, links and sizes.
 
 The names are found in the code; only the functions that shape JSON answers are listed here, in ``FIELDS``.
 """
 
 from __future__ import annotations
 
-import argparse
 import ast
 import importlib
 import inspect
@@ -21,17 +19,18 @@ import pytest
 from mesh.base.codec import Registry
 from mesh.base.errors import MeshError, Usage, outside
 from mesh.records.kinds import KINDS
-from node.base.config.live import LIVE_KEYS
+from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
 from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
 from node.cli.commands import COMMANDS, command_parser
+from node.cli.help.texts import all_texts, find_command
+from node.cli.parser import ArgumentParser, shown_options
+from tests.reference.pages import BLOCKS, generated, quantity
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PACKAGES = ("mesh", "node", "hive", "query")
 PAGES = sorted([*DOCS.rglob("*.md"), ROOT / "README.md", ROOT / "CHANGELOG.md"])
-GLOBALS = {"--help", "--home", "--json", "--quiet", "--verbose", "--yes"}
-"""Options of every command; they stand once, in the section on global options."""
 
 
 def read(name: str) -> str:
@@ -67,106 +66,95 @@ def modules() -> Iterator[ModuleType]:
             yield importlib.import_module(found.name)
 
 
-def assigned(module: ModuleType) -> Iterator[str]:
-    """Names a module itself gives a value on its top level."""
-    for statement in ast.parse(inspect.getsource(module)).body:
-        targets = statement.targets if isinstance(statement, ast.Assign) else [getattr(statement, "target", None)]
-        for target in targets:
-            parts = target.elts if isinstance(target, ast.Tuple) else [target]
-            yield from (part.id for part in parts if isinstance(part, ast.Name))
+# The reference -------------------------------------------------------------------------------------------------
 
 
-# Commands ------------------------------------------------------------------------------------------------------
+@pytest.mark.parametrize("name", BLOCKS)
+def test_a_generated_page_is_current(name: str):
+    assert read(f"reference/{name}").splitlines() == generated(name).splitlines(), "run: python -m tests.reference"
 
 
-def parsers(
-    parser: argparse.ArgumentParser, words: tuple[str, ...]
-) -> Iterator[tuple[tuple[str, ...], argparse.ArgumentParser]]:
-    """A command's parser and those below it, each once, under its first name."""
+def test_a_limit_is_written_in_the_unit_of_its_name():
+    limits = {"SILENT_S": 7.5, "KEPT_MS_MAX": 600_000, "tasks.keep_d": 7, "CIRCUIT_BYTES_S": 1 << 20, "ROWS_MAX": 3600}
+    assert [quantity(*limit) for limit in limits.items()] == ["7.5 s", "10 min", "7 days", "1 MiB", "3,600"]
+
+
+def test_every_limit_says_what_happens_there():
+    limits = rows(read("reference/limits.md"))
+    assert len(limits) > 30, "the search itself is broken"
+    assert not [limit for limit, _, what_happens in limits if len(what_happens) <= 10]
+
+
+def test_the_global_options_are_told():
+    body = sections(read("reference/commands.md"))["Global options"]
+    assert not [option for option in GLOBAL_OPTIONS if option not in body]
+
+
+def parsers(parser: ArgumentParser, words: list[str]) -> Iterator[tuple[list[str], ArgumentParser]]:
+    """A command's parser and those below it."""
     yield words, parser
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction) and words != ("goal",):  # Another name of `job`.
-            seen: set[int] = set()
-            for name, inner in action.choices.items():
-                if id(inner) not in seen:
-                    seen.add(id(inner))
-                    yield from parsers(inner, (*words, name))
+    for name, inner in parser.subcommands().items():
+        yield from parsers(inner, [*words, name])
 
 
-EVERY_COMMAND = [found for name in COMMANDS for found in parsers(command_parser(name), (name,))]
-
-
-def test_the_parser_has_the_commands_of_the_table():
-    assert {words[0] for words, _ in EVERY_COMMAND} == set(COMMANDS)
-
-
-def test_the_global_options_are_told_once():
-    body = sections(read("CLI.md"))["Global options"]
-    assert not [option for option in GLOBALS if option not in body]
-
-
-@pytest.mark.parametrize(("words", "parser"), EVERY_COMMAND, ids=[" ".join(words) for words, _ in EVERY_COMMAND])
-def test_every_command_has_its_heading_and_its_options(words: tuple[str, ...], parser: argparse.ArgumentParser):
-    found = sections(read("CLI.md"))
-    heading = "hivemesh " + " ".join(words)
-    assert heading in found, f"docs/CLI.md needs the heading {heading!r}"
-    body = found[heading] if len(words) > 1 or words[0] not in found else found[words[0]]
-    options = {text for action in parser._actions for text in action.option_strings if text.startswith("--")} - GLOBALS
-    missing = sorted(option for option in options if option not in body)
-    assert not missing, f"the section {heading!r} of docs/CLI.md lacks these options"
-
-
-def test_no_heading_tells_of_a_command_there_is_not():
-    known = {"hivemesh " + " ".join(words) for words, _ in EVERY_COMMAND}
-    told = {heading for heading in sections(read("CLI.md")) if heading.startswith("hivemesh ")}
-    assert not told - known
+def test_every_command_and_option_is_in_the_reference():
+    told, old = sections(read("reference/commands.md")), read("reference/old-spellings.md")
+    missing = []
+    for words, parser in (found for name in COMMANDS for found in parsers(command_parser(name), name.split())):
+        path, rest = find_command(words)
+        assert not rest, f"{words} has no help"
+        if not all_texts()[path].hidden:
+            body = "".join(text for heading, text in told.items() if f"{heading} ".startswith(f"hivemesh {path} "))
+            options = [option for action in parser.arguments() for option in shown_options(action)]
+            missing += [(*words, option) for option in options if option not in body + old]
+    assert not missing
 
 
 FIELDS = [
-    ("hivemesh stop", "node.cli.verbs.stop", "_result"),
-    ("hivemesh status", "node.machines.handlers", "status"),
-    ("hivemesh status", "node.machines.handlers", "_links"),
-    ("hivemesh machine list", "node.machines.handlers", "_peer"),
-    ("hivemesh machine forget", "node.machines.handlers", "peers_forget"),
-    ("hivemesh machine key list", "node.machines.handlers", "mesh_show"),
-    ("hivemesh machine key show", "node.machines.handlers", "mesh_identity"),
-    ("hivemesh machine key rotate", "node.machines.membership.key_rotation", "rotate"),
-    ("hivemesh machine key promote", "node.machines.membership.promote", "_plan"),
-    ("hivemesh machine key approve", "node.machines.membership.key_rotation", "_shown"),
-    ("hivemesh machine key approve", "node.machines.membership.key_rotation", "approve"),
-    ("hivemesh invite", "node.machines.membership.invites", "invite"),
-    ("Add a machine over ssh", "node.cli.machines.invite_ssh", "add"),
-    ("hivemesh invite list", "node.machines.membership.invites", "_open_json"),
-    ("hivemesh join", "node.machines.membership.invites", "settle"),
-    ("hivemesh machine pair", "node.machines.membership.pair", "_let_in"),
-    ("hivemesh machine pair", "node.machines.membership.pair", "_digits"),
-    ("hivemesh machine pair", "node.machines.membership.pair", "_found"),
-    ("hivemesh machine discover", "node.machines.handlers", "discover"),
-    ("hivemesh machine connect", "node.machines.handlers", "connect"),
-    ("hivemesh up", "node.app", "facts"),
-    ("hivemesh down", "node.cli.node.up", "_down"),
-    ("hivemesh self service status", "node.cli.node.service", "_facts"),
-    ("hivemesh fleet", "node.sessions.status.summary", "fleet_row"),
-    ("hivemesh session show", "node.sessions.show.detail", "describe"),
-    ("hivemesh session show", "node.sessions.show.detail", "_model"),
-    ("hivemesh session show", "node.sessions.show.detail", "_file"),
-    ("hivemesh task", "node.tasks.state.task", "task_json"),
-    ("hivemesh inbox", "node.inbox.inbox", "json"),
-    ("hivemesh inbox answer", "node.inbox.handlers", "answer"),
-    ("hivemesh run", "node.cli.tasks.follow", "output_lines"),
-    ("hivemesh lesson status", "hive.knowledge.curator", "status"),
-    ("hivemesh lesson list", "hive.knowledge.lessons", "shown"),
-    ("hivemesh lesson show", "hive.knowledge.curator", "show"),
-    ("hivemesh lesson add", "node.learning.lessons.handlers", "_counts"),
-    ("hivemesh share add --outsider", "query.access.grants", "_public"),
-    ("hivemesh share list --outsider", "query.access.grants", "as_json"),
-    ("hivemesh share index ask", "query.search.answer", "cited"),
-    ("hivemesh demo", "node.cli.node.demo", "_demo"),
-    ("hivemesh config list", "node.cli.node.config", "_show"),
-    ("hivemesh config set", "node.cli.node.config", "_change"),
-    ("hivemesh config reload", "node.machines.node_handlers", "config_reload"),
+    ("stop", "node.cli.verbs.stop", "_result"),
+    ("status", "node.machines.handlers", "status"),
+    ("status", "node.machines.handlers", "_links"),
+    ("machine list", "node.machines.handlers", "_peer"),
+    ("machine forget", "node.machines.handlers", "peers_forget"),
+    ("machine key list", "node.machines.handlers", "mesh_show"),
+    ("machine key show", "node.machines.handlers", "mesh_identity"),
+    ("machine key rotate", "node.machines.membership.key_rotation", "rotate"),
+    ("machine key promote", "node.machines.membership.promote", "_plan"),
+    ("machine key approve", "node.machines.membership.key_rotation", "_shown"),
+    ("machine key approve", "node.machines.membership.key_rotation", "approve"),
+    ("invite", "node.machines.membership.invites", "invite"),
+    ("invite --ssh", "node.cli.machines.invite_ssh", "add"),
+    ("invite list", "node.machines.membership.invites", "_open_json"),
+    ("join", "node.machines.membership.invites", "settle"),
+    ("machine pair", "node.machines.membership.pair", "_let_in"),
+    ("machine pair", "node.machines.membership.pair", "_digits"),
+    ("machine pair", "node.machines.membership.pair", "_found"),
+    ("machine discover", "node.machines.handlers", "discover"),
+    ("machine connect", "node.machines.handlers", "connect"),
+    ("up", "node.app", "facts"),
+    ("down", "node.cli.node.up", "_down"),
+    ("self service", "node.cli.node.service", "_facts"),
+    ("A session", "node.sessions.status.summary", "fleet_row"),
+    ("session show", "node.sessions.show.detail", "describe"),
+    ("session show", "node.sessions.show.detail", "_model"),
+    ("session show", "node.sessions.show.detail", "_file"),
+    ("A task", "node.tasks.state.task", "task_json"),
+    ("An inbox item", "node.inbox.inbox", "json"),
+    ("inbox, allow, deny", "node.inbox.handlers", "answer"),
+    ("run, delegate, logs", "node.cli.tasks.follow", "output_lines"),
+    ("lesson status", "hive.knowledge.curator", "status"),
+    ("A lesson", "hive.knowledge.lessons", "shown"),
+    ("lesson show", "hive.knowledge.curator", "show"),
+    ("lesson add TEXT", "node.learning.lessons.handlers", "_counts"),
+    ("share add --outsider", "query.access.grants", "_public"),
+    ("share list --outsider", "query.access.grants", "as_json"),
+    ("share index ask", "query.search.answer", "cited"),
+    ("demo", "node.cli.node.demo", "_demo"),
+    ("config list", "node.cli.node.config", "_show"),
+    ("config set", "node.cli.node.config", "_change"),
+    ("config reload", "node.machines.node_handlers", "config_reload"),
 ]
-"""Which function shapes which command's answer."""
+"""Which function shapes which answer, by its heading in reference/json.md or the first words of its list item."""
 
 
 @pytest.mark.parametrize(("heading", "module", "function"), FIELDS, ids=[f"{m}.{f}" for _, m, f in FIELDS])
@@ -186,64 +174,10 @@ def test_every_field_of_an_answer_is_told(heading: str, module: str, function: s
         if isinstance(key, ast.Constant) and isinstance(key.value, str)
     }
     assert keys
-    body = sections(read("CLI.md"))[heading]
+    page = read("reference/json.md")
+    body = (dict(re.findall(r"(?m)^- `([^`]+)`(.*(?:\n  .*)*)", page)) | sections(page))[heading]
     missing = sorted(key for key in keys if not re.search(rf"[`\"]{key}[`\"]", body))
-    assert not missing, f"the section {heading!r} of docs/CLI.md lacks these fields"
-
-
-# Settings, limits, errors --------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.key)
-def test_every_setting_has_its_heading_default_and_bounds(setting):
-    body = sections(read("CLI.md"))[setting.key]
-    default = setting.default[0] if isinstance(setting.default, list) and setting.default else setting.default
-    if default not in ("", []):
-        assert str(default).lower() in body.lower()
-    else:
-        assert re.search(r"Default: (empty|none)", body)
-    words = [str(bound) for bound in (setting.low, setting.high) if setting.kind == "number"] + list(setting.choices)
-    assert all(word in body for word in words)
-    applies = "Applies at once" if setting.key in LIVE_KEYS else "Applies at the next start"
-    assert applies in " ".join(body.split())
-
-
-UNITS = {
-    "ms": 0.001,
-    "s": 1,
-    "min": 60,
-    "h": 3600,
-    "days": 86400,
-    "B": 1,
-    "MB": 10**6,
-    "GB": 10**9,
-    "KiB": 1 << 10,
-    "MiB": 1 << 20,
-    "GiB": 1 << 30,
-}
-
-
-def test_every_limit_has_the_value_it_has_in_the_code():
-    """A row is: the thing limited, its value, what happens there, and the constant (or the setting) that holds the
-    value.
-    """
-    limits = [cells for cells in rows(read("LIMITS.md")) if cells[-1].startswith("`")]
-    assert len(limits) > 30, "the search itself is broken"
-    settings = {setting.key: setting.default for setting in SETTINGS}
-    wrong = []
-    for _, told, what_happens, name in limits:
-        assert len(what_happens) > 10, f"{name}: what happens at the limit?"
-        module, _, constant = name.strip("`").rpartition(".")
-        value = (
-            settings[name.strip("`")]
-            if name.strip("`") in settings
-            else getattr(importlib.import_module(module), constant)
-        )
-        number, _, unit = told.replace(",", "").partition(" ")
-        in_the_code = float(value) * (0.001 if constant.endswith(("_MS", "_MS_MAX", "_MS_MIN")) else 1)
-        if float(number) * UNITS.get(unit.split(" ")[0], 1) != pytest.approx(in_the_code):
-            wrong.append(f"{name} is {value}, its row says {told}")
-    assert not wrong
+    assert not missing, f"{heading!r} in docs/reference/json.md lacks these fields"
 
 
 def families() -> Iterator[type[MeshError]]:
@@ -257,10 +191,10 @@ def families() -> Iterator[type[MeshError]]:
 
 
 def test_every_kind_of_error_has_its_row_with_its_exit_code():
-    told = {cells[0].strip("`"): cells[-1] for cells in rows(sections(read("CLI.md"))["Errors"])}
+    told = {cells[0].strip("`"): cells[-1] for cells in rows(sections(read("reference/json.md"))["Errors"])}
     found = {family.kind: outside(family.__new__(family)).exit_code for family in families()}
     assert found["usage"] == outside(Usage("")).exit_code == 2
-    assert not sorted(set(found) - set(told)), "kinds of errors without a row in docs/CLI.md"
+    assert not sorted(set(found) - set(told)), "kinds of errors without a row in docs/reference/json.md"
     assert not sorted(set(told) - set(found) - {"kind"}), "rows of kinds there are not"
     wrong = [kind for kind, code in found.items() if not told[kind].startswith(str(code))]
     assert not wrong
@@ -270,7 +204,7 @@ def test_every_kind_of_error_has_its_row_with_its_exit_code():
 
 
 def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
-    told = {cells[0]: cells for cells in rows(sections(read("PROTOCOL.md"))["3. Records"])}
+    told = {cells[0]: cells for cells in rows(sections(read("internals/protocol.md"))["3. Records"])}
     for number, rule in KINDS.items():
         row = told[str(number)]
         assert row[1].split(" (")[0] == rule.name
@@ -286,7 +220,7 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
 
 
 def test_every_message_tag_has_its_row():
-    told = {cells[0]: cells[1] for cells in rows(sections(read("PROTOCOL.md"))["5. Messages on a link"])}
+    told = {cells[0]: cells[1] for cells in rows(sections(read("internals/protocol.md"))["5. Messages on a link"])}
     tags: dict[int, type] = {}
     for registry in (value for module in modules() for value in vars(module).values() if isinstance(value, Registry)):
         for number, kind in registry.tags.items():
@@ -302,7 +236,7 @@ def test_every_message_tag_has_its_row():
 
 
 def test_every_decision_is_a_numbered_heading_with_text():
-    files = sorted((DOCS / "decisions").iterdir())
+    files = sorted((DOCS / "internals/decisions").iterdir())
     numbers = [int(path.name[:4]) for path in files]
     assert len(set(numbers)) == len(numbers), "two decisions bear one number"
     for number, path in zip(numbers, files, strict=True):
@@ -407,7 +341,49 @@ def _exists(parts: list[str]) -> bool:
     return False
 
 
-def test_the_readme_names_every_page():
-    text = (ROOT / "README.md").read_text()
-    missing = [page.name for page in DOCS.glob("*.md") if f"docs/{page.name}" not in text]
-    assert not missing
+def test_pages_have_lower_case_names_in_four_folders():
+    names = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - {"README.md"}
+    assert not [name for name in names if not re.fullmatch(r"(start|guides|reference|internals)/[a-z0-9/-]+\.md", name)]
+
+
+def test_the_index_names_every_page():
+    linked = {DOCS / target for target in re.findall(r"\]\(([^)#]+)", read("README.md"))}
+    assert not {*DOCS.glob("*/*.md"), DOCS / "internals/decisions"} - linked
+
+
+def test_start_and_guides_can_be_read_in_one_sitting():
+    pages = [*DOCS.glob("start/*.md"), *DOCS.glob("guides/*.md")]
+    assert 0 < sum(len(page.read_text().split()) for page in pages) <= 18_000
+
+
+def test_the_readme_is_short():
+    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
+
+
+def test_each_release_in_the_changelog_is_short_and_begins_with_the_upgrade():
+    *later, first = re.split(r"(?m)^## ", (ROOT / "CHANGELOG.md").read_text())[1:]
+    for release in (*later, first):
+        assert len(release.strip().splitlines()) <= 60
+    for release in later:
+        assert re.match(r".+\n+### Before you upgrade\n", release)
+
+
+def old_spellings(text: str) -> list[str]:
+    """The commands in a text that the help spells otherwise. Without ``hivemesh``, it takes two words to know one."""
+    found = []
+    for start, line in re.findall(r"(`(?!hivemesh)|\bhivemesh )([a-z-]+(?: (?!hivemesh)[a-z-]+)?)", text):
+        shown = " ".join(shown_spelling(line.split()))
+        if shown != line and (start != "`" or (" " in line and shown in all_texts())):
+            found.append(line)
+    return found
+
+
+def test_old_spellings_are_told_from_other_words():
+    text = "$ hivemesh peers\n`hivemesh hold on`, `rules add X`; `rule add`, `rules`, `rm -r`, `hivemesh invite`"
+    assert old_spellings(text) == ["peers", "hold on", "rules add"]
+
+
+def test_only_two_pages_have_old_spellings():
+    pages = [page for page in PAGES if page.name not in ("old-spellings.md", "CHANGELOG.md")]
+    found = [f"{page.relative_to(ROOT)}: {line}" for page in pages for line in old_spellings(page.read_text())]
+    assert not found, "\n".join(found)

@@ -13,9 +13,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from unittest import mock
 
+from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
+from node.cli.help.screens import help_text
+from node.cli.help.texts import arguments_at, load_texts
+from node.cli.parser import shown_options
 from node.cli.tui import keys, panes
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, ListPane
 from node.hooks.gate import danger
@@ -67,6 +71,28 @@ def quantity(name: str, value: float) -> str:
             whole = (f"{seconds / one:g} {unit}" for unit, one in _TIMES.items() if not seconds % one)
             return "1 day" if seconds == _TIMES["days"] else next(whole, f"{seconds:g} s")
     return f"{int(value) if value == int(value) else value:,}"
+
+
+def commands() -> Iterator[str]:
+    yield f"```text\n{help_text('', 100)}\n```"
+    for path in load_texts():
+        yield f"{'###' if ' ' in path else '##'} hivemesh {path}"
+        screen = re.sub(r"(?m)^Global options: .*\n?", "", help_text(path, 100))
+        yield f"```text\n{screen.strip()}\n```"
+
+
+def old_commands() -> Iterator[str]:
+    yield table(("before", "now"), ((f"`{old}`", f"`{new}`") for old, new in sorted(SHOWN_AS.items())))
+
+
+def old_options() -> Iterator[str]:
+    found: dict[tuple[str, str], list[str]] = {}
+    for path in load_texts():
+        for action in arguments_at(path):
+            shown = shown_options(action)
+            for old in action.option_strings[len(shown) :]:
+                found.setdefault((f"`{old}`", f"`{shown[-1]}`"), []).append(path)
+    yield table(("before", "now", "in"), ((*names, code(paths)) for names, paths in sorted(found.items())))
 
 
 def settings() -> Iterator[str]:
@@ -196,11 +222,13 @@ def slash_commands() -> Iterator[str]:
 
 
 BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
+    "commands.md": (commands,),
     "dangers.md": (dangers, danger_paths, danger_patterns),
     "http.md": (routes,),
     "keys.md": (list_keys, overview_keys, pane_keys, dashboard_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),
+    "old-spellings.md": (old_commands, old_options),
     "settings.md": (settings,),
     "tools.md": (tools, slash_commands),
 }

@@ -12,8 +12,9 @@ from tests.process.nodes import ROOT, open_network, until
 
 def apply_example(copy: Path) -> set[str]:
     """Write the example's blocks into a copy of the source; returns the files that it touched."""
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/internals/architecture.md").read_text(), re.DOTALL)
-    parts = re.findall(r"^# (node/\S+\.py)(?:, before: (.*))?\n((?:(?!# node/).*\n)*)", "".join(blocks), re.MULTILINE)
+    page = (ROOT / "docs/internals/architecture.md").read_text()
+    blocks = re.findall(r"```(?:python|toml)\n(.*?)```", page, re.DOTALL)
+    parts = re.findall(r"^# (node/[\w/.]+)(?:, before: (.*))?\n((?:(?!# node/).*\n)*)", "".join(blocks), re.MULTILINE)
     for name, following, code in parts:
         file = copy / name
         assert file.exists() == bool(following), name
@@ -23,11 +24,11 @@ def apply_example(copy: Path) -> set[str]:
     return {name for name, _, _ in parts}
 
 
-def test_six_files_make_a_command_that_asks_all_machines_and_names_the_missing(tmp_path: Path) -> None:
+def test_seven_files_make_a_command_that_asks_all_machines_and_names_the_missing(tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     for package in ("mesh", "node", "hive", "query"):
         shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("*.pyc.*"))
-    assert len(apply_example(copy)) == 6
+    assert len(apply_example(copy)) == 7
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
         for node in (laptop, mini):
@@ -40,6 +41,7 @@ def test_six_files_make_a_command_that_asks_all_machines_and_names_the_missing(t
         assert found["unheard"] == []
         mini.end()
         until("laptop misses mini", lambda: not laptop.sees(mini))
-        ran = laptop.run("disk")
-        assert [line.split()[0] for line in ran.out.splitlines()] == ["NAME", "laptop"]
+        ran = laptop.run("machine", "disk")
+        assert [line.split()[0] for line in ran.out.splitlines()] == ["MACHINE", "laptop"]
         assert "mini" in ran.err
+        assert "free disk space" in laptop.run("machine", "--help").out
