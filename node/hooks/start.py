@@ -3,10 +3,17 @@
 Python compiles a script at every start and a module only once, so all the work is in ``node.hooks.program``.
 """
 
+import os
 import sys
 
 if __name__ == "__main__":
-    sys.path.append(__file__.rsplit("/", 3)[0])
-    from node.hooks.program import Hook
-
+    packages = __file__.rsplit("/", 3)[0]
+    sys.path.append(packages)
+    folder = os.stat(packages).st_ino
+    try:
+        from node.hooks.program import Hook
+    finally:
+        # An update has exchanged the folder. Modules of two versions may not fit, and a failed hook lets the call run.
+        if os.stat(packages).st_ino != folder:
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     Hook(sys.argv[1:]).run()

@@ -15,6 +15,7 @@ from node.base.config.settings import parse_setting
 from node.base.home.files import DATABASES
 from node.base.home.paths import Home, find_home
 from node.cli.commands import command_parser
+from node.hooks.command import SCRIPT
 from node.machines.update import databases, swap
 from node.machines.update.attempt import LAST, Attempt, read_attempt, short_reason, update_path, write_attempt
 from node.machines.update.installation import Installation
@@ -115,3 +116,16 @@ def test_the_script_that_finishes_an_update_runs_without_the_packages_that_it_mo
     script = shutil.copy(swap.__file__, root / ".update")
     subprocess.run([sys.executable, "-I", "-S", script], check=True)
     assert [path.name for path in root.iterdir()] == ["packages"]
+
+
+def test_a_hook_that_loads_while_the_versions_are_exchanged_starts_again(tmp_path: Path) -> None:
+    programs = {
+        "packages": "import os; os.rename('packages', 'old'); os.rename('new', 'packages'); import node.hooks.moved",
+        "new": "class Hook(list):\n    def run(self): print(*self, input())",
+    }
+    for folder, program in programs.items():
+        (hooks := tmp_path / folder / "node/hooks").mkdir(parents=True)
+        (hooks / "program.py").write_text(program)
+        shutil.copy(SCRIPT, hooks)
+    words = [sys.executable, "-I", "-S", str(tmp_path / "packages/node/hooks/start.py"), "PreToolUse"]
+    assert subprocess.check_output(words, input="{}", cwd=tmp_path, text=True) == "PreToolUse {}\n"
