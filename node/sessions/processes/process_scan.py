@@ -247,7 +247,7 @@ class AgentProcesses:
         paths = sorted({path for path in files if path.startswith(self._rollouts) and path.endswith(".jsonl")})
         if agent == _CODEX:
             helper = _SERVER in arguments or self._table.name(pid).startswith(_CODEX_HELPERS)
-            terminal = facts.in_terminal and not helper
+            terminal = facts.in_terminal and not helper and (bool(paths) or not self._has_other_home(pid))
         else:  # Gemini CLI starts itself again as its own child.
             terminal = all(self._agent_of(child) != agent for child in self._table.children(pid))
         if not (paths or terminal):
@@ -258,6 +258,15 @@ class AgentProcesses:
             look.terminals.append(
                 AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths))
             )
+
+    def _has_other_home(self, pid: int) -> bool:
+        """Check whether a Codex keeps its sessions in a folder that is not watched, so that it shows none of ours."""
+        home = self._table.variable(pid, "CODEX_HOME") or f"{self._table.variable(pid, 'HOME')}/.codex"
+        return (
+            os.path.isabs(home)
+            and os.path.isdir(home)
+            and os.path.realpath(f"{home}/sessions") + os.sep not in self._rollouts
+        )
 
 
 def _domain() -> str:

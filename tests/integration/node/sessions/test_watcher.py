@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from mesh.base.clock import Now, read_clock
+from node.base.system.process_table import process_table
 from node.sessions.status.status_rules import UNKNOWN_MS
 from tests.fakes.transcripts import Codex, process_note, start_of
 from tests.unit.node.sessions.test_watcher import CANARY, session, world
@@ -95,7 +96,7 @@ async def test_the_project_is_that_of_the_first_folder_also_when_it_is_gone(worl
     assert world.watcher.decisions()[0].project == ("shop" if known else "fix")
 
 
-async def test_a_session_that_only_codexs_background_server_has_open_has_ended(world, tmp_path):
+async def test_a_session_that_only_codexs_background_server_has_open_has_ended(world, tmp_path, monkeypatch):
     """The server keeps transcripts open after their terminal was closed."""
     paths, later_ms = {}, read_clock().wall_ms + 60_000
     world.now = Now(later_ms + 60_000, 0.0)
@@ -113,13 +114,25 @@ async def test_a_session_that_only_codexs_background_server_has_open_has_ended(w
         server = waiting(program, "app-server", "--managed-daemon", pass_fds=held)
         helper = waiting(program, cwd=tmp_path / "closed")
         screen, line = os.openpty()
-        terminal = waiting(program, cwd=tmp_path / "used", preexec_fn=lambda: os.login_tty(line))
+        terminal = waiting(
+            program, cwd=tmp_path / "used", env={"CODEX_HOME": str(world.codex)}, preexec_fn=lambda: os.login_tty(line)
+        )
+        other_screen, other_line = os.openpty()
+        of_another_home = waiting(
+            program,
+            cwd=tmp_path / "closed",
+            env={"CODEX_HOME": str(tmp_path)},
+            preexec_fn=lambda: os.login_tty(other_line),
+        )
+        processes = (server, helper, terminal, of_another_home)
+        # Other tests start processes of this name too.
+        monkeypatch.setattr(type(process_table()), "pids", lambda _: [one.pid for one in processes])
         try:
             with trio.fail_after(20):
                 while [world.rows().get(name, {}).get("status") for name in paths] != ["ended", "your_turn", "working"]:
                     await world.scan()
         finally:
-            os.close(line)
-            os.close(screen)
-            for process in (server, helper, terminal):
+            for descriptor in (line, screen, other_line, other_screen):
+                os.close(descriptor)
+            for process in processes:
                 process.communicate()
