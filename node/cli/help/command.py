@@ -64,8 +64,10 @@ def print_help(words: list[str], console: Console) -> int:
         Usage: The command is mistyped.
     """
     path, rest = find_command(words)
-    if rest and rest[0] not in HELP_OPTIONS and (not path or nearest_command(words)):
-        path = _other_name(words) or _refuse(words)
+    if other := _other_name(words):
+        path = other
+    elif rest and rest[0] not in HELP_OPTIONS and (not path or nearest_command(words)):
+        _refuse(words)
     console.line(help_text(path, _columns(console)))
     return 0
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 
-from node.cli.commands import COMMANDS, command_parser
+from node.base.command_names import shown_spelling
+from node.cli.commands import FIRST_WORDS
+from node.cli.help.texts import find_command, parser_at
 from tests.fakes.commands import ROOT
-from tests.house.test_docs import parsers
 
 ADVICE = re.compile(
     r"""(?:[:`"']|: |&& |then )hivemesh ([a-z-]+)((?: """
@@ -15,22 +16,32 @@ ADVICE = re.compile(
 GLOBAL = {"--home", "--json", "--yes", "--help", "-v", "-q"}
 
 
+SOURCES = [path.read_text() for package in ("mesh", "node", "hive", "query") for path in (ROOT / package).rglob("*.py")]
+STORED = {("service", "remove"), ("restore",), ("rm",), ("rm", "--worktree"), ("move",)}
+"""Words in files and records that released versions wrote too."""
+
+
+def advised(texts: list[str]) -> set[tuple[str, ...]]:
+    return {(name, *rest.split()) for text in texts for name, rest in ADVICE.findall(text) if name in FIRST_WORDS}
+
+
 def test_every_advised_command_and_option_exists():
-    known = {words: parser for name in COMMANDS for words, parser in parsers(command_parser(name), (name,))}
-    sources = (
-        path.read_text() for package in ("mesh", "node", "hive", "query") for path in (ROOT / package).rglob("*.py")
-    )
-    advised = {(name, *rest.split()) for text in sources for name, rest in ADVICE.findall(text) if name in COMMANDS}
-    assert len(advised) > 100
+    assert len(advised(SOURCES)) > 100
     wrong = []
-    for words in advised:
-        depth = max(count for count in range(1, len(words) + 1) if words[:count] in known)
-        parser, rest = known[words[:depth]], words[depth:]
-        options = GLOBAL.union(*(action.option_strings for action in parser._actions))
-        first = next((action for action in parser._actions if not action.option_strings), None)
+    for words in advised(SOURCES):
+        path, rest = find_command(list(words))
+        actions = parser.arguments() if (parser := parser_at(path)) else []
+        options = GLOBAL.union(*(action.option_strings for action in actions))
+        first = next((action for action in actions if not action.option_strings), None)
         is_word = bool(rest) and rest[0][0].islower()
         if {word for word in rest if word[0] == "-"} - options or (
             is_word and (first is None or (first.choices and rest[0] not in first.choices))
         ):
             wrong.append(" ".join(words))
     assert not wrong, sorted(wrong)
+
+
+def test_advice_for_this_machine_has_the_words_of_the_help():
+    """Another machine may run a released version, so advice for it keeps the words that work on all."""
+    here = advised([re.sub(r"(there|on \{member.name\}): hivemesh", "", text) for text in SOURCES])
+    assert {words for words in here if shown_spelling(list(words)) != list(words)} <= STORED

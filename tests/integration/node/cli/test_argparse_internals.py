@@ -12,21 +12,11 @@ import pytest
 
 from node.cli.commands import COMMANDS, command_parser
 from node.cli.compat.commands import _own_options
-from node.cli.parser import ArgumentParser
 from node.cli.suggestions import suggest
 from tests.fakes.commands import ROOT, call_here
 from tests.installed import check_help
 
-TESTED = {
-    "_SubParsersAction",
-    "_actions",
-    "_option_string_actions",
-    "_choices_actions",
-    "_check_value",
-    "_negative_number_matcher",
-    "_split_lines",
-    "_fill_text",
-}
+TESTED = {"_SubParsersAction", "_actions", "_check_value", "_negative_number_matcher", "_parse_optional"}
 
 
 def test_the_commands_use_no_other_private_name():
@@ -56,20 +46,10 @@ def test_every_command_and_subcommand_has_its_help(monkeypatch):
     assert check_help() > 2 * len(COMMANDS)
 
 
-def test_a_subcommand_is_described_by_its_line_of_help():
-    """``_SubParsersAction``."""
-    inner = ArgumentParser("hivemesh a").add_subparsers().add_parser("b", help="do it")
-    assert "\nDo it.\n" in inner.format_help()
-
-
-def test_help_is_not_broken_at_hyphens_and_has_no_colours(monkeypatch):
-    """``_split_lines`` for an option, ``_fill_text`` for the description."""
-    monkeypatch.setenv("FORCE_COLOR", "1")
-    words = "use --committed-only, " * 20
-    parser = ArgumentParser("hivemesh a", words)
-    parser.add_argument("--b", help=words)
-    assert parser.format_help().count("--committed-only") == 40
-    assert "\033" not in parser.format_help()
+def test_a_text_that_begins_like_the_option_d_stays_a_text():
+    """``_parse_optional``."""
+    found = command_parser("delegate").parse_args(["mini", "-do it", "-d"])
+    assert (found.prompt, found.detach) == ("-do it", True)
 
 
 def test_the_value_of_a_clusters_option_may_begin_with_dashes():
@@ -81,12 +61,12 @@ def test_the_value_of_a_clusters_option_may_begin_with_dashes():
 
 
 def test_suggestions_see_subcommands_options_and_their_values(tmp_path):
-    """``_choices_actions``, ``_actions`` and ``_option_string_actions``."""
+    """``_SubParsersAction`` and ``_actions``."""
 
     def after(line: str) -> dict[str, str]:
         return dict(suggest(line.split(" "), {"HIVEMESH_HOME": str(tmp_path)}))
 
-    assert after("hivemesh machine cluster r") == {"remove": "stop being a cluster's gateway"}
+    assert after("hivemesh machine cluster r") == {"remove": "Stop being a cluster's gateway"}
     assert list(after("hivemesh machine cluster add --p")) == ["--partition"]
     assert list(after("hivemesh machine cluster add --partition ")) == []
     assert list(after("hivemesh machine cluster add --partition p ")) == ["slurm"]

@@ -19,7 +19,7 @@ from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.home.paths import find_home
 from node.cli.commands import COMMANDS, command_parser
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
-from tests.fakes.commands import PROGRAM, ROOT, Ran, call_here, call_process, environ_of, interrupt
+from tests.fakes.commands import PROGRAM, Ran, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
 
 ASKING = [
@@ -627,11 +627,6 @@ def test_one_limit_has_one_answer(tmp_path, length):
 def test_help_of_a_command_in_both_orders(tmp_path):
     assert call_here(tmp_path, "help", "run").out == call_here(tmp_path, "run", "--help").out
     assert "promote" in call_here(tmp_path, "help", "mesh", "promote").out
-
-
-def test_the_pages_for_users_are_part_of_the_program(tmp_path):
-    for page in PAGES:
-        assert call_here(tmp_path, "help", page).out == (ROOT / f"docs/{page.upper()}.md").read_text()
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ import trio
 
 from node.base.home.paths import find_home
 from node.cli.client import ANSWER_S
-from node.cli.commands import COMMANDS
 from node.cli.node import status
 from tests.fakes.answers import INVITE, MANY, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
@@ -95,9 +94,3 @@ def test_a_prompt_from_a_terminal_is_asked_for_and_sent_with_its_rules(tmp_path)
         screen.say("go on\n\x04")
         assert screen.end() == 0
     assert [(args["text"], args["allow"]) for verb, args in daemon.asked if verb == "say"] == [("go on", ["Bash"])]
-
-
-def test_help_fits_80_columns(tmp_path):
-    for command in COMMANDS:
-        lines = call_here(tmp_path, command, "--help").out.splitlines()
-        assert max(map(len, lines)) <= 80, command

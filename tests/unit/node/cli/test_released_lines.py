@@ -31,4 +31,5 @@ def handler_of(line: str) -> str:
 def test_every_released_line_reaches_its_handler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commands, "command_parser", cache(commands.command_parser))
     wanted = {f"{line} {more}": one["handler"] for line, one in LINES.items() for more in ("", *one["more"])}
+    wanted["attach "] = wanted["tui "]  # The released versions did that before they parsed.
     assert {line: handler_of(line) for line in wanted} == wanted

@@ -30,7 +30,12 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     jobs = {"jobs": [{"job": "jobjobjobjob2222", "state": "ready", "title": "a goal"}], "unreachable": []}
     with FakeDaemon(
         find_home(str(folder), {}),
-        {**answers, "fleet": [{**SESSION, "title": None}], "hive.lessons": [LESSON], "job.list": jobs},
+        {
+            **answers,
+            "fleet": [{**SESSION, "title": None, "terminal_name": None}],
+            "hive.lessons": [LESSON],
+            "job.list": jobs,
+        },
     ):
         yield folder
 
@@ -38,14 +43,14 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @pytest.mark.parametrize(
     ("line", "wanted"),
     [
-        ("ru", ["rules", "run"]),
+        ("ru", ["rule", "run"]),
         ("run m", ["mini", "maxi"]),
         ("expel ", ["mini", "maxi"]),
         ("fleet --node mi", ["mini"]),
         ("run an", ["any"]),
         ("run mini ", ["--"]),
         ("run mini --com", ["--committed-only"]),
-        ("logs ", ["aaaabbbbcccc"]),
+        *((f"{verb} ", ["11111111-2222", "aaaabbbbcccc"]) for verb in ("show", "logs", "say", "stop", "wait", "open")),
         ("logs -f a", ["aaaabbbbcccc"]),
         ("allow ", ["wait-1"]),
         ("answer wait-1 ", ["allow", "deny"]),
@@ -59,8 +64,19 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         ("up --runs o", ["off"]),
         ("-q --json tasks --a", ["--all"]),
         ("tasks --j", ["--json"]),
-        ("mesh ro", ["rotate-key", "root"]),
-        ("help que", ["query"]),
+        ("mesh ro", ["rotate", "root"]),
+        ("machine key ro", ["rotate", "root"]),
+        ("machine remove ", ["mini", "maxi"]),
+        ("share remove --o", ["--outsider"]),
+        ("share remove --outsider ", ["grantid"]),
+        ("task ", ["list", "show", "cancel", "retry"]),
+        ("task show ", ["aaaabbbbcccc"]),
+        ("inbox show ", ["wait-1"]),
+        ("session pause ", ["11111111-2222"]),
+        ("invite --t", []),
+        ("pee", []),
+        ("help dele", ["delegate"]),
+        ("help archi", ["architecture"]),
         ("job retry ", ["jobjobjobjob"]),
         ("bogus ", []),
         ("status ", []),
