@@ -42,6 +42,7 @@ COMMANDS = {
     "record": "record.command",
     "skills": "record.skills",
     "tui": "tui.command",
+    "terminal list": "terminals.list_terminals",
     "new": "terminals.new",
     "attach": "terminals.attach",
     "open": "terminals.open_session",

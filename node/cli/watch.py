@@ -17,6 +17,7 @@ def watch(
     console: Console,
     operation: str,
     args: Mapping[str, object],
+    select: Callable[[Any], Any],
     draw: Callable[[Console, Any], None],
     begun: Callable[[], None] | None = None,
 ) -> int:
@@ -29,21 +30,27 @@ def watch(
         console: The console.
         operation: Name of the operation, ``fleet`` or ``inbox``.
         args: Its arguments.
+        select: Returns the wanted rows of a list.
         draw: Prints one list.
         begun: Called once, after the first list.
 
     Raises:
         OurFault: The node stopped.
     """
-    for number, found in enumerate(updates(console, operation, args)):
+    for number, found in enumerate(map(select, updates(console, operation, args))):
         if console.on_terminal:
-            console.line(f"{_CLEAR}hivemesh {operation}    Ctrl-C to stop\n")
+            begin_screen(console, f"hivemesh {operation}")
             draw(console, found)
         else:
             console.json({"kind": operation, operation: found})
         if begun is not None and number == 0:
             begun()
     return 0
+
+
+def begin_screen(console: Console, title: str) -> None:
+    """Clear the terminal, and print the head of a watched list."""
+    console.line(f"{_CLEAR}{title}    Ctrl-C to stop\n")
 
 
 def updates(console: Console, operation: str, args: Mapping[str, object]) -> Iterator[Any]:

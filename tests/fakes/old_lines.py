@@ -249,7 +249,7 @@ WITH_SESSIONS = {
     "claudectl coord unblock BLOCKER": ("mail ack BLOCKER", "done"),
     "coord blockers": ("mail --kind blocker --all", "no open mail"),
     "claudectl coord events 1 lease_released": ("events --last 1 --event claim.freed", "claim.freed"),
-    "claudectl coord memory search two words": ("hive lessons --search 'two words'", "no lesson matches"),
+    "claudectl coord memory search two words": ("hive lessons --search 'two words'", "no such lessons"),
     "claudectl coord promote --project myproject": ("hive promote --project myproject", ""),
     "claudectl coord memory": ("hive lessons", ""),
     "claudectl coord context --session sess_1": ("session context sess_1", ""),

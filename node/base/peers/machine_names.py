@@ -136,6 +136,14 @@ def _matching(text: str, present: Sequence[Member]) -> list[Member]:
     return named
 
 
+def nearest_machine(text: str, names: Sequence[str]) -> str:
+    """Return the start of a hint that suggests the name nearest to a mistyped one; empty if none is near."""
+    from difflib import get_close_matches
+
+    close = get_close_matches(text[:80].lower(), names, 1, 0.7)
+    return f"did you mean {close[0]}? " if close else ""
+
+
 def _unknown(text: str, present: Sequence[Member]) -> NoSuchMachine:
     if 0 < len(text.replace("-", "").strip()) < PREFIX_CHARS_MIN:
         hint_start = f"give at least {PREFIX_CHARS_MIN} characters of a fingerprint; "
@@ -144,6 +152,7 @@ def _unknown(text: str, present: Sequence[Member]) -> NoSuchMachine:
     known = ", ".join(title(m) for m in present[:CANDIDATES_MAX])
     if clusters := [name for m in present if m.mine for name in m.clusters][:CANDIDATES_MAX]:
         known += f"; clusters, for run, delegate and jobs: {', '.join(clusters)}"
+    hint_start = nearest_machine(text, [m.name for m in present]) + hint_start
     return NoSuchMachine(
         f"no machine is called {text[:80]}",
         hint=f"{hint_start}known machines: {known}" if known else "invite one: hivemesh invite",

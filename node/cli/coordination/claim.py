@@ -12,9 +12,9 @@ from mesh.base.quantities import parse_duration_s
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.lists import Listing, fields, refuse_list_options
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
-from node.cli.unheard import warn_unheard
 
 _OPTIONS = {"mode": "--mode", "life": "--expires", "wait": "--wait", "why": "--reason", "session": "--session"}
 _HOURS_MAX = 8
@@ -22,6 +22,12 @@ _MISTAKEN = {
     **dict.fromkeys(("release", "remove", "rm"), "remove ID"),
     **dict.fromkeys(("ls", "show", "status"), "list"),
 }
+CLAIMS = Listing(
+    "claims",
+    ("held", "soft", "exclusive", "queued", "lost"),
+    fields("claim", "paths", "role", "session", "task", "name", "project", "why"),
+    states_of=fields("state", "mode"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -45,6 +51,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--wait", metavar="TIME", help="queue for this long if another holds a path")
     parser.add_argument("--reason", "--why", dest="why", metavar="TEXT", help="a reason, which others see")
     parser.add_argument("--session", metavar="ID", help="claim for this session of this machine")
+    CLAIMS.add_options(parser)
 
 
 def _claim(arguments: argparse.Namespace, console: Console) -> int:
@@ -55,6 +62,8 @@ def _claim(arguments: argparse.Namespace, console: Console) -> int:
             f"claim has no subcommand {word}, and there is no such file",
             hint=f"hivemesh claim {_MISTAKEN[word]}; for a new file, write ./{word}",
         )
+    if word != "list":
+        refuse_list_options(arguments, "claim list")
     if word not in ("list", "free", "keeper") or (given and not arguments.words):
         return _take(arguments, console)
     if given:
@@ -65,7 +74,7 @@ def _claim(arguments: argparse.Namespace, console: Console) -> int:
             hint="hivemesh claim list" if word == "free" else "hivemesh claim --help",
         )
     return (
-        _list(console)
+        CLAIMS.show(console, arguments, lambda: _fetch(console), _print_claims)
         if word == "list"
         else _free(console, rest[0])
         if word == "free"
@@ -111,14 +120,12 @@ def _holder(claim: Mapping[str, Any]) -> str:
     return str(claim["role"] or (claim["session"] or claim["task"] or "")[:8] or "person")
 
 
-def _list(console: Console) -> int:
+def _fetch(console: Console) -> tuple[Any, list[str]]:
     found: Any = call(console.home, "claim.list")
-    console.show(found["claims"], lambda *_: _print_claims(console, found["claims"], is_whole=not found["unheard"]))
-    warn_unheard(console, found["unheard"], "claims")
-    return 0
+    return found["claims"], found["unheard"]
 
 
-def _print_claims(console: Console, claims: list[Mapping[str, Any]], *, is_whole: bool) -> None:
+def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
     has_reasons = any(one["why"] for one in claims)
     heads = [
         Column("CLAIM"),
@@ -143,7 +150,7 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]], *, is_whole
         ]
         for one in claims
     ]
-    print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself" * is_whole)
+    print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself")
 
 
 def _free(console: Console, text: str) -> int:

@@ -17,6 +17,7 @@ from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.coordination.pauses import pauses_in_force
+from node.cli.lists import Listing, filters_of
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import warn_unheard
@@ -33,6 +34,15 @@ HANDOFF_PARTS = {
 _NEED_NO_TEXT = ("pause", "resume", "stop", "compact", "release", "unblocked")
 """Interrupts that act on a session by themselves."""
 _EXITS = {"expired": 1, "refused": 5}
+LISTED_MAX = 500
+"""Messages that the node lists at one time, and so those in which a filter looks."""
+MAIL = Listing(
+    "mail",
+    ("waiting", "arrived", "shown", "taken", "done", "expired", "refused"),
+    lambda row: (row["message"], _who(row["from"]), row["to"], row["kind"], row["text"], row["result"]),
+    machines_of=lambda row: [party["node"] for party in (row["from"], row["by"]) if party],
+    without=("all",),
+)
 
 Row = Mapping[str, Any]
 
@@ -52,11 +62,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--peek", action="store_true", help="leave it unread, and also show mail that is not yet acknowledged"
     )
     parser.add_argument("--kind", metavar="KIND", help="only this kind; interrupt means all interrupts")
-    parser.add_argument("--limit", type=int, metavar="N", help="at most so many messages")
+    MAIL.add_options(parser)
     parser.set_defaults(act=_read)
     commands = parser.add_subparsers()
     sent = commands.add_parser("sent")
-    sent.add_argument("--limit", type=int, metavar="N", help="at most so many; default: 100")
+    MAIL.add_options(sent)
+    sent.add_argument("--all", action="store_true", help=f"the newest {LISTED_MAX}, not only 100")
     sent.set_defaults(act=_sent)
     for word, act in (("show", _show), ("take", _take), ("ack", _ack)):
         one = commands.add_parser(word)
@@ -279,7 +290,26 @@ def _print_rest(console: Console, found: Row, more: str) -> int:
     return 0
 
 
+def _list_filtered(console: Console, arguments: argparse.Namespace, word: str, **args: object) -> int:
+    """List messages for a filter or ``--watch``."""
+
+    def fetch() -> tuple[Any, list[str]]:
+        found = _call(console, word, limit=LISTED_MAX, **args)
+        if found["more"] and not arguments.watch:
+            console.note(f"only the first {len(found['messages'])} messages were searched")
+        if found.get("note"):
+            console.note(found["note"])
+        paused = pauses_in_force(console, arguments.kind) if found.get("overview") else []
+        return [*found["messages"], *paused], found.get("unheard", [])
+
+    return MAIL.show(console, arguments, fetch, lambda _, rows: _print_list(console, {"messages": rows}, "no mail"))
+
+
 def _read(arguments: argparse.Namespace, console: Console) -> int:
+    if filters_of(arguments) or arguments.watch:
+        # Without peek, mail that a filter leaves out would count as read.
+        args = {"role": arguments.role, "all": arguments.all, "kind": arguments.kind, "peek": True}
+        return _list_filtered(console, arguments, "read", **args)
     found = _call(
         console,
         "read",
@@ -315,7 +345,9 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _sent(arguments: argparse.Namespace, console: Console) -> int:
-    found = _call(console, "sent", limit=arguments.limit)
+    if filters_of(arguments) or arguments.watch:
+        return _list_filtered(console, arguments, "sent")
+    found = _call(console, "sent", limit=arguments.limit or (LISTED_MAX if arguments.all else None))
     console.show(found["messages"], lambda *_: _print_list(console, found, "no mail was sent"))
     return _print_rest(console, found, "there are older ones; see --limit")
 

@@ -11,12 +11,19 @@ from typing import Any, cast
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.lists import Listing
 from node.cli.names.resolve import session_named
+from node.cli.sessions.fleet_table import STATUSES
 from node.cli.table import Column, print_table
-from node.cli.unheard import warn_unheard
 
 ANSWER_S = 60.0
 """Longest wait for the node, which may ask other machines."""
+ROLES = Listing(
+    "roles",
+    (*STATUSES, "away"),
+    lambda row: (address_of(row), row["name"], row["session"], row["agent"], row["cwd"]),
+    states_of=lambda row: ("away" if row["stale"] else row["status"],),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -30,7 +37,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     target.add_argument("--session", metavar="ID", help="a session or terminal on any of your machines")
     target.add_argument("--cwd", metavar="DIR", help="every session that starts in this folder or below it")
     bind.set_defaults(act=_bind)
-    commands.add_parser("list").set_defaults(act=_list)
+    listing = commands.add_parser("list")
+    ROLES.add_options(listing)
+    listing.set_defaults(act=_list)
     free = commands.add_parser("free")
     free.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
     free.add_argument("--session", metavar="ID", help="only the binding to the session with this whole id")
@@ -98,6 +107,10 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
+    return ROLES.show(console, arguments, lambda: _fetch(console), _print_roles)
+
+
+def _fetch(console: Console) -> tuple[Any, list[str]]:
     unheard: list[str] = []
     found: Any = call(
         console.home,
@@ -105,12 +118,10 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
         timeout_s=ANSWER_S,
         on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))),
     )
-    console.show(found, _print_roles, unheard)
-    warn_unheard(console, unheard, "roles")
-    return 0
+    return found, unheard
 
 
-def _print_roles(console: Console, found: Any, unheard: list[str]) -> None:
+def _print_roles(console: Console, found: Any) -> None:
     heads = (
         Column("ROLE", least=16),
         Column("MACHINE", least=8),
@@ -130,9 +141,7 @@ def _print_roles(console: Console, found: Any, unheard: list[str]) -> None:
         )
         for row in found
     ]
-    print_table(
-        console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh mail role bind NAME"
-    )
+    print_table(console, heads, rows, empty="no role is bound; to bind one: hivemesh mail role bind NAME")
 
 
 def _bound_to(row: Mapping[str, Any]) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
 
@@ -25,6 +26,15 @@ HEADS = (
     Column("PATTERN", 0, 24),
 )
 STATES = ("mine", "accepted", "suggested", "trial", "contested", "muted", "stale")
+LESSONS = Listing(
+    "lessons",
+    (*STATES, "archived"),
+    lambda row: (_summary(row), row["text"]),
+    states_of=lambda row: (row["state"], "archived" if row.get("archived") else None),
+    without=("machine",),
+    by_node=("project",),
+    hidden="archived ones",
+)
 SLOW_S = 600.0
 """Longest wait for the node while it reads transcripts or rewrites its files."""
 
@@ -71,17 +81,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _list_arguments(parser: argparse.ArgumentParser) -> None:
+    LESSONS.add_options(parser)
     parser.add_argument("--category", metavar="NAME", help="only permission, failure, lesson, accuracy or artifact")
-    parser.add_argument("--project", metavar="PROJECT", help="only those of this project")
     parser.add_argument("--scope", metavar="SCOPE", help="only global, language:NAME or project:NAME")
-    parser.add_argument("--state", metavar="STATE", choices=STATES, help=f"only {', '.join(STATES)}")
     parser.add_argument(
         "--class", dest="class_", metavar="CLASS", help="only best_practice, technique, workflow_pattern or personal"
     )
     parser.add_argument("--from", dest="person", metavar="PERSON", help="only those that this person has seen")
-    parser.add_argument("--limit", metavar="N", type=int, help="only the strongest N")
-    parser.add_argument("--all", action="store_true", help="archived ones too")
-    parser.add_argument("--search", metavar="TEXT", default="", help="only those that contain these words")
     parser.set_defaults(act=_lessons)
 
 
@@ -122,37 +128,30 @@ def _print_lessons(console: Console, found: Any, empty: str = "") -> None:
 
 def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: value for name in ("category", "project", "all") if (value := getattr(arguments, name))}
-    if arguments.limit is not None and arguments.limit < 1:
-        raise Usage("--limit must be a number above 0")
-    found: Any = call(console.home, "hive.lessons", args)
-    listed = len(found)
-    wanted = {"scope": arguments.scope, "state": arguments.state, "class": arguments.class_}
-    found = [
-        row
-        for row in found
-        if all(value in (None, row.get(name)) for name, value in wanted.items())
-        and arguments.person in (None, *row["owners"])
-    ]
-    found = [
-        row
-        for row in found
-        if all(word in f"{_summary(row)} {row['text']}".casefold() for word in arguments.search.casefold().split())
-    ][: arguments.limit]
+    args |= {"all": True} if arguments.state == "archived" else {}
+    wanted = {"scope": arguments.scope, "class": arguments.class_}
+
+    def fetch() -> tuple[Any, list[str]]:
+        found: Any = call(console.home, "hive.lessons", args)
+        rows = [row for row in found if all(value in (None, row.get(name)) for name, value in wanted.items())]
+        return [row for row in rows if arguments.person in (None, *row["owners"])], []
+
     empty = (
-        "no lesson matches"
-        if args.keys() - {"all"} or arguments.search or listed
+        "no such lessons"
+        if arguments.category or arguments.person or any(wanted.values())
         else "no lessons yet; they come from what you allow and deny in agent sessions"
     )
-    console.show(
-        found, lambda *_: _print_lessons(console, found, "" if found else role_note(console, "lessons") or empty)
-    )
-    if not console.as_json and any(row["state"] in ("suggested", "trial") for row in found):
+    return LESSONS.show(console, arguments, fetch, lambda _, found: _print_list(console, found, empty))
+
+
+def _print_list(console: Console, found: Any, empty: str) -> None:
+    _print_lessons(console, found, "" if found else role_note(console, "lessons") or empty)
+    if any(row["state"] in ("suggested", "trial") for row in found):
         console.flush()
         console.note(
             "to use a suggested one: hivemesh lesson accept LESSON; "
             "to weigh other people's: hivemesh lesson share trust"
         )
-    return 0
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:

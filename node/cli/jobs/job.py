@@ -8,6 +8,8 @@ from importlib import import_module
 from mesh.base.errors import Usage, outside
 from mesh.base.quantities import plain_usd
 from node.cli.console import Console, shown
+from node.cli.jobs.job_text import shown_state
+from node.cli.lists import Listing, fields
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -17,6 +19,13 @@ if TYPE_CHECKING:
     from node.jobs.plan.errors import PlanError
 
 STATES = ("planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled")
+JOBS = Listing(
+    "jobs",
+    (*STATES, "paused"),
+    fields("job", "name", "project", "title", "text"),
+    states_of=lambda job: (job["state"], shown_state(job)),
+    hidden="finished jobs beyond the newest 50",
+)
 _AT_GATE = {
     "approve": "",
     "reject": "the reason",
@@ -119,10 +128,7 @@ def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
 
 
 def _add_list(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--all", action="store_true", help="also finished jobs beyond the newest 50")
-    parser.add_argument(
-        "--state", metavar="STATE", type=str.lower, choices=STATES, help=f"only jobs in this state: {', '.join(STATES)}"
-    )
+    JOBS.add_options(parser)
     parser.add_argument("--here", action="store_true", help="only the jobs of this machine")
     parser.set_defaults(act=_lazy("job_show.list_jobs"))
 

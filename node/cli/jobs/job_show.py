@@ -8,9 +8,18 @@ from datetime import datetime
 from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
-from node.cli.jobs.job_text import money, next_steps, notable, print_document, short, summary, waiting_lines
+from node.cli.jobs.job import JOBS
+from node.cli.jobs.job_text import (
+    money,
+    next_steps,
+    notable,
+    print_document,
+    short,
+    shown_state,
+    summary,
+    waiting_lines,
+)
 from node.cli.table import Column, local_time, print_table, table_lines
-from node.cli.unheard import warn_unheard
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,37 +34,30 @@ REASON_LINES_MAX = 6
 
 def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job list``."""
-    found: Any = call(
-        console.home,
-        "job.list",
-        {"all": arguments.all, "here": arguments.here} | ({"state": arguments.state} if arguments.state else {}),
+
+    def fetch() -> tuple[Any, list[str]]:
+        found: Any = call(console.home, "job.list", {"all": arguments.all, "here": arguments.here})
+        return found["jobs"], found["unreachable"]
+
+    return JOBS.show(console, arguments, fetch, _print_jobs)
+
+
+def _print_jobs(console: Console, jobs: Any) -> None:
+    heads = (
+        Column("JOB"),
+        Column("STATE"),
+        Column("STEPS", 1),
+        Column("COST", 5),
+        Column("AGE", 2),
+        Column("MACHINE", 4),
+        Column("PROJECT", 3, 10),
+        Column("WHAT", 0, 20),
     )
-    if console.as_json:
-        console.json(found["jobs"])
-    else:
-        heads = (
-            Column("JOB"),
-            Column("STATE"),
-            Column("STEPS", 1),
-            Column("COST", 4),
-            Column("AGE", 2),
-            Column("MACHINE", 5),
-            Column("PROJECT", 3, 10),
-            Column("WHAT", 0, 20),
-        )
-        empty = (
-            f"no job is {arguments.state}"
-            if arguments.state
-            else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job start --file FILE'
-        )
-        print_table(console, heads, [_row(job) for job in found["jobs"]], empty="" if found["unreachable"] else empty)
-        console.flush()
-        if waiting := [job for job in found["jobs"] if job.get("inbox")]:
-            console.note(
-                f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}"
-            )
-    warn_unheard(console, found["unreachable"], "jobs")
-    return 0
+    empty = 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job start --file FILE'
+    print_table(console, heads, [_row(job) for job in jobs], empty=empty)
+    console.flush()
+    if waiting := [job for job in jobs if job.get("inbox")]:
+        console.note(f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}")
 
 
 def _row(job: Any) -> tuple[object, ...]:
@@ -63,7 +65,7 @@ def _row(job: Any) -> tuple[object, ...]:
     since = job["created"] and age(time.time() - datetime.fromisoformat(job["created"]).timestamp())
     return (
         job["job"][:12],
-        job["state"],
+        shown_state(job),
         f"{done}/{len(job['steps'])}",
         money(job["cost_usd"]),
         since,
@@ -87,7 +89,33 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "job.show", {"job": named})
     if step and all(one["step"] != step for one in found["steps"]):
         raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
+    if step:
+        return console.show(found, _print_step, step, arguments.log)
     return console.show(found, _print_job, arguments)
+
+
+def _print_step(console: Console, job: Any, name: str, is_whole: bool) -> None:
+    own = job | {key: [one for one in job[key] if one["step"] == name] for key in ("steps", "log")}
+    step = own["steps"][0]
+    fields = {
+        "job": f"{job['job']} on {job['name']}, {shown_state(job)}: {job['title']}",
+        "step": name,
+        "brief": step["brief"],
+        "done when": "\n".join(step["done_when"]),
+    }
+    _print_fields(console, fields)
+    _print_steps(own, console, is_whole=is_whole)
+    _print_log(own, console, is_whole=is_whole)
+    console.flush()
+    if step["task"]:
+        console.note(f"its output: hivemesh logs {shown(step['task'][:12])}")
+    console.note(f"the whole job{', which has a question for you' * bool(job['inbox'])}: hivemesh show {short(job)}")
+
+
+def _print_fields(console: Console, fields: dict[str, Any]) -> None:
+    for name, value in fields.items():
+        for number, line in enumerate(str(value).split("\n") if value else ()):
+            console.text(f"{'' if number else name:<10}{shown(line)}", indent=10)
 
 
 def _print_job(console: Console, found: Any, arguments: argparse.Namespace) -> None:
@@ -161,9 +189,7 @@ def _print_head(job: Any, console: Console) -> None:
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",
         "untrusted": untrusted and f"text read: {untrusted['source']} at {_clock(untrusted['at'])}",
     }
-    for name, value in fields.items():
-        for number, line in enumerate(str(value).split("\n") if value else ()):
-            console.text(f"{'' if number else name:<10}{shown(line)}", indent=10)
+    _print_fields(console, fields)
     for one in job["handled"]:
         console.text(f"{'':<10}{shown(one['what'])}: {shown(one['why'])}", indent=12)
 

@@ -38,6 +38,11 @@ def short(job: Any) -> str:
     return shown(job["job"][:12])
 
 
+def shown_state(job: Any) -> str:
+    """Return the state that the list shows for a job."""
+    return "paused" if job.get("paused") and job["state"] not in ENDED else str(job["state"])
+
+
 def standing(job: Any) -> str:
     """Return a job's state as the end of a sentence."""
     return "has failed" if job["state"] == "failed" else f"is {shown(job['state'])}"

@@ -25,7 +25,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--by",
-        choices=("project", "node", "model", "day"),
+        type=lambda text: "machine" if text == "node" else text.lower(),
+        choices=("project", "machine", "model", "day"),
         default="project",
         help="one row for each; default: project",
     )
@@ -38,7 +39,8 @@ def _spend(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(
             f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date"
         )
-    return console.show(call(console.home, "spend", {"since_ms": since_ms, "by": arguments.by}), print_spend)
+    by = "node" if arguments.by == "machine" else arguments.by
+    return console.show(call(console.home, "spend", {"since_ms": since_ms, "by": by}), print_spend)
 
 
 def dollars(usd: float, *, at_least: bool = False) -> str:
@@ -69,7 +71,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
     print_table(
         console,
-        [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)],
+        [Column("MACHINE" if found["by"] == "node" else found["by"].upper(), least=12), *map(str.rjust, heads, widths)],
         rows,
         empty=""
         if rows or found["unheard"]

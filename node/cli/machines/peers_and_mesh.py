@@ -10,6 +10,7 @@ from mesh.base.quantities import parse_duration_s
 from node.base.config.addresses import MESH_PORT, parse_endpoint
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown
+from node.cli.lists import Listing, fields, refuse_list_options
 from node.cli.table import Column, local_time, machine, print_fields, print_table
 
 DISCOVER_S_MAX = 30
@@ -25,6 +26,12 @@ PEERS_HEADS = (
     Column("SEEN", 2),
     Column("VERSION", 7),
     Column("ADDRESSES", 3),
+)
+MACHINES = Listing(
+    "machines",
+    ("live", "stale", "gone", "expelled", "expired"),
+    fields("name", "fingerprint", "owner", "roles", "addresses", "version"),
+    without=("project",),
 )
 NO_PEERS = "no other machines yet; invite one: hivemesh invite"
 MEMBERS_HEADS = (
@@ -62,6 +69,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         declare_approve(inner.add_parser("approve"))
         declare(inner.add_parser("root"))
     else:
+        MACHINES.add_options(parser)
         parser.add_argument(
             "--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it"
         )
@@ -76,13 +84,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _peers(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(
-        console.home,
-        "peers",
-        {"rights": arguments.rights},
-        on_event=lambda event: console.warn(f"warning: {shown(event.get('text'))}"),
-    )
-    return console.show(found, _print_peers, arguments)
+    def fetch() -> tuple[Any, list[str]]:
+        return call(console.home, "peers", {"rights": arguments.rights}, on_event=console.show_event), []
+
+    return MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))
 
 
 def _print_peers(console: Console, found: Any, arguments: argparse.Namespace) -> None:
@@ -121,6 +126,7 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
 
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
+    refuse_list_options(arguments, "machine list")
     if bool(arguments.nodes) == arguments.gone:
         raise Usage("peers forget needs machines or --gone", hint="hivemesh machine forget --gone")
     found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})

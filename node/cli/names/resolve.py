@@ -70,13 +70,13 @@ def require(console: Console, text: str, *, machines: bool = False) -> Target:
     if (target := resolve(console, text, machines=machines)) is None:
         raise Usage(
             f"no session, terminal, task or job has the name {text[:40]!r}",
-            hint=_similar(console, text)
+            hint=similar_name(console, text)
             or "list them: `hivemesh fleet --all`, `hivemesh task list --all`, `hivemesh job list`",
         )
     return target
 
 
-def _similar(console: Console, text: str) -> str:
+def similar_name(console: Console, text: str) -> str:
     """Suggest the terminal or machine whose name is nearest to a mistyped one; empty if none is near."""
     from difflib import get_close_matches
 

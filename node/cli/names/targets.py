@@ -84,11 +84,16 @@ class Target:
         return text.strip().casefold() == (self.row.get("terminal_name") or "").casefold() != ""
 
     def is_on(self, machine: str) -> bool:
-        """Return whether a typed name, ``NAME~SUFFIX`` or start of a fingerprint is that of its machine."""
-        name, node = (str((self.row or self.facts).get(key) or "").casefold() for key in ("name", "node"))
-        typed = machine.strip().casefold()
-        start = typed.replace("-", "")
-        return typed in (name, f"{name}~{node[:4]}") or (len(start) >= MACHINE_CHARS_MIN and node.startswith(start))
+        """Return whether a typed text means its machine."""
+        return is_machine(self.row or self.facts, machine)
+
+
+def is_machine(row: Json, text: str) -> bool:
+    """Return whether a typed name, ``NAME~SUFFIX`` or start of a fingerprint is that of a row's machine."""
+    name, node = (str(row.get(key) or "").casefold() for key in ("name", "node"))
+    typed = text.strip().casefold()
+    start = typed.replace("-", "")
+    return typed in (name, f"{name}~{node[:4]}") or (len(start) >= MACHINE_CHARS_MIN and node.startswith(start))
 
 
 def split_machine(text: str) -> tuple[str, str]:

@@ -16,6 +16,7 @@ from mesh.base.errors import NotRunning, Usage
 from mesh.base.names import GrantId, base32, typed_project, unbase32
 from node.cli import client
 from node.cli.console import Console, shown
+from node.cli.lists import HERE, Listing, fields
 from node.cli.query import access_audit, access_explain
 from node.cli.query.local_grants import grant_name, has_grants, open_grants
 from node.cli.since import read_time_ms
@@ -32,6 +33,13 @@ HEADS = (
     Column("STATE", 1),
     Column("USES", 5),
     Column("LAST USE", 6),
+    Column("MACHINE", 7),
+)
+TOKENS = Listing(
+    "tokens",
+    ("active", "expired", "revoked", "lost"),
+    fields("grant", "project", "scopes", "label"),
+    machines_of=lambda row: (row.get("node") or HERE,),
 )
 _GRANT = "its label, the start of its id, or - for its token on stdin"
 _URL = "address at which the outsider reaches the server; default: that of `query serve`"
@@ -59,7 +67,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--no-index", action="store_true", help="has no effect: a project without an index only gets a warning"
     )
     grant.set_defaults(act=_grant)
-    inner.add_parser("list").set_defaults(act=_list)
+    listing = inner.add_parser("list")
+    TOKENS.add_options(listing)
+    listing.set_defaults(act=_list)
     show = inner.add_parser("show")
     access_audit.add_to(inner)
     access_explain.add_to(inner)
@@ -206,7 +216,7 @@ def _all_grants(console: Console) -> Any:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(_all_grants(console), _print_grants)
+    return TOKENS.show(console, arguments, lambda: (_all_grants(console), ()), _print_grants)
 
 
 def _print_grants(console: Console, found: Any) -> None:
@@ -220,6 +230,7 @@ def _print_grants(console: Console, found: Any) -> None:
             row.get("state"),
             row.get("uses"),
             local_time(row.get("last_used_at")),
+            row.get("node") or HERE,
         )
         for row in found
     ]

@@ -11,7 +11,8 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.cli.client import call
-from node.cli.console import Console, shown
+from node.cli.console import Console, counted, shown
+from node.cli.lists import Listing, fields, refuse_list_options
 from node.cli.table import Column, local_time, machine, print_table
 from node.hooks.gate.work_tree import working_folder
 
@@ -31,12 +32,18 @@ _LINK_HEADS = (
     Column("VIEWERS"),
     Column("UNTIL"),
 )
+SHARES = Listing(
+    "shares",
+    ("active", "suspended"),
+    fields("project", "person", "see", "id", "name", "session"),
+    without=("machine", "watch"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``share`` or ``unshare``."""
     other = "the id of a link or its session" if name == "unshare" else "with --watch, the id of a session"
-    parser.add_argument("project", metavar="PROJECT", help=f"name of the project, as fleet shows it; or {other}")
+    parser.add_argument("subject", metavar="PROJECT", help=f"name of the project, as fleet shows it; or {other}")
     if name == "unshare":
         parser.add_argument(
             "--with", dest="person", metavar="PERSON", help="only for this person; default: for everybody"
@@ -54,9 +61,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--watch",
         metavar="DURATION",
-        help="print a link that shows this session, read-only and redacted, for a time such as 1h",
+        nargs="?",
+        const=True,
+        help="print a link that shows this session, read-only and redacted, for a time such as 1h; "
+        "in share list, without a time: keep running and show changes",
     )
     parser.add_argument("--name", metavar="NAME", help="with --watch: name of the link in share list")
+    SHARES.add_options(parser)
     parser.set_defaults(act=_share)
 
 
@@ -70,7 +81,7 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
             "--watch takes neither --with nor --see: anybody who has the link can watch",
             hint="hivemesh share add ID --watch 1h",
         )
-    asked = {"session": arguments.project, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
+    asked = {"session": arguments.subject, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
     found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
     console.show(found, _print_link)
     if found["further"]:
@@ -93,11 +104,16 @@ def _print_link(console: Console, found: Any) -> None:
 
 
 def _share(arguments: argparse.Namespace, console: Console) -> int:
+    # With an option that shares something, list is the name of a project or terminal.
+    sharing = (arguments.person, arguments.see, arguments.name, arguments.watch)
+    if arguments.subject == "list" and not any(isinstance(value, str) for value in sharing):
+        return _list(arguments, console)
+    if arguments.watch is True:
+        raise Usage("--watch needs the time for which the link works", hint="hivemesh share add ID --watch 1h")
+    refuse_list_options(arguments, "share list")
     if arguments.watch is not None or arguments.name is not None:
         return _watch(arguments, console)
     if arguments.person is None:
-        if arguments.project == "list" and arguments.see is None:
-            return _list(console)
         raise Usage(
             "share needs --with PERSON",
             hint="hivemesh share add PROJECT --with PERSON, hivemesh share add ID --watch 1h, or: hivemesh share list",
@@ -105,7 +121,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(
         console.home,
         "share",
-        {"project": arguments.project, "person": arguments.person, "see": arguments.see, "folder": working_folder()},
+        {"project": arguments.subject, "person": arguments.person, "see": arguments.see, "folder": working_folder()},
         on_event=console.show_event,
     )
     return console.show(found, _print_shared)
@@ -140,7 +156,7 @@ def _print_shared(console: Console, found: Any) -> None:
 
 
 def _unshare(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "unshare", {"project": arguments.project, "person": arguments.person})
+    found: Any = call(console.home, "unshare", {"project": arguments.subject, "person": arguments.person})
     pending = _machines(found, "pending")
     console.show(found, _print_unshared, pending, arguments)
     if pending:
@@ -153,7 +169,7 @@ def _print_unshared(console: Console, found: Any, pending: str, arguments: argpa
     if found["ended"]:
         console.text(
             shown(
-                f"{arguments.project} is no longer shared with {', '.join(map(_person, found['ended']))} from {where}"
+                f"{arguments.subject} is no longer shared with {', '.join(map(_person, found['ended']))} from {where}"
             )
         )
     for link in found.get("links", ()):
@@ -161,8 +177,19 @@ def _print_unshared(console: Console, found: Any, pending: str, arguments: argpa
     console.flush()
 
 
-def _list(console: Console) -> int:
-    return console.show(call(console.home, "share.list"), _print_shares)
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    SHARES.show(console, arguments, lambda: (call(console.home, "share.list"), ()), _print_shares)
+    if not console.as_json:
+        _print_outsiders(console)
+    return 0
+
+
+def _print_outsiders(console: Console) -> None:
+    """Tell of outsiders' tokens, since whoever asks what is shared must not miss them."""
+    tokens: Any = call(console.home, "access.list")
+    if projects := [one["project"] for one in tokens if one.get("state") == "active"]:
+        held = f"outsiders have {counted(len(projects), 'token')} for {', '.join(sorted(set(projects)))}"
+        console.text(console.advice(f"{shown(held)}; to list them: hivemesh share list --outsider"))
 
 
 def _print_shares(console: Console, found: Any) -> None:
@@ -178,7 +205,10 @@ def _print_shares(console: Console, found: Any) -> None:
     ]
     if rows or not links:
         print_table(
-            console, _HEADS, rows, empty="you share no project; for shared lessons, see: hivemesh lesson share list"
+            console,
+            _HEADS,
+            rows,
+            empty="you share no project with a colleague; for shared lessons, see: hivemesh lesson share list",
         )
     if rows and links:
         console.line()

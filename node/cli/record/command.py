@@ -11,6 +11,7 @@ from mesh.base.errors import Usage
 from node.base.home.paths import Home
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown, size
+from node.cli.names.any_name import with_any_name
 from node.cli.names.resolve import session_named
 from node.cli.record import document
 from node.cli.record.highlights import Part, animation_of
@@ -94,7 +95,10 @@ def _record(arguments: argparse.Namespace, console: Console) -> int:
     period = period_of(arguments.since, arguments.until)
     animation_encoder(arguments.out)
     confirm_target(console, arguments.out)
-    found = record_session(console.home, session_named(console, arguments.id), arguments.out, period)
+    named = session_named(console, arguments.id)
+    found = with_any_name(
+        console, "session record", named, lambda id_: record_session(console.home, id_, arguments.out, period)
+    )
     console.json(found) if console.as_json else console.text(recorded_text(found))
     _warn(console)
     return 0
@@ -108,7 +112,10 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the name of an export ends in .md or .html; for another name add --format md or --format html")
     if path:
         confirm_target(console, path)
-    facts, parts = _read(console.home, session_named(console, arguments.id), period, highlights=False)
+    named = session_named(console, arguments.id)
+    facts, parts = with_any_name(
+        console, "session export", named, lambda id_: _read(console.home, id_, period, highlights=False)
+    )
     pieces = (document.html if form == "html" else document.markdown)(facts, parts)
     found = {"session": facts["session"], "file": path, "format": form, "parts": len(parts), "cut": facts["cut"]}
     found |= {"bytes": write_file(path, (piece.encode() for piece in pieces))} if path else {"text": "".join(pieces)}

@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -14,37 +14,37 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.lists import Listing, fields, filters_of
 from node.cli.sessions.fleet_format import formatted
-from node.cli.sessions.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
+from node.cli.sessions.fleet_table import (
+    STATES,
+    STATUSES,
+    FleetRow,
+    in_order,
+    pipe_lines,
+    screen_lines,
+    states_of,
+    totals_line,
+)
 from node.cli.sessions.fleet_tree import tree_lines
 from node.cli.table import machine
 from node.cli.unheard import empty_note
 from node.cli.watch import HEAD_LINES, updates, watch
 
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
-FILTERS = ("status", "node", "project", "search", "focus")
+SESSIONS = Listing(
+    "sessions", (*STATES, "shared"), fields(), hidden="all ended sessions, not only those since you last looked"
+)
+"""Declares the options only: the operation ``fleet`` has the filters."""
 ENDED_PUBLISHED_MAX = 50
 """Ended sessions that a machine publishes; it may have more where as many are listed."""
+
+Select = Callable[[list[FleetRow]], list[FleetRow]]
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``fleet``."""
-    parser.add_argument("--watch", action="store_true", help="keep running and show changes")
-    parser.add_argument(
-        "--all", action="store_true", help="include all ended sessions, not only those since you last looked"
-    )
-    parser.add_argument(
-        "--status",
-        metavar="S",
-        type=str.lower,
-        choices=STATUSES,
-        help=f"only sessions with this status: {', '.join(STATUSES)}",
-    )
-    parser.add_argument("--node", metavar="MACHINE", help="only sessions on this machine")
-    parser.add_argument("--project", metavar="P", help="only sessions of this project")
-    parser.add_argument(
-        "--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words"
-    )
+    SESSIONS.add_options(parser, machine="--node", state="--status")
     parser.add_argument(
         "--focus",
         metavar="F",
@@ -60,29 +60,41 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _fleet(arguments: argparse.Namespace, console: Console) -> int:
-    args: dict[str, object] = {"all": arguments.all}
-    args |= {key: value for key in FILTERS if (value := getattr(arguments, key)) is not None}
+    given = {key: getattr(arguments, key) for key in ("all", "project", "search", "focus")}
+    given |= {"node": arguments.machine, "status": arguments.state if arguments.state in STATUSES else None}
+    args = {key: value for key, value in given.items() if value is not None}
+
+    def select(rows: list[FleetRow]) -> list[FleetRow]:
+        if arguments.state and "status" not in args:
+            rows = [row for row in rows if arguments.state in states_of(row)]
+        return in_order(rows)[: arguments.limit] if arguments.limit else rows
+
+    is_whole = not (filters_of(arguments) or arguments.focus or arguments.limit)
     if arguments.format is not None:
         if console.as_json or arguments.tree:
             raise Usage(
                 f"--format does not go with {'--tree' if arguments.tree else '--json'}", hint="leave out one of them"
             )
         formatted(arguments.format, {})
-        (_watch_formatted if arguments.watch else _print_formatted)(console, args, arguments.format)
+        (_watch_formatted if arguments.watch else _print_formatted)(console, args, select, arguments.format)
         return 0
     if not arguments.watch:
-        return show_fleet(console, args, tree=arguments.tree)
+        return show_fleet(console, args, None if is_whole else select, tree=arguments.tree)
     # Only its start counts as a look, because a screen that stays on over a weekend is not watched.
-    draw = partial(_draw, args, tree=arguments.tree)
-    return watch(console, "fleet", args | {"table": console.on_terminal}, draw, partial(_record_look, console, args))
+    draw = partial(_draw, _no_sessions(args, filtered=not is_whole), tree=arguments.tree)
+    begun = partial(_record_look, console) if is_whole else None
+    return watch(console, "fleet", args | {"table": console.on_terminal}, select, draw, begun)
 
 
-def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = False) -> int:
+def show_fleet(
+    console: Console, args: Mapping[str, object], select: Select | None = None, *, tree: bool = False
+) -> int:
     """Print the fleet.
 
     Args:
         console: The console.
         args: Filters, as the operation ``fleet`` takes them.
+        select: Applies the other filters; None if the whole fleet is wanted.
         tree: Draw a tree instead of the table.
 
     Returns:
@@ -91,12 +103,12 @@ def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = Fal
     Raises:
         NotRunning: No node runs on this home.
     """
+    found = (select or list)(_sessions(console, args if console.as_json else {**args, "table": True}))
     if console.as_json:
-        console.json(_sessions(console, args))
+        console.json(found)
         return 0
-    found = _sessions(console, {**args, "table": True})
     if not found:
-        console.note(empty_note(console, "sessions", _no_sessions(args)))
+        console.note(empty_note(console, "sessions", _no_sessions(args, filtered=select is not None)))
     elif console.on_terminal:
         console.line("\n".join([*_screen(console, found, tree=tree), "", totals_line(found)]))
     else:
@@ -105,7 +117,8 @@ def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = Fal
         )
     for name in _cut(found):
         console.note(f"{shown(name)} may have more ended sessions; they are listed there: hivemesh fleet --all")
-    _record_look(console, args)
+    if select is None:
+        _record_look(console)
     return 0
 
 
@@ -117,11 +130,11 @@ def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
     return list(found)
 
 
-def _record_look(console: Console, args: Mapping[str, object]) -> None:
+def _record_look(console: Console) -> None:
     """Tell the node that a person has seen all sessions. It refuses this to agents; after any error the next table only
     shows more.
     """
-    if console.on_terminal and args.keys().isdisjoint(FILTERS):
+    if console.on_terminal:
         console.flush()
         with suppress(MeshError):
             call(console.home, "fleet.looked")
@@ -135,12 +148,12 @@ def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> list[str]
     )
 
 
-def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow], *, tree: bool) -> None:
+def _draw(empty: str, console: Console, found: list[FleetRow], *, tree: bool) -> None:
     """Print as much of the table as fits on the screen, so that its top, with the sessions that need the
     user, stays.
     """
     if not found:
-        console.note(empty_note(console, "sessions", _no_sessions(args)))
+        console.note(empty_note(console, "sessions", empty))
         return
     lines = _screen(console, found, tree=tree)
     room = max(3, (os.get_terminal_size(sys.stdout.fileno()).lines or 24) - HEAD_LINES - 3)
@@ -186,17 +199,17 @@ def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
     return f"to read and answer it: hivemesh inbox {item['id'][:12]}"
 
 
-def _print_formatted(console: Console, args: Mapping[str, object], template: str) -> None:
-    for row in in_order(_sessions(console, args)):
+def _print_formatted(console: Console, args: Mapping[str, object], select: Select, template: str) -> None:
+    for row in in_order(select(_sessions(console, args))):
         console.line(formatted(template, row))
 
 
-def _watch_formatted(console: Console, args: Mapping[str, object], template: str) -> None:
+def _watch_formatted(console: Console, args: Mapping[str, object], select: Select, template: str) -> None:
     """Print the line of each session, and again whenever it changes, also by the session's end."""
     printed: dict[tuple[str, str], str] | None = None
     for found in updates(console, "fleet", {**args, "all": True}):
         lines = {}
-        for row in in_order(found):
+        for row in in_order(select(found)):
             key = row["node"], row["session"] or row["terminal"]
             lines[key] = formatted(template, row)
             old_end = printed is None and row["status"] == "ended" and not args["all"] and "status" not in args
@@ -216,11 +229,10 @@ def _cut(found: list[FleetRow]) -> list[str]:
     return sorted({name for name in ended if ended.count(name) == ENDED_PUBLISHED_MAX})
 
 
-def _no_sessions(args: Mapping[str, object]) -> str:
+def _no_sessions(args: Mapping[str, object], *, filtered: bool) -> str:
     """Return the note for an empty table."""
     if args.get("focus") == "over-budget":
         return 'no such sessions; a budget is a rule with a cost: hivemesh rule add "when cost_usd=5 then=notify"'
-    filtered = bool(args.keys() - {"all"})
     which = "no such sessions" if filtered else "no sessions"
     if args.get("all") or "status" in args:
         return which

@@ -28,6 +28,8 @@ FOLDER_COLUMNS_MAX = 18
 """Width of a folder in the place of a title; of a longer one only the last names are shown."""
 OPEN = "open"
 """Shown for the status ``unknown`` of a terminal in which no agent runs."""
+STATES = (*STATUSES, OPEN, "paused", "stopped", "stale")
+"""Values of ``--state``: the statuses, and the words that a table shows in their place or below them."""
 
 _SCREEN = (
     Column("STATUS"),
@@ -168,6 +170,12 @@ def status_of(row: FleetRow) -> str:
     return (
         OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
     )
+
+
+def states_of(row: FleetRow) -> list[str]:
+    """Return the values of ``--state`` that select a row."""
+    marks = {"stale": row["stale"], "shared": "shared_by" in row}
+    return [row["status"], status_of(row), *row["health"], *(word for word, is_set in marks.items() if is_set)]
 
 
 def title_of(row: FleetRow, address: str) -> str:

@@ -7,11 +7,13 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
+from node.cli.names.any_name import with_any_name
 from node.cli.names.resolve import session_named
 from node.cli.sessions.fleet import answer_hints
 from node.cli.sessions.fleet_table import status_of, subagent_line, tokens_used
@@ -58,7 +60,10 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 def _context(arguments: argparse.Namespace, console: Console) -> int:
     named = session_named(console, arguments.id)
-    return console.show(call(console.home, "session.context", {"session": named}), _print_context)
+    found = with_any_name(
+        console, "session context", named, lambda id_: call(console.home, "session.context", {"session": id_})
+    )
+    return console.show(found, _print_context)
 
 
 def _print_context(console: Console, found: Any) -> None:
@@ -82,6 +87,10 @@ def _print_context(console: Console, found: Any) -> None:
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
     named = session_named(console, arguments.id)
+    return int(with_any_name(console, "session show", named, lambda id_: _show_session(arguments, console, id_)))
+
+
+def _show_session(arguments: argparse.Namespace, console: Console, named: str) -> int:
     if arguments.turns or arguments.subagent:
         _print_turns(console, {"session": named, "subagent": arguments.subagent})
         return 0
@@ -96,6 +105,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     state = found["state"] or {}
     for head, text in [
         *_fields(found),
+        *_pause_fields(console, state),
         ("to do", answer_hints(console, [state] if state else []).get(found["session"])),
     ]:
         if text:
@@ -118,6 +128,22 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
                 f"to see them on {shown(state['name'])}, type there: hivemesh session show {shown(found['session'])}"
             )
     return 0
+
+
+def _pause_fields(console: Console, state: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield who or what has paused a session; nothing if its machine does not tell."""
+    if {"paused", "stopped"}.isdisjoint(state.get("health") or ()):
+        return
+    with suppress(MeshError):
+        held: Any = call(console.home, "hold.status", {"brief": True})
+        for hold in held["holds"]:
+            if hold["session"] == state["session"]:
+                yield "paused", f"by {hold['by']}" + (f": {hold['reason']}" if hold["reason"] else "")
+                yield "to go on", console.advice(f"hivemesh session resume {quote(state['session'][:13])}")
+        context: Any = call(console.home, "session.context", {"session": state["session"]})
+        for pause in context["pauses"]:
+            if pause["source"] != "hold":
+                yield "stopped" if pause["stop"] else "paused", pause["reason"]
 
 
 def _print_turns(console: Console, args: Mapping[str, object]) -> None:

@@ -12,6 +12,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, columns_of, counted, shown
 from node.cli.gate.insights import mention_new
+from node.cli.lists import Listing, fields, filters_of
 from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.table import machine, print_table
@@ -27,13 +28,19 @@ LISTED_BYTES_MAX = 4096
 START_LINES = 12
 ITEMS_NAMED_MAX = 5
 _ALL_BYTES = 1 << 31
+ITEMS = Listing(
+    "inbox",
+    ("permission", "question", "gate", "task", "proposal", "problem"),
+    fields("id", "name", "project", "what", "command", "why"),
+    states_of=fields("kind"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "inbox":
         parser.add_argument("id", metavar="ID", nargs="?", help="show this item in full")
-        parser.add_argument("--watch", action="store_true", help="keep running and show changes")
+        ITEMS.add_options(parser, state="--kind")
         parser.set_defaults(act=_inbox)
         return
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")
@@ -61,23 +68,34 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     everything = arguments.id or console.as_json or (arguments.watch and not console.on_terminal)
     args = {"whole_bytes": _ALL_BYTES if everything else LISTED_BYTES_MAX, "id": arguments.id and arguments.id.lower()}
+    # The node takes an item that it has sent in full as seen, which one that is left out here is not.
+    unseen = {"unseen": True} if filters_of(arguments) or arguments.limit else {}
+
+    def select(rows: Any) -> Any:
+        if not unseen:
+            return rows
+        kept = ITEMS.select(console, arguments, rows)
+        seen: Any = [call(console.home, "inbox", args | {"id": row["id"]}) for row in kept]
+        return [row for found in seen for row in found]
+
     if arguments.watch:
-        return watch(console, "inbox", args, _print_inbox)
-    found: Any = call(console.home, "inbox", args)
+        return watch(console, "inbox", args | unseen, select, lambda _, rows: _print_inbox(console, rows, arguments))
+    found: Any = call(console.home, "inbox", args | unseen)
     if arguments.id and not found:
         raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
-    return console.show(found, _print_listing, arguments)
+    return console.show(select(found), _print_listing, arguments)
 
 
 def _print_listing(console: Console, found: Any, arguments: argparse.Namespace) -> None:
-    _print_inbox(console, found)
+    _print_inbox(console, found, arguments)
     if not arguments.id and not console.quiet:
         console.flush()
         _print_hooks(console)
         mention_new(console)
 
 
-def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
+def _print_inbox(console: Console, found: list[dict[str, Any]], arguments: argparse.Namespace) -> None:
+    empty = "no such items" if filters_of(arguments) else "nothing waits for you"
     now = datetime.now(UTC)
     rows = [
         (
@@ -93,7 +111,7 @@ def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
         console,
         ("ID", "KIND", "MACHINE", "SINCE"),
         rows,
-        empty="" if rows else empty_note(console, "prompts", "nothing waits for you"),
+        empty="" if rows else empty_note(console, "prompts", empty),
         below=below,
     )
 
@@ -104,7 +122,7 @@ def _print_hooks(console: Console) -> None:
         machines: Any = call(console.home, "inbox.hooks")
     except NodeError:
         console.note(
-            "the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --status needs_you"
+            "the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --state needs_you"
         )
         return
     without, unknown = ([shown(one["name"]) for one in machines if one["hooks"] is state] for state in (False, None))

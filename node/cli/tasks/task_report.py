@@ -18,12 +18,18 @@ HEADS = (
     Column("STATE"),
     Column("SINCE", 2),
     Column("TOOK", 5),
-    Column("MACHINE", 1),
+    Column("MACHINE", 0, 12),
     Column("EXIT", 3),
     Column("COST", 6),
     Column("RESULT", 4),
-    Column("WHAT", 0, 24),
+    Column("WHAT", 0, 20),
 )
+STATES = (
+    *("queued", "offered", "asking", "accepted", "starting", "running"),
+    *("done", "failed", "cancelled", "timed_out", "refused", "lost"),
+    *("waits for approval", "waits for an answer", "unreachable", "cancelling"),
+)
+"""The states of a task, and the further words of :func:`state`."""
 
 
 def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, ...]:
@@ -37,9 +43,9 @@ def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, .
     since_s = _seconds(_last_at(task), now)
     cost = task.get("cost_usd")
     where = machine if task.get("side") != "worked" else f"here, for {task.get('requester_name')}"
-    again = f" #{task['attempt']}" if task.get("attempt", 1) != 1 else ""
+    again = f"(attempt {task['attempt']}) " if task.get("attempt", 1) != 1 else ""
     return (
-        str(task["task"])[:12] + again,
+        str(task["task"])[:12],
         state(task),
         age(since_s),
         took(task, now),
@@ -47,7 +53,7 @@ def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, .
         task["exit_code"],
         None if cost is None else f"${cost:.2f}",
         result(task.get("result")),
-        first_line(what(task)),
+        again + first_line(what(task)),
     )
 
 
@@ -107,7 +113,7 @@ def result(found: Mapping[str, Any] | None) -> str | None:
 
 
 def details(
-    task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None
+    task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None, approval: str = ""
 ) -> list[tuple[str, str]]:
     """Format all details of a task.
 
@@ -116,6 +122,7 @@ def details(
         now: The time.
         machine: Name of the worker, with suffix.
         asked: Inbox item for which the task waits.
+        approval: Who must approve it.
 
     Returns:
         Pairs of a heading, which can be empty, and a line.
@@ -125,6 +132,7 @@ def details(
         ("what", what(task)),
         ("machine", machine if task.get("side") != "worked" else f"this one, for {task.get('requester_name')}"),
         ("state", state(task)),
+        ("approval", approval),
         ("asks", f"{asked['what']}: {asked['command']}" if asked else ""),
         ("answer it", answer_command(asked) if asked else ""),
         *(

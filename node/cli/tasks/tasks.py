@@ -8,17 +8,28 @@ from typing import Any
 
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.lists import Listing
+from node.cli.names.any_name import with_any_name
 from node.cli.table import machine, print_table
 from node.cli.tasks.follow import FINAL
 from node.cli.tasks.run import variables_of
 from node.cli.tasks.task_id import add_task_id, task_id
-from node.cli.tasks.task_report import HEADS, details, row
+from node.cli.tasks.task_report import HEADS, STATES, details, row, state, what
+
+TASKS = Listing(
+    "tasks",
+    STATES,
+    lambda task: (task["task"], task["name"], task.get("project"), what(task)),
+    states_of=lambda task: (task["state"], *(word for word in STATES if word in state(task))),
+    machines_of=lambda task: (task["node"], task["requester"] if task.get("side") == "worked" else None),
+    hidden="tasks that ended more than a day ago",
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "tasks":
-        parser.add_argument("--all", action="store_true", help="include tasks that ended more than a day ago")
+        TASKS.add_options(parser)
         parser.add_argument(
             "--terminals", action="store_true", help="include the terminals that this machine has or opened"
         )
@@ -32,10 +43,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(
-        console.home, "tasks", {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
-    )
-    return console.show(found, _print_tasks)
+    args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
+    return TASKS.show(console, arguments, lambda: (call(console.home, "tasks", args), ()), _print_tasks)
 
 
 def _print_tasks(console: Console, found: Any) -> None:
@@ -49,20 +58,38 @@ def _print_tasks(console: Console, found: Any) -> None:
 
 
 def _task(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "task", {"task": task_id(arguments, console)})
+    named = task_id(arguments, console)
+    found = with_any_name(console, "task show", named, lambda id_: call(console.home, "task", {"task": id_}))
     if console.as_json:
         console.json(found)
         return 0
     waiting: Any = call(console.home, "inbox") if found.get("asks") else []
     asked = next((item for item in waiting if item["id"] == found["asks"]), None)
-    for head, line in details(found, datetime.now(UTC), machine(found), asked):
+    for head, line in details(found, datetime.now(UTC), machine(found), asked, _approval(console, found)):
         # The task's command is printed unchanged; only these lines contain a command for the user.
-        console.line(f"{head:<11}  {console.advice(line) if head in ('output', 'answer it') else shown(line)}".rstrip())
+        text = console.advice(line) if head in ("output", "answer it", "approval") else shown(line)
+        if head == "approval":
+            console.text(f"{head:<11}  {text}", indent=13)
+        else:
+            console.line(f"{head:<11}  {text}".rstrip())
     return 0
 
 
+def _approval(console: Console, task: Any) -> str:
+    """Say who must approve a task, and where; empty if it waits for no approval."""
+    if task["state"] != "asking":
+        return ""
+    if task.get("side") == "worked":
+        return shown(f"by you: hivemesh allow {task['task'][:12]}")
+    machines: Any = call(console.home, "peers")
+    owner = next((one["owner"] for one in machines if one["node"] == task["node"] and not one["mine"]), None)
+    who, where = (owner, "another of their machines") if owner else ("you", "a third machine of yours")
+    return shown(f"by {who}, on {task['name']} or {where}; type there: hivemesh inbox")
+
+
 def _cancel(arguments: argparse.Namespace, console: Console) -> int:
-    return console.show(call(console.home, "cancel", {"task": arguments.id}), _print_cancelled)
+    found = with_any_name(console, "task cancel", arguments.id, lambda id_: call(console.home, "cancel", {"task": id_}))
+    return console.show(found, _print_cancelled)
 
 
 def _print_cancelled(console: Console, found: Any) -> None:
@@ -74,8 +101,10 @@ def _print_cancelled(console: Console, found: Any) -> None:
 
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "retry", {"task": arguments.id} | variables_of(arguments.id, console))
-    return console.show(found, _print_retried)
+    def retry(id_: str) -> object:
+        return call(console.home, "retry", {"task": id_} | variables_of(id_, console))
+
+    return console.show(with_any_name(console, "task retry", arguments.id, retry), _print_retried)
 
 
 def _print_retried(console: Console, found: Any) -> None:

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import argparse
 import os
-import re
 import select
+from functools import partial
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base.messages.attach import CELLS_MAX
-from node.cli.client import ANSWER_S, NodeError, call
+from node.cli.client import ANSWER_S
 from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
+from node.cli.names.resolve import run_instead
+from node.cli.names.targets import Target
 from node.cli.terminals.attach_view import AttachView
 from node.cli.terminals.local_terminal import open_local_terminal
 from node.cli.terminals.node_link import NodeLink
 from node.cli.terminals.prefix_key import parse_prefix
-
-_JOB = re.compile(r"[a-z2-7]{4,26}(/[\w.-]+)?")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -35,26 +36,17 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _attach(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.id is None:  # The entry point turns a bare ``attach`` into ``tui``.
         raise Usage("attach --watch needs a terminal to watch", hint="hivemesh terminal attach ID --watch")
-    try:
-        return attach(console, arguments.id, watch=arguments.watch)
-    except MeshError as error:
-        if error.kind != "unknown_terminal" or not _JOB.fullmatch(arguments.id) or not _is_job(console, arguments.id):
-            raise
+    enter, open_job = partial(attach, console, watch=arguments.watch), partial(_open_job, arguments, console)
+    return int(with_any_name(console, "terminal attach", arguments.id, enter, open_job))
+
+
+def _open_job(arguments: argparse.Namespace, console: Console, job: Target) -> int:
     if not (os.isatty(0) and os.isatty(1)):
         raise Usage(
             "the page of a job needs a terminal",
             hint=f"to follow it here: hivemesh wait {arguments.id.partition('/')[0]}",
         )
-    screen = arguments.parser_of("tui").parse_args([arguments.id])
-    return int(screen.act(screen, console))
-
-
-def _is_job(console: Console, named: str) -> bool:
-    try:
-        call(console.home, "job.show", {"job": named.partition("/")[0]})
-    except NodeError:
-        return False
-    return True
+    return run_instead(arguments, console, ("tui",), job.whole_name)
 
 
 def attach(console: Console, terminal: str, *, watch: bool = False) -> int:

@@ -9,6 +9,7 @@ from typing import Any
 from mesh.base.errors import Refused
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -23,6 +24,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="also change files that run or configure programs, such as hooks, CI and build files",
     )
     parser.set_defaults(act=_move)
+
+
+def _ask_by_name(console: Console, operation: str, name: str, args: dict[str, object]) -> Any:
+    return with_any_name(console, "session move", name, lambda id_: _ask(console, operation, args | {"session": id_}))
 
 
 def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str, Any]:
@@ -49,11 +54,8 @@ def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str,
 
 
 def _move(arguments: argparse.Namespace, console: Console) -> int:
-    found = _ask(
-        console,
-        "move",
-        {name: getattr(arguments, name) for name in ("session", "node", "back", "here", "yes_executes")},
-    )
+    args = {name: getattr(arguments, name) for name in ("node", "back", "here", "yes_executes")}
+    found = _ask_by_name(console, "move", arguments.session, args)
     return console.show(found, _print_moved, arguments)
 
 
@@ -70,4 +72,4 @@ def _print_moved(console: Console, found: Any, arguments: argparse.Namespace) ->
 
 def fork(console: Console, session: str, node: str | None, name: str) -> dict[str, Any]:
     """Open a copy of a session in a new terminal; returns the fields of ``new``."""
-    return _ask(console, "move.fork", {"session": session, "node": node, "name": name})
+    return dict(_ask_by_name(console, "move.fork", session, {"node": node, "name": name}))

@@ -12,6 +12,8 @@ from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.names.any_name import with_any_name
+from node.cli.names.resolve import session_named
 from node.cli.tree_questions import add_setup_options, with_questions
 
 _TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort", "resume")
@@ -111,12 +113,19 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
     args |= {"cwd": current_folder(), "there": arguments.there, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
-    return with_questions(
-        lambda: call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event),
-        args,
-        arguments,
-        console,
-    )
+
+    def open_with(**more: object) -> Any:
+        return with_questions(
+            lambda: call(console.home, "terminal.new", args | more, timeout_s=None, on_event=console.show_event),
+            args,
+            arguments,
+            console,
+        )
+
+    if not arguments.resume:
+        return open_with()
+    named = session_named(console, arguments.resume)
+    return with_any_name(console, "session", named, lambda id_: open_with(resume=id_))
 
 
 def _prompt(given: str | None) -> str | None:

@@ -10,6 +10,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.messages.reach import FILE_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,8 +28,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _put(arguments: argparse.Namespace, console: Console) -> int:
     content = _read(arguments.file)
     name = arguments.name or ("stdin" if arguments.file == "-" else os.path.basename(arguments.file))
-    args = {"terminal": arguments.terminal, "file_name": name, "bytes": len(content)}
-    stored: Any = call(console.home, "put", args, data=content, timeout_s=None)
+    args = {"file_name": name, "bytes": len(content)}
+    stored: Any = with_any_name(
+        console,
+        "terminal put",
+        arguments.terminal,
+        lambda id_: call(console.home, "put", args | {"terminal": id_}, data=content, timeout_s=None),
+    )
     return console.show(stored, lambda *_: console.line(shown(stored["path"])))
 
 

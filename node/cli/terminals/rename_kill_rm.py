@@ -9,6 +9,7 @@ from typing import Any
 
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
 from node.cli.set_aside import print_set_aside
 
 ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
@@ -30,9 +31,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
-    return call(
-        console.home, f"terminal.{act}", {"terminal": terminal, **more}, timeout_s=None, on_event=console.show_event
-    )
+    def send(id_: str) -> object:
+        args = {"terminal": id_, **more}
+        return call(console.home, f"terminal.{act}", args, timeout_s=None, on_event=console.show_event)
+
+    return with_any_name(console, f"terminal {'remove' if act == 'rm' else act}", terminal, send)
 
 
 def _report(console: Console, found: Any, text: str) -> int:

@@ -7,6 +7,7 @@ import argparse
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console
+from node.cli.names.any_name import with_any_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,11 +33,12 @@ def _screen(arguments: argparse.Namespace, console: Console) -> int:
     count = arguments.lines
     if count is not None and not 1 <= count <= LINES_MAX:
         raise Usage(f"--lines must be a number from 1 to {LINES_MAX}")
-    found: Any = call(
-        console.home,
-        "terminal.screen",
-        {"terminal": arguments.id, "history": count, "ansi": arguments.ansi},
-        timeout_s=ANSWER_S,
+    args = {"history": count, "ansi": arguments.ansi}
+    found: Any = with_any_name(
+        console,
+        "terminal screen",
+        arguments.id,
+        lambda id_: call(console.home, "terminal.screen", args | {"terminal": id_}, timeout_s=ANSWER_S),
     )
     lines = found["lines"]
     if count or not console.as_json:

@@ -11,6 +11,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.system.late_keys import TEXT_BYTES_MAX, steady_ms
 from node.cli.client import call
 from node.cli.console import Console
+from node.cli.names.any_name import with_any_name
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -34,8 +35,13 @@ def _type(arguments: argparse.Namespace, console: Console) -> int:
         )
     if not (text or arguments.enter):
         raise Usage("type: there is nothing to type", hint="hivemesh terminal type ID TEXT [--enter]")
-    request = {"terminal": arguments.id, "enter": arguments.enter, "started_ms": started_ms}
-    typed = call(console.home, "terminal.type", request, timeout_s=None, data=text)
+    request = {"enter": arguments.enter, "started_ms": started_ms}
+    typed = with_any_name(
+        console,
+        "terminal type",
+        arguments.id,
+        lambda id_: call(console.home, "terminal.type", request | {"terminal": id_}, timeout_s=None, data=text),
+    )
     if console.as_json:
         console.json(typed)
     return 0

@@ -239,5 +239,6 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     assert "done" in told.splitlines()[-1].split()
     table = fleet.laptop.run("tasks").out.splitlines()
     assert table[0].split() == ["TASK", "STATE", "SINCE", "TOOK", "MACHINE", "EXIT", "COST", "RESULT", "WHAT"]
-    assert [line.split()[1:3] for line in table[1:3]] == [["#2", "done"], ["failed", table[2].split()[2]]]
+    assert [line.split()[:2] for line in table[1:3]] == [[first["task"][:12], word] for word in ("done", "failed")]
+    assert ["(attempt 2)" in line for line in table[1:3]] == [True, False]
     assert fleet.mini.fault("retry", first["task"], code=2)["kind"] == "usage"

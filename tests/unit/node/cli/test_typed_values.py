@@ -65,4 +65,4 @@ def test_a_rule_means_the_same_however_its_amounts_are_typed(typed: str, plain: 
 
 def test_a_budget_takes_a_dollar_sign_and_a_status_any_case() -> None:
     assert command_parser("job").parse_args(["add", "--budget-usd", "$20,50", "x"]).budget_usd == 20.5
-    assert command_parser("fleet").parse_args(["--status", "NEEDS_YOU"]).status == "needs_you"
+    assert command_parser("fleet").parse_args(["--status", "NEEDS_YOU"]).state == "needs_you"

@@ -34,7 +34,7 @@ def test_a_row_says_it_at_a_glance():
     )
     cells = dict(zip([column.head for column in HEADS], row(found, NOW, "mini~k7q2"), strict=True))
     assert cells == {
-        "TASK": "aaaabbbbcccc #2",
+        "TASK": "aaaabbbbcccc",
         "STATE": "failed",
         "SINCE": "28s",
         "TOOK": "30s",
@@ -42,7 +42,7 @@ def test_a_row_says_it_at_a_glance():
         "EXIT": 7,
         "COST": "$1.25",
         "RESULT": "1 commit, 3 files",
-        "WHAT": "sh -c 'a b'",
+        "WHAT": "(attempt 2) sh -c 'a b'",
     }
     assert row(task(side="worked", requester_name="laptop"), NOW, "mini~k7q2")[4] == "here, for laptop"
 
