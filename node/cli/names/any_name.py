@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Usage
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
-from node.cli.names.resolve import EXIT_USAGE, UNIQUE_CHARS, resolve, similar_name
+from node.cli.names.resolve import UNIQUE_CHARS, resolve, similar_name
 from node.cli.names.targets import NO_MATCH, SHORT_PREFIX, Target, split_machine
 
 TYPE_CHECKING = False
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+_UNKNOWN = r"(^|: |has )no (task|session) |is no role|is not the id of a session|^--resume needs at least"
+"""The operations' words for a name that they do not know. Their kind of error is ``usage``, which scripts rely on."""
 _ENDING = ("task cancel", "terminal kill", "terminal remove")
 _INSTEAD = {
     "task cancel": {"job": "job cancel", "session": "stop", "task": "stop"},
@@ -55,7 +57,7 @@ def with_any_name(
     target = _find(console, text, unknown)
     if target.kind == "job" and for_job is not None:
         return for_job(target)
-    if target.step and kind == "session":
+    if target.step and kind == "session":  # Its agent is that of its newest task.
         task = next((one["task"] for one in target.facts["steps"] if one["step"] == target.step), None)
         target = (resolve(console, task) if task else None) or target
     if command in _ENDING and target.kind in ("terminal", "task") and target.rank(name) == NO_MATCH:
@@ -85,10 +87,7 @@ def _find(console: Console, text: str, unknown: NodeError) -> Target:
 
 
 def _is_unknown_name(error: NodeError) -> bool:
-    """Only terminals have their own kind of error for this."""
-    return error.kind == "unknown_terminal" or (
-        error.exit_code == EXIT_USAGE and re.match(r"no (task|session) |.* has no session ", error.message) is not None
-    )
+    return error.kind == "unknown_terminal" or (error.kind == Usage.kind and bool(re.search(_UNKNOWN, error.message)))
 
 
 def _confirm(console: Console, text: str, target: Target) -> None:
@@ -110,4 +109,4 @@ def _why_not(target: Target, kind: str) -> str:
         return "was requested by another machine" if target.kind == "task" else "is not a task"
     if kind == "terminal":
         return "has no terminal of HiveMesh"
-    return "has no conversation that this command can use" if target.session else "has no session of an agent"
+    return "has no transcript where this command needs it" if target.session else "has no session of an agent"
