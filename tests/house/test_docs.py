@@ -384,6 +384,8 @@ def test_old_spellings_are_told_from_other_words():
 
 
 def test_only_two_pages_have_old_spellings():
-    pages = [page for page in PAGES if page.name not in ("old-spellings.md", "CHANGELOG.md")]
-    found = [f"{page.relative_to(ROOT)}: {line}" for page in pages for line in old_spellings(page.read_text())]
+    texts = {page: page.read_text() for page in PAGES if page.name not in ("old-spellings.md", "CHANGELOG.md")}
+    # Without `hivemesh` in front, the commands of this page are those of claudectl and anthrex.
+    texts[DOCS / "reference/other-tools.md"] = read("reference/other-tools.md").replace("`", "'")
+    found = [f"{page.relative_to(ROOT)}: {line}" for page, text in texts.items() for line in old_spellings(text)]
     assert not found, "\n".join(found)

@@ -232,7 +232,7 @@ SETTINGS: tuple[Setting, ...] = (
         stops=True,
     ),
     Setting(
-        "tasks.check_env", "variables", [], "Variables of this node's own environment that the checks of your jobs get."
+        "tasks.check_env", "variables", [], "Variables of HiveMesh's own environment that the checks of your jobs get."
     ),
     Setting(
         "tasks.kept_bytes_max",
@@ -399,7 +399,7 @@ SETTINGS: tuple[Setting, ...] = (
         "terminals.worktrees",
         "file",
         "",
-        "Folder for the work trees of new --worktree; empty uses one beside the data folder.",
+        "Folder for the work trees of terminal new --worktree; empty uses one beside the data folder.",
         details="Each work tree is in `PROJECT/BRANCH` there.",
     ),
     Setting(
@@ -642,7 +642,7 @@ SETTINGS: tuple[Setting, ...] = (
         "query.allowed_hosts",
         "places",
         [],
-        "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it.",
+        "Further host names that requests to share index serve may be for, such as that of a TLS proxy.",
         details="That server reads it when it starts.",
     ),
     Setting(

@@ -34,7 +34,7 @@ def declare(parser: argparse.ArgumentParser) -> None:
     sign.add_argument("--out", metavar="FILE", required=True, help="file to write; it is not secret")
     sign.set_defaults(act=_sign)
     apply = inner.add_parser("apply")
-    apply.add_argument("file", metavar="FILE", help="file written by `mesh root sign`")
+    apply.add_argument("file", metavar="FILE", help="file written by `machine key root sign`")
     apply.set_defaults(act=_apply)
 
 

@@ -40,7 +40,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             change.add_argument(
                 "--if-hash",
                 metavar="HASH",
-                help="only if the file is unchanged since `config show --json` gave this file_hash",
+                help="only if the file is unchanged since `config list --json` gave this file_hash",
             )
         change.set_defaults(act=_change, how=how, if_hash=None)
     inner.add_parser("reload").set_defaults(act=_reload)

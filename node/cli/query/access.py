@@ -42,7 +42,7 @@ TOKENS = Listing(
     machines_of=lambda row: (row.get("node") or HERE,),
 )
 _GRANT = "its label, the start of its id, or - for its token on stdin"
-_URL = "address at which the outsider reaches the server; default: that of `query serve`"
+_URL = "address at which the outsider reaches the server; default: that of `share index serve`"
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:

@@ -30,7 +30,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         one.add_argument("--from", dest="source", metavar="MACHINE", help="take it from this machine")
         one.set_defaults(act=act)
     install.add_argument(
-        "--digest", metavar="DIGEST", help="do not ask: install it if it is what `skills show` printed with this digest"
+        "--digest",
+        metavar="DIGEST",
+        help="do not ask: install it if it is what `lesson skills show` printed with this digest",
     )
 
 

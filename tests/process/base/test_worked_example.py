@@ -35,7 +35,7 @@ def test_seven_files_make_a_command_that_asks_all_machines_and_names_the_missing
             node.program = (sys.executable, "-E", "-P", str(copy / "node/__main__.py"))
             node.up()
         network.pair(laptop, mini)
-        found = laptop.ask("disk")
+        found = laptop.ask("machine", "disk")
         assert [one["name"] for one in found["machines"]] == ["laptop", "mini"]
         assert all(0 < one["free_bytes"] <= shutil.disk_usage(tmp_path).total for one in found["machines"])
         assert found["unheard"] == []
