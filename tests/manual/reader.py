@@ -14,12 +14,12 @@ from collections.abc import Callable, Sequence
 
 from tests.manual.blocks import Command, compare
 from tests.manual.machines import Machine, Machines
-from tests.process.nodes import START_S
+from tests.process.nodes import NEAR_S, START_S
 
 ENTER, CTRL_C, DETACH = "\r", "\x03", "\x02d"
 _END = re.compile(r"\x1e(\d+)\x1e")
 """The shell's prompt, with the exit code of the last command."""
-_QUESTION = re.compile(r"(\[Y/n\]|\[y/N\]) $|(?:Pause agents after how many|Role by which mail finds) [^\n]* $")
+_QUESTION = re.compile(r"(\[Y/n\]|\[y/N[^]]*\]) $|(?:Pause agents after how many|Role by which mail finds) [^\n]* $")
 _ESCAPES = re.compile(
     r"(?m)^[^\n\x1e]*\r\x1b\[2?K|\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()].|[=>78])|\r"
 )
@@ -94,7 +94,9 @@ class Shell:
 
     def has_ended(self) -> bool:
         """Wait a moment for output, and tell whether the prompt is back."""
-        while select.select([self._terminal], [], [], 0.3)[0]:
+        wait_s = 0.3
+        while select.select([self._terminal], [], [], wait_s)[0]:
+            wait_s = 0.01
             self._bytes += os.read(self._terminal, 65536)
         return bool(_END.search(self.printed))
 
@@ -205,7 +207,7 @@ class Reader:
         shell.begin(text)
 
         def finish() -> str:
-            end_s = time.monotonic() + START_S
+            end_s = time.monotonic() + NEAR_S
             while True:
                 ended = shell.finish(keys)
                 if re.search(r"&\s*(#.*)?$", text):

@@ -15,8 +15,10 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.cli import entry
+from node.cli.commands import command_parser, parse_line
 from node.cli.compat.commands import translate
 from node.cli.console import Console
+from node.cli.parser import GlobalOptions
 from tests.fakes.agents import PLACES
 from tests.lan.lab import missing
 from tests.manual.blocks import PAGES, calls, commands, compare, parse
@@ -41,18 +43,15 @@ def test_every_command_of_a_tutorial_or_guide_is_in_one_scene():
 
 
 def check_arguments(words: list[str], home: Path) -> None:
-    given = entry.GlobalOptions(words)
+    given = GlobalOptions(words)
     if given.fault:
         raise given.fault
     if given.head and given.head[0] in entry.TRANSLATED:
         # The translation of some lines starts the node.
         with mock.patch("node.cli.node.autostart.start_node"):
-            given.head = translate(given.head, Console(str(home), {}, quiet=True), entry.command_parser) or given.head
-    name, *rest = given.head or ["help"]
-    if name not in ("help", "--help", "--version"):
-        if name not in entry.COMMANDS:
-            raise Usage(f"there is no command {name}")
-        entry._parse(name, rest, given)
+            given.head = translate(given.head, Console(str(home), {}, quiet=True), command_parser) or given.head
+    if given.head and {"--help", "--version"}.isdisjoint(given.head):
+        parse_line(given)
 
 
 def test_every_command_line_parses(tmp_path: Path):

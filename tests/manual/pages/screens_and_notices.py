@@ -16,7 +16,7 @@ def screens_and_notices(read: Reader) -> None:
         url, posted = laptop.stack.enter_context(open_webhook())
     read.values |= {"https://ntfy.sh/SECRET_TOPIC": f"{url}/topic", "3f1c9a52": past_session(laptop)}
     read.run("tui", keys=[(r"\? help", DETACH)])
-    read.run("--name pixel", keys=[("100.64.0.1", CTRL_C)], code=130)
+    read.run("--name pixel", keys=[("Ctrl-C", CTRL_C)], code=130)
     read.rest()
     assert posted
     assert "Round prices" in (laptop.shop / "talk.html").read_text()
