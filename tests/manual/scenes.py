@@ -149,8 +149,13 @@ def ask_to_deploy(machine: Machine) -> Path:
     machine.agents.models.scripts["deploy the shop"] = "DO make deploy"
     machine.sh("git add Makefile; git commit -qm Deploy; tmux -S ~/tmux new-session -d claude 'deploy the shop'")
     wait_session(machine, "needs_you")
-    until("the prompt is in the inbox", lambda: any(item["mode"] == "dialog" for item in machine.ask("inbox")))
+    wait_prompt(machine)
     return machine.shop.parent / "deployed"
+
+
+def wait_prompt(machine: Machine) -> None:
+    """Wait until a machine's inbox has a prompt that can be answered."""
+    until("the prompt is in the inbox", lambda: any(item["mode"] == "dialog" for item in machine.ask("inbox")))
 
 
 def wait_session(machine: Machine, status: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.manual.reader import DETACH, ENTER, Reader
-from tests.manual.scenes import AGENTS, ask_to_deploy, found, scene
+from tests.manual.scenes import AGENTS, ask_to_deploy, found, scene, wait_prompt
 from tests.process.nodes import START_S, until
 
 
@@ -28,9 +28,8 @@ def two_machines(read: Reader) -> None:
         one.type("q")
         end()
 
-    mini = read.machines["mini"]
-    deployed = ask_to_deploy(mini)
-    until("the laptop has the prompt", lambda: read.machines["laptop"].ask("inbox"))
+    deployed = ask_to_deploy(read.machines["mini"])
+    wait_prompt(read.machines["laptop"])
     read.run("allow")
     until("the agent goes on", deployed.exists)
     read.run("--attach", keys=[(r"[$#] ", DETACH)])
