@@ -59,7 +59,8 @@ def with_any_name(
         return for_job(target)
     if target.step and kind == "session":  # Its agent is that of its newest task.
         task = next((one["task"] for one in target.facts["steps"] if one["step"] == target.step), None)
-        target = (resolve(console, task) if task else None) or target
+        # A whole id would end the search before the rows of fleet, which have the session.
+        target = (resolve(console, task[:12]) if task else None) or target
     if command in _ENDING and target.kind in ("terminal", "task") and target.rank(name) == NO_MATCH:
         _confirm(console, text, target)
     for id_ in _ids(target, kind):

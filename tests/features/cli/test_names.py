@@ -81,6 +81,7 @@ def test_a_session_is_told_and_waited_for_by_the_name_of_its_machine(fleet: Flee
     assert laptop.ask("wait", "mini")["status"] == "your_turn"
     assert laptop.ask("session", "context", "mini")["session"] == session.id
     assert "runs no agent" in mini.fault("say", "laptop", "hello", code=2)["message"]
+    assert laptop.ask("say", "mini", "hello")["session"] == session.id
 
 
 def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet, session: Session) -> None:
@@ -92,11 +93,14 @@ def test_a_stopped_session_goes_on_by_the_command_that_stop_printed(fleet: Fleet
     said = laptop.run("stop", "mini", "--reason", "the schema changes")
     assert f"session {session.id[:13]} on mini is paused" in said.out
     until("it is paused", lambda: is_paused(session))
+    until("it is listed so", lambda: laptop.ask("fleet", "--state", "paused"))
+    assert "by laptop: the schema changes" in laptop.run("show", session.id).out
     follow_advice(laptop, said.err)
     until("it goes on", lambda: not is_paused(session))
 
     assert laptop.ask("send", "mini", "--kind", "pause", "--wait", "1m")["to"] == session.id
     assert is_paused(session)
+    until("show names the sender", lambda: "--kind resume" in laptop.run("show", session.id).out)
     laptop.run("send", "mini", "--kind", "resume", "--wait", "1m")
 
 
@@ -177,6 +181,7 @@ def test_a_stopped_task_keeps_its_work_and_undo_takes_the_applied_one(fleet: Fle
     assert (stopped["kind"], stopped["id"], stopped["back"]) == ("task", task, f"hivemesh task retry {task[:12]}")
     assert laptop.ask("wait", task, code=None)["state"] == "cancelled"
     assert laptop.ask("stop", task)[0]["did"] == "none"
+    assert "+kept" in laptop.run("diff", f"mini:{task[:4]}", cwd=shop).out
     laptop.run("apply", f"mini:{task[:4]}", cwd=shop)
     assert (shop / "made.txt").read_text() == "kept\n"
 
@@ -196,6 +201,10 @@ def test_a_job_and_its_step_are_shown_paused_read_and_applied(fleet: Fleet, tmp_
     assert "no step 'three'" in mini.fault("show", f"{job[:12]}/three", code=2)["message"]
     said = mini.run("stop", job[:12])
     assert laptop.ask("show", job)["paused"]
+    assert [one["job"] for one in laptop.ask("job", "list", "--state", "paused", "--machine", "laptop")] == [job]
+    assert f"{job[:12]}  paused" in laptop.run("job", "list").out
+    of_step = laptop.run("show", f"{job}/two").out
+    assert ("echo 2 > two.txt" in of_step, "\ntwo " in of_step, "\none " in of_step) == (True, True, False)
     gate.touch()
     follow_advice(mini, said.err)
     mini.run("logs", "-f", job[:12])
@@ -216,3 +225,34 @@ def test_the_one_item_of_a_job_is_answered_by_the_name_of_the_job(fleet: Fleet) 
     assert "id of its item" in mini.fault("deny", f"{job[:12]}/one", code=2)["message"]
     assert mini.run("deny", job[:12]).out == f"answered {item['id']}\n"
     until("the job has the answer", lambda: item["id"] not in operate(laptop, "job.show", job=job)["inbox"])
+
+
+def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(fleet: Fleet, session: Session) -> None:
+    laptop, _ = fleet.nodes
+    shop = repository(laptop, "kinds")
+    task = laptop.ask("run", "mini", "--detach", "--", "false", cwd=shop)["task"]
+    job = start(laptop, shop, step("one", "true"))
+    laptop.run("wait", job)
+    laptop.run("wait", task, code=1)
+    names = {"session": "mini", "task": f"mini:{task[:8]}", "job": f"laptop:{job[:12]}"}
+    of_sessions = ("show @", "context @", "export @", "record @ x.cast")
+    misfits = {
+        **{f"session {words}": "task job" for words in (*of_sessions, "move @ laptop")},
+        **{f"terminal {words}": "task job" for words in ("new --fork @", "new --resume @", "type @ x", "screen @")},
+        **{f"terminal {words}": "session task job" for words in ("rename @ x", "restart @", "remove @")},
+        **dict.fromkeys(("task show @", "task cancel @", "task retry @", "terminal kill @"), "session job"),
+        **dict.fromkeys(("terminal attach @", "terminal put @ a.txt"), "task"),
+    }
+    for line, kinds in misfits.items():
+        for kind in kinds.split():
+            error = laptop.fault(*line.replace("@", names[kind]).split(), code=2, cwd=shop)
+            assert error["message"].startswith(f"{kind} "), (line, error)
+    assert laptop.fault("task", "cancel", job, code=2)["hint"].endswith(f"job cancel {job[:12]}")
+    assert laptop.fault("terminal", "kill", "nothing", code=2)["kind"] == "unknown_terminal"
+
+    until("its prompt is read", lambda: "go on" in laptop.run("logs", "mini").out)
+    for words in of_sessions:
+        assert laptop.ask("session", *words.replace("@", "mini").split())["session"] == session.id
+    for word in ("show", "retry", "cancel"):
+        assert laptop.ask("task", word, names["task"])["task"] == task
+    laptop.run("wait", task, code=None)

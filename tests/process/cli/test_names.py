@@ -43,6 +43,9 @@ def test_a_shell_is_shown_read_waited_for_and_ended_only_after_a_yes(fleet: Flee
     enter(mini, terminal, "echo made > made.txt; echo $((40+2))")
     wait_for(mini, terminal, "42")
     assert laptop.ask("show", "build")["state"]["terminal"] == terminal
+    assert laptop.run("terminal", "list", "--machine", "mini").out.splitlines()[1].split()[:2] == ["build", "open"]
+    assert [row["terminal"] for row in laptop.ask("fleet", "--state", "open")] == [terminal]
+    laptop.run("terminal", "kill", terminal[:3], code=2)
     assert "42" in laptop.run("logs", "mini:build").out
     assert f"type {terminal[:8]}" in laptop.fault("say", "build", "hello", code=2)["hint"]
     assert "+made" in laptop.run("diff", "build").out
@@ -55,6 +58,7 @@ def test_a_shell_is_shown_read_waited_for_and_ended_only_after_a_yes(fleet: Flee
     laptop.run("apply", "build", cwd=fleet.shop)
     assert (fleet.shop / "made.txt").read_text() == "made\n"
     assert row_of(laptop, terminal)["status"] == "ended"
+    assert [len(laptop.ask("terminal", "list", *more)) for more in ((), ("--all",), ("--state", "ended"))] == [0, 1, 1]
 
 
 def test_a_delegated_agent_at_work_gets_mail_and_is_stopped_from_a_third_machine(fleet: Fleet) -> None:
@@ -65,6 +69,8 @@ def test_a_delegated_agent_at_work_gets_mail_and_is_stopped_from_a_third_machine
     assert [node.ask("say", "mini", "use the staging database")["to"] for node in (laptop, tower)] == [task, task]
     assert laptop.fault("say", task, "--detach", "go on", code=5)["reason"] == "not_over"
     assert "known only to mini" in tower.fault("logs", task[:12], code=2)["message"]
+    assert tower.fault("task", "cancel", task[:12], code=2)["hint"].endswith(f"stop {task[:12]}")
+    assert laptop.fault("task", "cancel", "mini", code=5)["reason"] == "needs_yes"
     assert tower.ask("stop", "mini")[0]["id"] == task
     assert laptop.ask("wait", task, code=None)["state"] == "cancelled"
     fleet.release("third")
@@ -100,6 +106,8 @@ def test_a_planned_job_is_approved_told_and_opened_by_its_name(fleet: Fleet) -> 
         "its task runs", lambda: [one for one in fleet.tasks(job) if one["step"] == "one" and one["state"] == "running"]
     )
     assert laptop.ask("say", running["task"][:12], "and politely")["job"] == job
+    until("its agent is listed", lambda: running["task"] in [row["task"] for row in fleet.call("fleet")])
+    assert laptop.ask("session", "show", f"{job[:12]}/one")["state"]["task"] == running["task"]
     with open_window(mini.words("open", job[:12]), mini.environ) as window:
         window.wait("greet")
         assert window.end("q") == 0
