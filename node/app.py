@@ -58,7 +58,7 @@ from node.machines.access.feature import ACCESS
 from node.machines.backup.feature import BACKUP, RECOVERY
 from node.machines.doctor.feature import DOCTOR, PROTECTIONS
 from node.machines.doctor.handlers import sandbox_warnings
-from node.machines.feature import EVENTS, MACHINES, NODE_COMMANDS
+from node.machines.feature import EVENTS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION
 from node.machines.mesh import MESH, open_mesh
 from node.machines.update.feature import UPDATES
@@ -87,7 +87,8 @@ FEATURES: tuple[Feature[Any], ...] = (
     ROLES, ROLE_COMMANDS, CLAIMS, EXCLUSIVE, MAIL, MAIL_COMMANDS, LOST_ROLES, AGENT_TOOLS, WORK, QUESTIONS,
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
-    MACHINES, NODE_COMMANDS, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION, PROMOTION, DOCTOR,
+    MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
+    PROMOTION, DOCTOR,
     PROTECTIONS, BACKUP, UPKEEP,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, PHONES,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.

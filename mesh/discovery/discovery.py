@@ -119,7 +119,7 @@ class Discovery:
         self._interfaces: tuple[str | int, ...] = ()
         self._here = LocalView(self._host_mark, ())
         self._announced: Announcement | None = None
-        self._pairing = ""
+        self._pairing: list[str] = []
         self._state = ("off", "starting")
         self._echoed, self._echo_by = False, float("inf")
         self._woken = trio.Event()
@@ -153,17 +153,17 @@ class Discovery:
     @contextmanager
     def showing(self, name: str) -> Iterator[None]:
         """Include this machine's name in announcements while the context is open, so that a user can pick it for
-        pairing.
+        pairing. Such contexts may overlap.
 
         Args:
             name: At most 63 bytes, as :func:`mesh.base.names.clean_name` makes it.
         """
-        self._pairing = name
+        self._pairing.append(name)
         self.update()
         try:
             yield
         finally:
-            self._pairing = ""
+            self._pairing.remove(name)
             self.update()
 
     async def browse(self, timeout_s: float) -> list[Sighting]:
@@ -257,7 +257,8 @@ class Discovery:
         port, addresses = self._endpoint
         tag = self._mesh_tag()
         assert not tag or is_tag(tag.encode()), "a tag is 13 characters of lower-case base32, or empty"
-        wanted = Announcement(self.instance, port, addresses, tag, self._pairing) if addresses else None
+        name = self._pairing[-1] if self._pairing else ""
+        wanted = Announcement(self.instance, port, addresses, tag, name) if addresses else None
         if due or wanted != self._announced:
             if self._announced is None:
                 self._echo_by = trio.current_time() + self._pace.first_echo_s

@@ -64,7 +64,7 @@ class NoMulticast(OurFault):
 class Announcement:
     """The content of this node's announcement.
 
-    It does not identify the node, except during the two minutes of a ``pair``.
+    It does not identify the node, except while it looks for a machine to pair with.
 
     Attributes:
         instance: Random with every start; see ``mesh.discovery.announcements.make_instance``.

@@ -223,8 +223,8 @@ class InviteIssuer:
             )
         if self._suspended():
             raise Refused(
-                "this node was restored from a backup; new machines cannot join until it has synced with another "
-                "member",
+                "this machine was restored from a backup, or its file hivemesh.mark was deleted; "
+                "new machines cannot join until it has synced with another one",
                 reason="restored",
                 hint=(
                     "connect it to another machine of the mesh, or accept the restored state: "

@@ -126,7 +126,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
             raise Usage("a command is missing before --", hint="hivemesh --help")
         from node.cli.setup.without_command import without_command
 
-        return without_command(console, command_parser)
+        return without_command(console)
     if given.head[0] in TRANSLATED:
         from node.cli.compat.commands import translate
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 
 from mesh.base.clock import read_clock
@@ -14,6 +15,7 @@ from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
+from node.machines.trust import TrustHandlers
 from node.tasks.feature import TASKS
 
 
@@ -70,6 +72,20 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
         Operation("config.set", "config_set", agents="refused"),
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),
+    ),
+)
+
+
+def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
+    return TrustHandlers(node.home, os.environ, node.replica, node.live, node.get(NODE_COMMANDS).reload)
+
+
+MACHINE_TRUST: Feature[TrustHandlers] = Feature(
+    "rights",
+    _open_trust,
+    operations=(
+        Operation("trust.show", "show", agents="allowed"),
+        Operation("trust.change", "change", agents="refused", command="machine trust"),
     ),
 )
 EVENTS: Feature[EventHandlers] = Feature(

@@ -92,6 +92,7 @@ TASKS: Feature[Tasks] = Feature("tasks", _open)
 def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     tasks, watcher, notifier = node.get(TASKS), node.get(WATCHER), node.get(NOTIFIER)
     watcher.of_tasks, node.get(CALLERS).task_project = tasks.agent_sessions, tasks.project_of
+    node.live.on_reload(tasks.queue.settings_changed.set)
     node.warnings.append(tasks.context.warnings)
     nursery.keep_running("notifications", notifier.run)
     return TaskHandlers(

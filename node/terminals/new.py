@@ -177,7 +177,7 @@ class NewHandler:
                                 "kind": "note",
                                 "text": (
                                     f"waiting for approval on {machine}, or on a third machine of yours; there: "
-                                    "hivemesh inbox"
+                                    "hivemesh inbox" + f"; or, {task.detail}" * bool(task.detail)
                                 ),
                             }
                         )
@@ -188,6 +188,13 @@ class NewHandler:
                 with trio.move_on_after(WITHDRAW_S, shield=True):
                     await self.tasks.cancel(task.key)
         if task.terminal is not None:
+            if task.spec.tree is not None:
+                text = (
+                    "the terminal has a copy of your work tree, with your changes as a commit on no branch. "
+                    f"If {machine} has a sandbox, it runs in that, with an empty home. "
+                    f"For your usual shell in the checkout on {machine}, add --there"
+                )
+                await call.event({"kind": "note", "text": text})
             return task
         detail = task.detail or f"the terminal was {task.state}"
         if task.reason == "unreachable":

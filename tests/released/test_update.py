@@ -189,6 +189,17 @@ def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit:
     assert said in shared.mini.run("doctor", code=None).out.replace("\n", "")
 
 
+def test_a_waiting_update_goes_on_when_the_right_is_given(shared: Pair) -> None:
+    shared.mini.ask("config", "set", "updates", "ask")
+    broken = variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\nimport missing_after_waiting\n"})
+    assert shared.offer(broken)["state"] == "asked"
+    shared.mini.ask("config", "set", "updates", "mine")
+    until(
+        "it was tried", lambda: "missing_after_waiting" in str(status(shared.mini)) and not shared.leftovers(), WAIT_S
+    )
+    assert shared.mini.ask("inbox") == []
+
+
 def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> None:
     about = shared.root.parent / f"hivemesh-{VERSION}.dist-info"
     about.rename(about.with_name("aside"))

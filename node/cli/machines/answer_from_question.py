@@ -1,4 +1,4 @@
-"""The question of ``init`` and ``join``: which machines may answer the sessions on this one."""
+"""The question of ``init`` and ``join``: which machines may answer the sessions on this one, and open terminals."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ def settle_answer_from(console: Console) -> None:
 
     ``--yes`` names nobody, because the right lets a machine run commands as this user.
     """
-    if KEY in load_settings(console.home, console.environ).stated:
+    stated = load_settings(console.home, console.environ).stated
+    if KEY in stated:
         return
     try:
         peers: Any = call(console.home, "peers")
@@ -42,3 +43,7 @@ def settle_answer_from(console: Console) -> None:
     console.warn("A machine that may answer the agent sessions here can make them run commands as you.")
     named = [name for name in own if console.ask(f"May {shown(name)} allow their prompts and speak to them?")]
     call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
+    # Who trusts no machine with prompts will not give all of them a shell.
+    question = "May all your machines, also later ones, open terminals here as you, without asking?"
+    if named and "terminals.allow" not in stated and console.ask(question):
+        call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})

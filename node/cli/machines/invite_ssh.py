@@ -10,19 +10,26 @@ import argparse
 import json
 import re
 import signal
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage
 from node import VERSION
+from node.base.operations.caller import agents_behind_me
 from node.base.system.ssh import Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
+from node.cli.machines.invite_and_join import start_node
+from node.cli.machines.rights_question import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
 from node.cli.node.service import judge
+from node.cli.setup.first_start import offer_setup
+from node.cli.setup.init import HOOK_EFFECTS
 from node.cli.table import machine
 
 INVITE_TTL = "1h"
@@ -58,8 +65,15 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
                 f"{option} cannot be combined with --ssh, which creates and uses the invite itself",
                 hint="hivemesh invite --ssh USER@HOST",
             )
-    with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection, _open_invite(invite, console) as link:
-        added = RemoteMachine(connection, console).add(link, mine="for" not in invite)
+    # A script's line, also one with --yes, gives no more rights than it always did. Nor does a restricted invite.
+    is_restricted = arguments.person or arguments.role or arguments.ephemeral
+    is_guided = console.may_ask() and not (console.yes or is_restricted or agents_behind_me())
+    with open_ssh(arguments.ssh, batch=not console.may_ask()) as connection:
+        if is_guided:
+            offer_setup(console)
+            start_node(console)
+        with _open_invite(invite, console) as link:
+            added = RemoteMachine(connection, console).add(link, mine="for" not in invite, is_guided=is_guided)
     if console.as_json:
         console.json(added)
     return 0
@@ -138,12 +152,13 @@ class RemoteMachine:
         """Path of ``hivemesh`` there; empty if it is not installed."""
         self._home = ""
 
-    def add(self, invite: Mapping[str, Any], *, mine: bool) -> dict[str, object]:
+    def add(self, invite: Mapping[str, Any], *, mine: bool, is_guided: bool = False) -> dict[str, object]:
         """Install, start and join, as far as it is missing.
 
         Args:
             invite: Result of the operation ``invite``.
             mine: The machine belongs to this user.
+            is_guided: Also offer the hooks there, and the rights in both directions.
 
         Returns:
             The machine and what was done, as in JSON.
@@ -169,7 +184,10 @@ class RemoteMachine:
                 f"{shown(machine(added))} {how_now}, a machine of {shown(added['owner'])}: "
                 f"{shown(', '.join(added['roles']))}"
             )
-        if joined:
+        if joined and is_guided:
+            self._offer_rights(added, has_sandbox=status["sandbox"] != "none")
+            self._offer_setup(shown(added["name"]))
+        elif joined:
             if mine and status["runs"] == "ask":
                 self._offer_tasks(shown(added["name"]), status["sandbox"])
             if invite["ephemeral_s"] is None:
@@ -380,6 +398,44 @@ class RemoteMachine:
             raise
         return joined
 
+    def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> None:
+        """Ask once what the two machines may do on each other, and set that on both."""
+        console = self._console
+        own: Any = call(console.home, "status")
+        here, there = shown(own["node"]["name"]), shown(added["name"])
+        rights_there = offered_rights(has_sandbox=has_sandbox)
+        rights_here = offered_rights(has_sandbox=own["sandbox"] != "none")
+        console.warn(f"\nYou can let {here} and {there} work on each other.")
+        describe(console, rights_there, here, there)
+        describe(console, rights_here, there, here)
+        console.warn(LATER_MACHINES)
+        print("Allow this in both directions? [y/N, or c to choose] ", end="", file=sys.stderr, flush=True)
+        answer = sys.stdin.readline().strip().lower()
+        if answer in ("c", "choose"):
+            rights_there = choose(console, rights_there, here, there)
+            rights_here = choose(console, rights_here, there, here)
+        elif answer not in ("y", "yes"):
+            rights_there = rights_here = []
+        grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))
+        grant(console, rights_here, added["node"], change_here(console))
+        console.note("to see or change the rights, on each machine: hivemesh machine trust")
+
+    def _offer_setup(self, name: str) -> None:
+        """Ask once for the hooks and the service there."""
+        console = self._console
+        console.warn(f"\nOn {name}, HiveMesh will start at every boot, and add hooks to the agents that:")
+        for effect in HOOK_EFFECTS:
+            console.warn(f"  - {effect}")
+        if not console.ask(f"Set {name} up?", default=True):
+            self._advise("to do it later, step by step", self._there("init"))
+            return
+        if (found := self._try("init", "--hooks")) is not None:
+            if found.get("changes"):
+                console.note("installed the hooks; restart the agents there, and in Codex trust the hooks with /hooks")
+            else:
+                self._advise("it has the hooks already, or no agent; after installing one", self._there("init"))
+        self._check_service(self._try("service", "install", "--yes"))
+
     def _offer_tasks(self, name: str, sandbox: str) -> None:
         """Ask whether the user's other machines may run tasks there; without a terminal, print how to allow it."""
         about = (
@@ -402,6 +458,9 @@ class RemoteMachine:
             ("service", "install", "--yes"),
             default=True,
         )
+        self._check_service(found)
+
+    def _check_service(self, found: Any) -> None:
         if found is not None:
             _, state, problem, fix, _ = judge(found)
             if state != "ok":
@@ -417,11 +476,15 @@ class RemoteMachine:
         if not self._console.may_ask():
             self._advise(otherwise, self._there(*words))
         elif self._console.ask(question, default=default):
-            try:
-                return self._call(*words)
-            except MeshError as error:
-                self._console.warn(f"warning: {shown(error.message)}")
+            return self._try(*words)
         return None
+
+    def _try(self, *words: str) -> Any:
+        try:
+            return self._call(*words)
+        except MeshError as error:
+            self._console.warn(f"warning: {shown(error.message)}")
+            return None
 
 
 def _read(result: str) -> dict[str, Any]:

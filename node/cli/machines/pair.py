@@ -10,11 +10,12 @@ import threading
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from mesh.base.errors import Refused
-from node.cli.client import Conversation, stream
+from mesh.base.errors import MeshError, Refused
+from node.cli.client import Conversation, call, stream
 from node.cli.console import Console, shown
 from node.cli.machines.answer_from_question import settle_answer_from
 from node.cli.machines.invite_and_join import settle_runs, start_node
+from node.cli.machines.rights_question import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
 
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""
@@ -36,7 +37,7 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused("pair needs a terminal", reason="needs_terminal", hint="in a script use `hivemesh invite`")
     start_node(console)
     try:
-        found: Any = _run_dialog(console)
+        found: Any = _run_dialog(console, _Screen(console))
     except KeyboardInterrupt:
         console.warn("stopped")
         return 130
@@ -45,6 +46,32 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         settle_runs(console)
         settle_answer_from(console)
     return 0
+
+
+def pair_with_rights(console: Console, offered: str) -> str:
+    """Pair for the full screen, where typing the digits also gives the other machine its rights here.
+
+    Args:
+        console: The console.
+        offered: Name of the machine that the person has picked already; empty to ask.
+
+    Returns:
+        A sentence about the outcome, also for a failure.
+    """
+    try:
+        screen = _RightsScreen(console, offered)
+        found: Any = _run_dialog(console, screen)
+    except KeyboardInterrupt:
+        return "The pairing was stopped."
+    except MeshError as error:
+        console.warn(shown(f"{error.message}; {error.hint}"))
+        return f"Not paired: {shown(error.message)}. To try again, press A on both machines."
+    is_issuer = found["role"] == "issuer"
+    name = shown(found["name" if is_issuer else "via"])
+    rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
+    is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
+    outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
+    return console.advice(f"{outcome}. To see or change its rights: hivemesh machine trust")
 
 
 def _print_paired(console: Console, found: Any) -> None:
@@ -59,12 +86,17 @@ def _print_paired(console: Console, found: Any) -> None:
         )
 
 
-def _run_dialog(console: Console) -> object:
+def _run_dialog(console: Console, screen: _Screen) -> object:
     """Show the node's events and send it the typed lines, until the machines are paired."""
-    with stream(console.home, "pair", {}) as conversation, TypedLines(conversation, sys.stdin.fileno()) as typing:
-        screen = _Screen(console)
+    with (
+        stream(console.home, "pair", {}) as conversation,
+        TypedLines(conversation, sys.stdin.fileno(), screen.takes) as typing,
+    ):
         try:
             for event, _ in conversation.events():
+                if screen.picks(event):
+                    conversation.signal(f"choose {event['number']}")
+                    continue
                 console.json(event) if console.as_json else screen.show(event)
                 typing.ask(_question(event), screen.preset)
         finally:
@@ -92,6 +124,14 @@ class _Screen:
         self._console = console
         self._found = 0
         self.preset = ""
+
+    def picks(self, event: Mapping[str, Any]) -> bool:
+        """Tell whether an event names a machine that is chosen without a question."""
+        return False
+
+    def takes(self, line: str) -> bool:
+        """Handle a typed line that is not for the node; returns whether it was one."""
+        return False
 
     def show(self, event: Mapping[str, Any]) -> None:
         """Print an event and its question."""
@@ -136,8 +176,10 @@ class _Screen:
         else:
             say(f"this machine joins the mesh of {name} as one more machine of {owner}: {roles}")
             say(f"key of {name}: {shown(event['fingerprint'])}")
-        digits = str(event["digits"])
-        say(f"\n    type on {name}:   {digits[:3]} {digits[3:]}\n")
+        self._ask_digits(str(event["digits"]), name)
+
+    def _ask_digits(self, digits: str, name: str) -> None:
+        self._console.warn(f"\n    type on {name}:   {digits[:3]} {digits[3:]}\n")
         self._prompt(f"type here the digits that {name} shows: ")
 
     def end_line(self) -> None:
@@ -149,6 +191,51 @@ class _Screen:
         sys.stderr.flush()
 
 
+class _RightsScreen(_Screen):
+    """A pairing whose question for the digits says which rights they give.
+
+    Attributes:
+        chooses: The person wants to be asked about each right instead.
+        issuer_key: Fingerprint of the inviting machine, which the digits confirm.
+    """
+
+    def __init__(self, console: Console, offered: str) -> None:
+        super().__init__(console)
+        status: Any = call(console.home, "status")
+        self.rights = offered_rights(has_sandbox=status["sandbox"] != "none")
+        self.chooses, self.issuer_key = False, ""
+        self._offered = offered
+
+    def picks(self, event: Mapping[str, Any]) -> bool:
+        is_first = event.get("kind") == "found" and event["number"] == 1
+        return is_first and event["name"] == self._offered and not event["warning"]
+
+    def takes(self, line: str) -> bool:
+        if not self.issuer_key or line.lower() not in ("c", "choose"):
+            return False
+        self.chooses = True
+        self._prompt("you will be asked about each right; first the digits: ")
+        return True
+
+    def show(self, event: Mapping[str, Any]) -> None:
+        if event.get("kind") == "looking":
+            self._console.warn("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
+        elif event.get("kind") == "waiting":
+            self._console.warn(f"waiting for {shown(event['name'])}")
+        else:
+            super().show(event)
+
+    def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
+        self.preset, self.issuer_key = "", event["fingerprint"]
+        say = self._console.warn
+        say(f"\nIs {name} your own machine, with its screen in front of you?")
+        say("Typing its digits says yes. Your machines see each other's sessions.")
+        describe(self._console, self.rights, name, "this machine")
+        say(LATER_MACHINES)
+        say("To choose the rights one by one, first type c and Enter.")
+        self._ask_digits(str(event["digits"]), name)
+
+
 class TypedLines:
     """Sends typed lines to the node, each as the answer to the latest question, while the node sends events.
 
@@ -158,9 +245,11 @@ class TypedLines:
     Args:
         conversation: The running operation, which gets the answers.
         descriptor: File descriptor of standard input.
+        takes: Gets each line first, and returns True if it is no answer.
     """
 
-    def __init__(self, conversation: Conversation, descriptor: int) -> None:
+    def __init__(self, conversation: Conversation, descriptor: int, takes: Callable[[str], bool]) -> None:
+        self._takes = takes
         self._signal: Callable[[str], None] = conversation.signal
         self._descriptor = descriptor
         self._lock = threading.Lock()
@@ -207,7 +296,7 @@ class TypedLines:
                 return
             with self._lock:
                 answer = line.strip() or self._preset
-                if answer:
+                if answer and not self._takes(answer):
                     self._signal(f"{self._question} {answer[:48]}")
                     self._question = None
 

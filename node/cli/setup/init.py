@@ -16,8 +16,8 @@ from node.base.operations.caller import judge, read_chain, read_makers, refuse_a
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.machines.answer_from_question import settle_answer_from
-from node.cli.machines.invite_and_join import settle_runs
-from node.cli.node.service import install_service, offer_service, start_in_background
+from node.cli.machines.invite_and_join import settle_runs, start_node
+from node.cli.node.service import install_service, offer_service
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
@@ -32,6 +32,14 @@ from node.hooks.rules_file import write_rules_file
 
 Plan = dict[Plugin, list[Change]]
 
+HOOK_EFFECTS = (
+    "show each session's status, and bring its prompts to your inbox",
+    "ask you before dangerous commands, such as a force push",
+    "apply your rules and spending limits to tool calls",
+    "save uncommitted work that a command would destroy, for undo",
+    "pass your messages, mail and lessons to the agents",
+    "give the agents tools and slash commands for tasks, mail and claims",
+)
 _MODES = {
     "check": "list what is missing, and exit with 1 if anything is",
     "upgrade": "rewrite the installed plugins for this version",
@@ -160,8 +168,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     if not plugins:
         absent = f"{TITLES[arguments.agent]} was not" if arguments.agent else "neither Claude Code nor Codex was"
         console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
-    _show(console, plan, installing=True)
-    if any(plan.values()) and not (arguments.hooks or console.ask("Write these files?", default=True)):
+    if any(plan.values()) and not _confirm_hooks(console, plan, is_agreed=bool(arguments.hooks)):
         plan = {}
     _make_home(console)
     for key, value in (("sessions.answer_from", arguments.answer_from), ("runs", arguments.runs)):
@@ -182,6 +189,38 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     return answer
 
 
+def _confirm_hooks(console: Console, plan: Plan, *, is_agreed: bool) -> bool:
+    describe_hooks(console, [plugin for plugin, changes in plan.items() if changes])
+    if console.verbose:
+        _show(console, plan, installing=True)
+    return is_agreed or console.ask("Install the hooks?", default=True)
+
+
+def describe_hooks(console: Console, plugins: list[Plugin]) -> None:
+    """Say what the hooks will do, and where they are installed."""
+    account = os.path.expanduser("~")
+    folders = (one.folder for one in plugins)
+    places = (f"~/{one.relative_to(account)}" if one.is_relative_to(account) else str(one) for one in folders)
+    _print(console, f"HiveMesh adds a plugin with hooks to {_titles(plugins)}. It will:")
+    for effect in HOOK_EFFECTS:
+        _print(console, f"  - {effect}")
+    _print(console, f"Its files go to {' and '.join(places)}.")
+    _print(console, console.advice("To list them first: hivemesh init -v; to remove them: hivemesh init --remove"))
+    console.flush()
+
+
+def install_hooks(console: Console, plugins: list[Plugin]) -> None:
+    """Install the plugins, to which the person has agreed.
+
+    Raises:
+        MeshError: An agent is calling, or the files cannot be written.
+    """
+    _refuse_agents(console.home, plugins)
+    plan = {plugin: plugin.plan_install() for plugin in plugins}
+    _make_home(console)
+    _install(console, plan)
+
+
 def _settle_cap(console: Console, line: str | None, *, has_hooks: bool) -> None:
     """Set the weekly cap of the option; without one it is offered where hooks can keep it."""
     if line is None and has_hooks and console.may_ask() and not console.yes:
@@ -194,10 +233,8 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
     """Ask what no option has answered; ``--yes`` never answers these, because they grant rights."""
     if arguments.service is None:
         offer_service(console)
-    if lock_holder(console.home) is None:
-        if not console.ask("Start this machine's node now?", default=True):
-            return
-        start_in_background(console, {})
+    # Not for scripts: they go on with `up` and its options, or build an image that must not contain a machine's key.
+    start_node(console)
     settle_runs(console)
     if arguments.answer_from is None:
         settle_answer_from(console)

@@ -39,7 +39,8 @@ def _caps(console: Console) -> list[str]:
 def ask_cap(console: Console) -> str | None:
     """Ask for a cap, unless there is one; returns its line, or None."""
     while not _caps(console):
-        sys.stderr.write("Pause agents after how many dollars a week, on all machines? [no cap] ")
+        console.warn("A limit counts what all your machines spend, but pauses agents only on this one.")
+        sys.stderr.write("Pause agents after how many dollars a week? [no limit] ")
         sys.stderr.flush()
         if (answer := sys.stdin.readline().strip()).lower() in ("", "n", "no", "none"):
             break

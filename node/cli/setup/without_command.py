@@ -1,17 +1,36 @@
-"""``hivemesh`` without a command."""
+"""``hivemesh`` without a command: the full screen for a person, and a list for scripts and agents."""
 
 from __future__ import annotations
 
-import argparse
-from collections.abc import Callable
-
-from mesh.base.errors import NotRunning
+from mesh.base.errors import NotRunning, Refused
+from node.base.operations.caller import agents_behind_me
 from node.cli.console import Console
 from node.cli.limits.report import show_on_return
 from node.cli.sessions.fleet import show_fleet
+from node.cli.tui.command import has_full_screen, run_tui
 
 
-def without_command(console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> int:
+def without_command(console: Console) -> int:
+    """On a person's terminal, set a new machine up and open the full screen; elsewhere change nothing."""
+    if not has_full_screen(console) or agents_behind_me():
+        return _print_fleet(console)
+    from node.cli.machines.invite_and_join import start_node
+
+    problems = ""
+    if not console.home.identity_dir.exists():
+        from node.cli.setup.first_start import offer_setup
+
+        problems = offer_setup(console)
+    start_node(console)
+    try:
+        return run_tui(console, looks_nearby=True, greeting=problems)
+    except Refused as refusal:
+        if refusal.reason != "version":
+            raise
+    return _print_fleet(console)  # The node still runs a version without the full screen.
+
+
+def _print_fleet(console: Console) -> int:
     """Show the fleet, or how to start if no node runs."""
     try:
         show_on_return(console)

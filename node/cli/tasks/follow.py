@@ -365,6 +365,8 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
             f"waiting for approval on {where}, or on another machine of its owner except this one; there: "
             "hivemesh inbox"
         )
+        if event.get("detail"):
+            console.note(shown(event["detail"]))
     elif console.verbose:
         console.note(f"{shown(state)}" + (f": {shown(event['reason'])}" if event.get("reason") else ""))
 

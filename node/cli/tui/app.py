@@ -18,6 +18,7 @@ from textual.widget import Widget
 
 from mesh.base.errors import MeshError
 from node.base.operations.unheard import away_names
+from node.cli.console import shown
 from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts, window_title
 from node.cli.tui.bar import bar_line
@@ -70,6 +71,10 @@ class FleetApp(App[None], inherit_bindings=False):
         pane: The widget that has the keys, or None.
         key_table: The keys.
         first: The kind of the pane that is open at the start, and its subject.
+        looks_nearby: Whether machines on the LAN are offered for pairing.
+        offered: Name of the last machine that was the only one on offer, not authenticated; or empty.
+        wants_pairing: The screen was left in order to pair.
+        greeting: The first notice.
     """
 
     TITLE = "hivemesh"
@@ -105,6 +110,9 @@ class FleetApp(App[None], inherit_bindings=False):
         self.inputs = 0
         self.key_table = keys.KEYS
         self.first: tuple[str, Row] | None = None
+        self.looks_nearby = self.wants_pairing = False
+        self.offered = self.greeting = ""
+        self._nearby: list[str] = []
         self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
         self._main, self._bar, self._notice_view = (
             Container(self.graph, self.inspector, id="main"),
@@ -131,6 +139,8 @@ class FleetApp(App[None], inherit_bindings=False):
     async def on_mount(self) -> None:
         """Draw the first picture, and keep it current."""
         self.draw()
+        if self.greeting:
+            self.tell(self.greeting)
         self._connect()
         self._follow_focus("focus")
         self.start(self._run_drawing)
@@ -156,6 +166,14 @@ class FleetApp(App[None], inherit_bindings=False):
         self.start(partial(run_watch, self.client, "fleet", {"all": True}, self._take_rows), "node")
         self.start(partial(run_watch, self.client, "inbox", INBOX_ARGS, self._take_inbox), "node")
         self.start(partial(run_poll, self.client, self.state, self._polled), "node")
+        if self.looks_nearby:
+            self.start(partial(run_watch, self.client, "pair.nearby", {}, self._take_nearby), "node")
+
+    def _take_nearby(self, rows: list[Row] | None) -> None:
+        self._nearby = [row["name"] for row in rows or ()]
+        if self._nearby:  # A machine vanishes for a moment when the key is pressed there.
+            self.offered = self._nearby[0] if len(self._nearby) == 1 else ""
+        self._changed.set()
 
     def _take_rows(self, rows: list[Row] | None) -> None:
         if rows is None:
@@ -310,9 +328,17 @@ class FleetApp(App[None], inherit_bindings=False):
         self._bar.show(
             [bar_line(self.state, title, entry.row if entry else {}, self.options.prefix.name, columns, self._now())]
         )
-        lines = self._notice_lines(entry, columns)
+        lines = [*self._offer_lines(columns), *self._notice_lines(entry, columns)]
         self._notice_view.display, self._notice_view.styles.height = bool(lines), len(lines)
         self._notice_view.show(lines)
+
+    def _offer_lines(self, columns: int) -> list[Line]:
+        """Offer a nearby machine. Anybody can announce one, so the offer takes no keys and never covers a request."""
+        if not self._nearby or self.pane or self._dialog or self._request or self._navigation.searching:
+            return []
+        more = f" (and {len(self._nearby) - 1} more)" * (len(self._nearby) > 1)
+        text = f"{shown(self._nearby[0])}{more} is on this network. If it is yours, press A here and there to pair."
+        return [((f" {part}", "bold cyan"),) for part in folded(text, columns - 2)]
 
     def _notice_lines(self, entry: Entry | None, columns: int) -> list[Line]:
         if self._after_prefix:
@@ -651,6 +677,13 @@ class FleetApp(App[None], inherit_bindings=False):
             (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
         )
         await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.list_keys)))
+
+    async def _press_pair(self, _: str) -> None:
+        if self.state.under_way:
+            self.tell(f"the screen is still {self.state.under_way[0]} a session; add the machine afterwards")
+            return
+        self.wants_pairing = True
+        self.exit()
 
     async def _press_quit(self, _: str) -> None:
         if not self.state.under_way:

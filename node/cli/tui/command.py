@@ -109,24 +109,29 @@ def _first_pane(console: Console, named: str) -> tuple[str, dict[str, Any]]:
     return "terminal", {"terminal": found["terminal"]}
 
 
+def has_full_screen(console: Console) -> bool:
+    """Tell whether this command has a terminal that can show the full screen."""
+    return console.on_terminal and console.may_ask() and console.environ.get("TERM") != "dumb"
+
+
 def run_tui(
     console: Console,
     named: str | None = None,
     key_table: str = "hivemesh",
     recorder: Recorder | None = None,
     filters: tuple[str | None, str | None, str] = (None, None, ""),
+    *,
+    looks_nearby: bool = False,
+    greeting: str = "",
 ) -> int:
     """Show the screen until the user leaves it, at first with a named terminal or job, and filtered by status, focus
-    and search.
+    and search. With ``looks_nearby`` it offers machines on the LAN; ``greeting`` is its first notice.
 
     Raises:
         Usage: There is no terminal, or the settings are invalid.
         NotRunning: No node runs on this home.
     """
-    if (
-        not (console.on_terminal and sys.stdin.isatty() and sys.stderr.isatty())
-        or console.environ.get("TERM") == "dumb"
-    ):
+    if not has_full_screen(console):
         raise Usage("the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
@@ -156,6 +161,7 @@ def run_tui(
     app = FleetApp(NodeClient(console.home), state, options, _current_folder())
     app.key_table, app.first = TABLES[key_table], first
     app.view.status, app.view.focus, app.view.search = filters
+    app.looks_nearby, app.greeting = looks_nearby, greeting
     if recorder:
         recorder.take_first_picture(app)
     gc.freeze()
@@ -166,6 +172,12 @@ def run_tui(
     finally:
         with suppress(OSError):
             os.write(2, _RESTORE_TITLE)
+    if app.wants_pairing and not recorder:
+        from node.cli.machines.pair import pair_with_rights
+
+        console.yes = False  # It must not answer the questions about rights.
+        outcome = pair_with_rights(console, app.offered)
+        return run_tui(console, None, key_table, filters=filters, looks_nearby=looks_nearby, greeting=outcome)
     return app.return_code or 0
 
 

@@ -68,6 +68,7 @@ KEYS: tuple[Key, ...] = (
     Key("page:gate", "M", "M", "gate: decisions, review, insights"),
     Key("mode", "ctrl+b", "", "change the gate's mode"),
     Key("page:machines", "p", "", "machines"),
+    Key("pair", "A", "", "add a machine on this network"),
     Key("page:skills", "K", "K", "skills that your other machines have"),
     Key("page:settings", "S", "S", "settings"),
     Key("page:profile", "P", "P", "profile of this folder's repository"),

@@ -75,7 +75,7 @@ INVITES: Feature[InviteHandlers] = Feature(
 PAIRING: Feature[PairHandlers] = Feature(
     "pairing",
     lambda node, _: PairHandlers(node.get(INVITES)),
-    operations=(Operation("pair", "pair", agents="refused"),),
+    operations=(Operation("pair", "pair", agents="refused"), Operation("pair.nearby", "nearby", agents="refused")),
 )
 
 

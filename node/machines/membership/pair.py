@@ -32,6 +32,8 @@ if TYPE_CHECKING:
 
 LOOK_S = 120.0
 """Time for which a machine announces its name for pairing and searches for the other machine."""
+NEW_S = 86_400
+"""Age up to which a machine that is alone announces its name while ``hivemesh`` shows the full screen."""
 BROWSE_S = 1.5
 AGAIN_S = 1.0
 """Pause before the chosen machine is asked again, if its user has not chosen this one yet."""
@@ -161,6 +163,30 @@ class PairHandlers:
             if here < there:
                 return await self._dial(run, chosen, (here, there))
             return await self._await(run, chosen, (there, here))
+
+    async def nearby(self, call: Call) -> object:
+        """Send the names of the machines that look for another one, while this one is alone; until cancelled.
+
+        A new machine announces its name meanwhile. It accepts no connection for that: only ``pair`` does.
+        """
+        letting_in, discovery = self.letting_in, self.letting_in.discovery
+        if discovery is not None:
+            mine = letting_in.pairing.standing(alone=True)
+
+            def is_alone() -> bool:
+                return not any(one.is_in for one in letting_in.replica.members())
+
+            if is_alone():
+                await discovery.browse(0)
+            if is_alone() and self._is_new(mine):
+                with discovery.showing(mine.name):
+                    await _send_nearby(call, discovery, lambda: is_alone() and self._is_new(mine))
+            await _send_nearby(call, discovery, is_alone)
+        await call.event({"kind": "pair.nearby", "pair.nearby": []})
+        return await trio.sleep_forever()
+
+    def _is_new(self, mine: Introduction) -> bool:
+        return abs(self.letting_in.read_clock().wall_ms // 1000 - mine.founded_s) < NEW_S
 
     @property
     def _meeting(self) -> PairSessions:
@@ -338,6 +364,18 @@ async def _look(discovery: Discovery, choice: NearbyMachines) -> None:
         for sighting in reversed(await discovery.browse(BROWSE_S)):
             if sighting.instance != discovery.instance:
                 await choice.offer(sighting)
+
+
+async def _send_nearby(call: Call, discovery: Discovery, goes_on: Callable[[], bool]) -> None:
+    """Send the announced names whenever they change; it only listens, so it adds no traffic."""
+    sent = None
+    while goes_on():
+        seen = (one for one in discovery.current() if is_instance(one.instance) and one.instance != discovery.instance)
+        names = sorted(one.pairing for one in seen if one.pairing)[:SHOWN_MAX]
+        if names != sent:
+            await call.event({"kind": "pair.nearby", "pair.nearby": [{"name": name} for name in names]})
+            sent = names
+        await trio.sleep(BROWSE_S)
 
 
 async def _read_answer(call: Call, question: str) -> str:

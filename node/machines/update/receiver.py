@@ -187,6 +187,7 @@ class Receiver:
             *(f"needs    {requirement}" for requirement in added),
             "This code will run as you, without a sandbox.",
             f"Allow it only if you typed `hivemesh machine update` on {attempt.name}, which printed this sha256.",
+            "To take all updates of your machines unasked: hivemesh machine trust --updates mine",
         ]
         what = f"{attempt.name} offers to update this machine to {attempt.after}"
         return await self.box.ask_person(Proposal(_KEY, what, "\n".join(lines), partial(self._settle, attempt)))
@@ -307,7 +308,7 @@ class Receiver:
         return True
 
     async def _keep_waiting(self) -> bool:
-        """Open the stored offer after a start, and drop it when it is no longer valid; returns whether one waits."""
+        """Ask about the stored offer until it is invalid or needs no answer any more; returns whether one waits."""
         async with self._turn:
             if (attempt := self._waiting) is None:
                 return False
@@ -317,7 +318,9 @@ class Receiver:
                     raise Refused(
                         "nobody answered" if attempt.before == RUNNING else "its version has changed since the offer"
                     )
-                if self.box.id_of(_KEY) is None:
+                if self.setting() == "mine" and any(member.linked for member in self.directory.members()):
+                    self._accept(attempt, await self._read_waiting(attempt))
+                elif self.box.id_of(_KEY) is None:
                     await self._ask(attempt, await self._read_waiting(attempt))
             except (MeshError, OSError) as error:
                 self._drop_waiting()

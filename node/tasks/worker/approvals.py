@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from mesh.base.errors import Refused
 from mesh.base.ports import Member
+from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.history import ANSWERED_MS, ago
 from node.inbox.inbox import Inbox
+from node.tasks.policy import Allow, decide
 from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, waiting_body
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
@@ -35,6 +39,29 @@ class Approvals:
     async def withdraw(self, task: Task) -> None:
         """Withdraw a task's approval request on all machines."""
         await self._publisher.withdraw(task.request, timed_out=task.reason == "unanswered")
+
+    def has_right(self, task: Task) -> bool:
+        """Tell whether ``runs`` or ``terminals.allow`` now lets a waiting task start, with the limits that it has."""
+        return self._allows(self._context.in_cluster(task.spec.cluster).settings, task)
+
+    def missing_right(self, task: Task) -> str:
+        """Name the right for which a task waits, with the command that gives it; empty if only an answer helps."""
+        settings = self._context.in_cluster(task.spec.cluster).settings
+        if not self._allows(replace(settings, runs="mine", terminals="mine"), task):
+            return ""
+        right, words = ("terminals", "open terminals") if task.spec.terminal else ("runs", "run tasks")
+        return f"to let all your machines {words} without asking, there: hivemesh machine trust --{right} mine"
+
+    def _allows(self, settings: RunSettings, task: Task) -> bool:
+        context = self._context.in_cluster(task.spec.cluster)
+        me, requester = context.directory.me, context.directory.member(task.key.requester)
+        # `allow --always` writes a policy line just before its answer, which must not find the task started.
+        if requester is None or (
+            not task.spec.terminal and any(line.matches(requester, task.spec) for line in settings.policy)
+        ):
+            return False
+        sandbox, by_agent = context.sandbox != "none", task.agent_depth > 0
+        return decide(settings, me, requester, task.spec, sandbox=sandbox, by_agent=by_agent) == Allow(task.caps)
 
     def waiting(self) -> list[WaitingBody]:
         """List the open requests with their whole texts."""

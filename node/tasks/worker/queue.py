@@ -20,7 +20,7 @@ from node.base.wakeup import Wakeup
 from node.inbox.inbox import Inbox
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.state.context import FULL_DISK_PAUSE_S, TaskContext
-from node.tasks.state.events import Action, AskExpired, CancelAsked, PolicyDecided, SlotFree, WorkerEvent
+from node.tasks.state.events import Action, AskExpired, CancelAsked, PersonDecided, PolicyDecided, SlotFree, WorkerEvent
 from node.tasks.state.start_conditions import UNREADABLE, Wait, unreadable
 from node.tasks.state.state_machine import Transition, apply_worker_event
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of
@@ -47,6 +47,7 @@ class TaskQueue:
         check_terminal: Returns reason and text of the refusal for a terminal that cannot open here, else None; set by
             their host.
         terminal_accepted: Set when a terminal was accepted. It takes no slot; their host starts it.
+        settings_changed: Set when the settings were read again.
     """
 
     def __init__(self, context: TaskContext, inbox: Inbox, prompts: AgentPrompts) -> None:
@@ -56,6 +57,7 @@ class TaskQueue:
         self.runner = TaskRunner(context, prompts, self.advance)
         self.check_terminal: Callable[[Task], Awaitable[tuple[str, str] | None]] = _no_terminals
         self.terminal_accepted = Wakeup()
+        self.settings_changed = Wakeup()
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
         self._waits: dict[Key, Wait] = {}
@@ -80,6 +82,7 @@ class TaskQueue:
             nursery.start_soon(self._follow_brakes)
             nursery.start_soon(self._retry_unreadable)
             nursery.start_soon(self._keep_asking)
+            nursery.start_soon(self._follow_rights)
             async for key in self._launches:
                 nursery.start_soon(self.runner.run, key)
 
@@ -106,6 +109,14 @@ class TaskQueue:
                 elif task.state == "asking":
                     await self.approvals.ask(task)
             await trio.sleep(self._context.times.refresh_s)
+
+    async def _follow_rights(self) -> None:
+        """Let the tasks go on that wait for approval, once their machine has the right to start them."""
+        while True:
+            for task in self._context.store.live(WORKED):
+                if task.state == "asking" and self._context.now_ms() < task.until_ms and self.approvals.has_right(task):
+                    await self.advance(task.key, PersonDecided(True, "", ""))
+            await self.settings_changed.wait()
 
     async def admit(self, task: Task, judged: PolicyDecided) -> Task:
         """Record a task that passed the policy, and start it at once if a slot is free.
@@ -169,11 +180,13 @@ class TaskQueue:
         return list(self._waits.values())
 
     def with_wait(self, task: Task) -> Task:
-        """Return a task with the reason and detail of the brake or cluster that keeps it waiting; they are
+        """Return a task with the reason and detail of the brake, cluster or right that keeps it waiting; they are
         not stored.
         """
         if task.state in ("starting", "running") and (why := self.runner.in_clusters.get(task.key)):
             return dataclasses.replace(task, reason="cluster", detail=why)
+        if task.state == "asking":
+            return dataclasses.replace(task, detail=self.approvals.missing_right(task))
         wait = self._waits.get(task.key) if task.state == "accepted" else None
         return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)
 

@@ -46,7 +46,10 @@ def missing(node: Node) -> list[tuple[str, str]]:
 
 def test_init_shows_before_it_writes_and_is_refused_to_agents(node: Node):
     before = tree(node.user.parent)
-    ran = node.run("init", code=5)
+    summary = node.run("init", code=5).out
+    assert "such as a force push" in summary
+    assert len(summary.splitlines()) <= 10
+    ran = node.run("init", "-v", code=5)
     assert "create skills/hivemesh/hooks/hooks.json" in ran.out
     assert '+ [plugins."hivemesh@hivemesh"]' in ran.out
     assert "--yes" in ran.err
@@ -103,7 +106,7 @@ def test_init_asks_for_each_right_on_a_terminal(node: Node):
     node.network.pair(node.network.node("laptop").up(), node.up())
     ours, theirs = pty.openpty()
     with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
-        keyboard.write(b"n\nn\ny\n")
+        keyboard.write(b"n\nn\ny\ny\n")
         words = node.words("init", "--no-service")
         subprocess.run(
             words,
@@ -117,6 +120,7 @@ def test_init_asks_for_each_right_on_a_terminal(node: Node):
     assert os.listdir(node.user / ".claude") == []
     assert node.run("config", "get", "runs").out == "ask\n"
     assert node.run("config", "get", "sessions.answer_from").out.startswith("laptop")
+    assert node.run("config", "get", "terminals.allow").out == "mine\n"
 
 
 @needs("claude", "codex", "tmux")
@@ -200,6 +204,8 @@ def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path
 
 
 def test_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node):
+    for key, value in (("listen", "127.0.0.1:0"), ("discovery", "false"), ("api.listen", "off")):
+        node.run("config", "set", key, value)
     ours, theirs = pty.openpty()
     with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
         keyboard.write(b"y\nlots\n$50\n" + b"n\n" * 4)
@@ -213,4 +219,5 @@ def test_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node):
             timeout=NEAR_S,
             check=True,
         )
+    assert node.ask("down")["stopped"], "init has started the node"
     assert [row["rule"] for row in node.ask("rules")] == ["limit usd=50 per=week then=pause"]

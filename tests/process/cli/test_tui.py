@@ -67,7 +67,7 @@ def open_fleet(folder: Path) -> Iterator[Fleet]:
 
 
 def test_bare_hivemesh_offers_the_screen_on_a_terminal_only(fleet: Fleet):
-    with Terminal(fleet.laptop.words(), fleet.laptop.environ) as terminal:
+    with Terminal(fleet.laptop.words(), fleet.laptop.environ | {"TERM": "xterm", "CLAUDECODE": "1"}) as terminal:
         assert terminal.end() == 0
         assert terminal.text.splitlines()[-1].endswith(" tui")
     piped = fleet.laptop.run("tui", code=2)

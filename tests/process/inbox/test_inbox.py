@@ -109,7 +109,7 @@ def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
         tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
         with Terminal(laptop.words("join", tower.ask("invite")["link"]), laptop.environ) as terminal:
             terminal.until("allow their prompts and speak to them? [y/N]")
-            terminal.say("y\nn\n")
+            terminal.say("y\nn\nn\n")
             assert terminal.end() == 0
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
         assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err

@@ -6,14 +6,22 @@ The other machine is reached through a real sshd. Where only its answers matter,
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from node.base.home.paths import find_home
+from node.base.operations.caller import AGENT_MARKS
+from node.cli.client import call
 from tests.fakes.commands import interrupt
-from tests.process.nodes import Node, open_network, until
+from tests.fakes.service_managers import ServiceManagers
+from tests.process.nodes import ROOT, Node, open_network, until
 from tests.process.ssh_host import SshHost
+from tests.process.terminals import needs_tmux
+from tests.process.tui import open_window
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +60,43 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
     assert "dd bs=1" in said
     assert "hmi_" not in said, "the invite was in the command line of a process"
     assert [path.name for path in (mini.home / ".local/lib").iterdir()] == ["hivemesh"]
+
+
+@needs_tmux
+@pytest.mark.parametrize("answer", ["y", "c", "--yes"])
+def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, answer: str) -> None:
+    with (
+        open_network(tmp_path) as network,
+        closing(SshHost(laptop := network.node("laptop"), tmp_path / "ssh")) as mini,
+    ):
+        mini.environ["PATH"] = f"{ServiceManagers(tmp_path / 'managers', works=False).folder}:{mini.environ['PATH']}"
+        mini.without_sshd()
+        mini.command.parent.mkdir(parents=True)
+        mini.command.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m node.cli.entry "$@"\n')
+        mini.command.chmod(0o755)
+        for home in (mini.home, laptop.user):
+            (home / ".claude").mkdir(exist_ok=True)
+        for name in (*AGENT_MARKS, "CLAUDE_CONFIG_DIR"):
+            laptop.environ.pop(name, None)
+        laptop.up()
+        is_script = answer == "--yes"
+        with open_window(laptop, laptop.words("invite", "--ssh", "mini", *["--yes"] * is_script), (80, 80)) as window:
+            for line in {"y": "yyy", "c": "ycyyynnny", "--yes": ""}[answer]:
+                window.keys(line, "Enter")
+            until("it has ended", lambda: "exit=" in window.text(), 300)
+            window.ends(0)
+        there, here = (
+            call(home, "trust.show")["machines"][0]
+            for home in (find_home(None, mini.environ), find_home(str(laptop.home), {}))
+        )
+        every, none = ["yes", "yes", "yes", "ask"], ["ask", "ask", "no", "ask"]
+        assert [[one[right] for right in ("runs", "terminals", "sessions", "updates")] for one in (there, here)] == {
+            "y": [every, every],
+            "c": [every, none],
+            "--yes": [["yes", "ask", "no", "ask"], none],
+        }[answer]
+        for home in (mini.home, laptop.user):
+            assert (home / ".claude/skills/hivemesh").exists() != is_script
 
 
 def test_ctrl_c_leaves_no_invite_and_no_half_installation(laptop: Node, mini: SshHost) -> None:

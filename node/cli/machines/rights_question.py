@@ -1,0 +1,68 @@
+"""The rights that a person gives to a machine that was just added, by pairing in the full screen or over ssh."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from mesh.base.errors import MeshError
+from node.cli.client import call
+from node.cli.console import Console, shown
+
+LATER_MACHINES = "Machines that you add later, or have already, get the first two rights too."
+
+ChangeSetting = Callable[[str, str, str], object]
+"""Takes ``set`` or ``add``, a key and a value, as ``config`` does."""
+
+
+class OfferedRight(NamedTuple):
+    """A right in words, with its setting; only some settings can name a single machine."""
+
+    words: str
+    key: str
+    is_by_name: bool = False
+
+
+def offered_rights(*, has_sandbox: bool) -> list[OfferedRight]:
+    """List the rights on one machine. Updates are left out, because they replace the code that checks rights."""
+    return [
+        OfferedRight(f"run commands and agents {'in a' if has_sandbox else 'as you, with no'} sandbox", "runs"),
+        OfferedRight("open terminals as you, with access to all your files", "terminals.allow"),
+        OfferedRight("answer agents' prompts and give them instructions", "sessions.answer_from", is_by_name=True),
+    ]
+
+
+def describe(console: Console, rights: Sequence[OfferedRight], guest: str, host: str) -> None:
+    """Print what the machine ``guest`` would be able to do on ``host``."""
+    console.warn(f"On {host}, {guest} may then, without asking:")
+    for right in rights:
+        console.warn(f"  - {right.words}")
+
+
+def choose(console: Console, rights: Sequence[OfferedRight], guest: str, host: str) -> list[OfferedRight]:
+    """Ask about each right, and return those that the person gives."""
+    everyone = "all your machines, also later ones,"
+    return [
+        one for one in rights if console.ask(f"On {host}, may {guest if one.is_by_name else everyone} {one.words}?")
+    ]
+
+
+def grant(console: Console, rights: Sequence[OfferedRight], guest_id: str, change: ChangeSetting) -> bool:
+    """Set the rights, and return whether all are in force; a failure is a warning, since the machine has joined."""
+    problems = []
+    for right in rights:
+        try:
+            found = change("add", right.key, guest_id) if right.is_by_name else change("set", right.key, "mine")
+        except MeshError as error:
+            problems.append(f"{right.key} was not set: {shown(error.message)}")
+            continue
+        if not (isinstance(found, dict) and found.get("applied")):
+            problems.append(f"{right.key} applies only at the next start")
+    for problem in problems:
+        console.warn(f"warning: {problem}")
+    return not problems
+
+
+def change_here(console: Console) -> ChangeSetting:
+    """Return the function that changes a setting of this machine."""
+    return lambda how, key, value: call(console.home, "config.set", {"how": how, "key": key, "value": value})

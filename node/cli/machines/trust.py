@@ -1,0 +1,51 @@
+"""``machine trust``: shows and changes what other machines may do on this one."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.table import Column, machine, print_table
+
+_FOR_ALL = {"runs": "run commands and agents", "terminals": "open terminals as you", "updates": "update HiveMesh"}
+_BY_NAME = {
+    "sessions": "answer agents' prompts and instruct them",
+    "approvals": "approve waiting tasks, and steer jobs",
+}
+_RIGHTS = _FOR_ALL | _BY_NAME
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``machine trust``."""
+    parser.add_argument("node", metavar="MACHINE", nargs="?", help="another machine; default: list all")
+    for right, words in _FOR_ALL.items():
+        about = f"all your machines may {words} here: at once, after your approval, or never"
+        parser.add_argument(f"--{right}", choices=("mine", "ask", "off"), metavar="mine|ask|off", help=about)
+    for right, words in _BY_NAME.items():
+        parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
+    parser.set_defaults(act=_trust)
+
+
+def _trust(arguments: argparse.Namespace, console: Console) -> int:
+    changes = {right: word for right in _RIGHTS if (word := getattr(arguments, right))}
+    found = call(console.home, "trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
+    return console.show(found, _print_rights)
+
+
+def _print_rights(console: Console, found: Any) -> None:
+    here, settings = shown(found["name"]), found["settings"]
+    console.text(f"What other machines may do on {here}:")
+    heads = [Column(head.upper()) for head in ("machine", *_RIGHTS)]
+    rows = [(machine(row), *(row[right] for right in _RIGHTS)) for row in found["machines"]]
+    print_table(console, heads, rows, empty="there is no other machine yet")
+    console.line("\nFor all your machines, also those that join later (mine, ask or off):")
+    for right, words in _FOR_ALL.items():
+        value = settings["terminals.allow" if right == "terminals" else right]
+        console.line(f"  {f'--{right} {value}':<18}{words}")
+    console.line("For one MACHINE (yes or no):")
+    for right, words in _BY_NAME.items():
+        later = "yes" if right == "approvals" and not settings["answer_from"] else "no"
+        console.line(f"  --{right:<16}{words}; new machines: {later}")
+    console.text(f"This binds only {here}. Each machine decides what may be done on it.", indent=0)

@@ -1,0 +1,55 @@
+"""The one question that sets a new machine up: the agents' hooks, and the start at login."""
+
+from __future__ import annotations
+
+import copy
+
+from mesh.base.errors import MeshError
+from node.base.config.settings import load_settings
+from node.cli.console import Console, shown
+from node.cli.node.service import LINGER, find_service, install_service
+from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.init import describe_hooks, install_hooks
+
+
+def offer_setup(console: Console) -> str:
+    """Offer the hooks and the service, as far as they are possible and missing.
+
+    Returns:
+        The problems, which were also printed; a failed step does not stop the next one. Empty if there are none.
+    """
+    found = plugins_of(console, load_settings(console.home, console.environ))
+    plugins = [one for one in found if not one.is_installed() and not one.other_home()]
+    service = find_service(console.home, console.environ)
+    # A home that --home names is mostly one for a test.
+    at_login = not console.home.one_folder and not service.file.exists() and service.available().works
+    if not plugins and not at_login:
+        return ""
+    if plugins:
+        describe_hooks(console, plugins)
+    if at_login:
+        lingers = f", and keep running when you log out ({LINGER})" if service.lingers() is False else ""
+        console.text(f"HiveMesh will start at every login{lingers}.", indent=0)
+    console.flush()
+    if not console.ask("Set this machine up?", default=True):
+        console.note("to do it later, step by step: hivemesh init")
+        return ""
+    agreed = copy.copy(console)
+    agreed.yes = True
+    problems = []
+    try:
+        install_hooks(agreed, plugins)
+        problems += [f"{one.found}; to fix: {one.mend}" for one in list_missing(console, plugins)]
+    except MeshError as error:
+        problems.append(_warn(console, f"the hooks are not installed: {error.message}; again: hivemesh init"))
+    try:
+        if at_login:
+            install_service(agreed)
+    except MeshError as error:
+        problems.append(_warn(console, f"HiveMesh does not start at login: {error.message}"))
+    return shown(". ".join(problems))
+
+
+def _warn(console: Console, problem: str) -> str:
+    console.warn(f"warning: {shown(problem)}")
+    return problem

@@ -1,0 +1,119 @@
+"""Handlers of ``machine trust``: the five settings that say what other machines may do on this one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Directory, Member
+from node.base.config.live import LiveSettings
+from node.base.config.settings_form import read_form, save_form
+from node.base.home.paths import Home
+from node.base.operations.call import Call
+from node.base.peers.machine_names import find_other
+from node.base.peers.rights import INSTALL, RUN, SPEAK, RightSettings, may
+from node.inbox.check_answer import may_answer
+
+_FOR_ALL = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
+_BY_NAME = {"sessions": "sessions.answer_from", "approvals": "answer_from"}
+
+
+@dataclass(frozen=True, slots=True)
+class TrustHandlers:
+    """Shows and changes the rights.
+
+    Attributes:
+        reload: Reads the settings again and applies them.
+    """
+
+    home: Home
+    environ: Mapping[str, str]
+    directory: Directory
+    live: LiveSettings
+    reload: Callable[[], object]
+
+    async def show(self, call: Call) -> object:
+        """List the settings that are in force, and the rights that follow for each machine or for the named one."""
+        me, now, named = self.directory.me, self.live.current, self._named(call)
+        return {
+            "node": base32(me.node),
+            "name": me.name,
+            "settings": {
+                "runs": now.runs,
+                "terminals.allow": now.terminals_allow,
+                "updates": now.updates,
+                "sessions.answer_from": list(now.sessions_answer_from),
+                "answer_from": list(now.answer_from),
+            },
+            "machines": [_rights(me, one, self.live.rights()) for one in ([named] if named else self._others())],
+        }
+
+    async def change(self, call: Call) -> object:
+        """Change all the given rights or none, and then list them."""
+        file_hash = read_form(self.home, self.environ).file_hash
+        self.reload()  # The lists are rewritten, so they must be those of the file.
+        me, now, named = self.directory.me, self.live.current, self._named(call)
+        words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
+        changes: dict[str, object] = {key: words[name] for name, key in _FOR_ALL.items() if name in words}
+        if named is None:
+            if words.keys() & _BY_NAME:
+                raise Usage(
+                    "--sessions and --approvals need a machine's name", hint="list them: hivemesh machine trust"
+                )
+        elif may(SPEAK, me, named).reason == "role" and (changes or "yes" in words.values()):
+            raise Refused(
+                f"these rights are for your own machines with the role member, and {named.name} is not one",
+                reason="role",
+                hint="to let another person run tasks here: hivemesh help team",
+            )
+        else:
+            if "sessions" in words:
+                changes["sessions.answer_from"] = _listed(now.sessions_answer_from, named, words["sessions"])
+            if "approvals" in words and (now.answer_from or words["approvals"] != "yes"):
+                # An empty list means all of the owner's machines, so the list for none of them names this one.
+                before = now.answer_from or [_entry(one) for one in self._others() if one.mine]
+                changes["answer_from"] = _listed(before, named, words["approvals"]) or [_entry(me)]
+        if fixed := [key for key in changes if key in self.live.overridden]:
+            raise Refused(
+                f"{fixed[0]} was given as an option of `up`, which holds until HiveMesh stops; nothing was changed",
+                reason="overridden",
+                hint="restart it without that option: hivemesh down, then hivemesh up -d",
+            )
+        if changes:
+            save_form(self.home, changes, file_hash)
+            self.reload()
+        return await self.show(call)
+
+    def _others(self) -> list[Member]:
+        return [one for one in self.directory.members() if one.is_in]
+
+    def _named(self, call: Call) -> Member | None:
+        text = call.optional_text("machine", bytes_max=256)
+        return None if text is None else find_other(text, self.directory.me, self.directory.members())
+
+
+def _entry(machine: Member) -> str:
+    return f"{machine.name}~{base32(machine.node)}"
+
+
+def _listed(entries: Sequence[str], machine: Member, word: str) -> list[str]:
+    """Return a list of machines with one of them (``yes``) or without it, whatever it was called when it was added."""
+    others = [one for one in entries if one.rpartition("~")[2] != base32(machine.node)]
+    return [*others, _entry(machine)] if word == "yes" else others
+
+
+def _rights(me: Member, machine: Member, settings: RightSettings) -> dict[str, object]:
+    speaks = may(SPEAK, me, machine, settings)
+    opens = speaks.reason != "role" and "worker" in me.roles
+    return {
+        "node": base32(machine.node),
+        "name": machine.name,
+        "mine": machine.mine,
+        "runs": may(RUN, me, machine, settings).word,
+        "terminals": {"mine": "yes", "ask": "ask"}.get(settings.terminals, "no") if opens else "no",
+        "updates": may(INSTALL, me, machine, settings).word,
+        "sessions": speaks.word,
+        "approvals": "no" if may_answer(me, machine, me.node, settings.answerers) else "yes",
+    }
