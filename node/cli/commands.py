@@ -113,6 +113,7 @@ COMMANDS = {
     "demo": "node.demo",
     "completion": "completion",
     "help": "help.command",
+    "machine trust": "machines.trust",
     "session pause": "limits.hold",
     "session resume": "limits.hold",
 }

@@ -8,6 +8,7 @@ import select
 import sys
 import threading
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
@@ -69,6 +70,8 @@ def pair_with_rights(console: Console, offered: str) -> str:
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
     rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
     is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
     outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
     return console.advice(f"{outcome}. To see or change its rights: hivemesh machine trust")
