@@ -124,7 +124,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
     if not given.head:
         if given.tail:
             raise Usage("a command is missing before --", hint="hivemesh --help")
-        from node.cli.setup.without_command import without_command
+        from node.cli.without_command import without_command
 
         return without_command(console)
     if given.head[0] in TRANSLATED:

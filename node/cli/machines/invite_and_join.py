@@ -9,10 +9,8 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
-from node.base.config.settings import load_settings
-from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.hidden_input import hidden_input
@@ -20,9 +18,6 @@ from node.cli.table import Column, local_time, print_table
 
 PASTE_CHARS_MAX = 64 * 1024
 """Characters of stdin that are read for an invite; the rest is ignored."""
-NO_SANDBOX = "This machine has no sandbox: their tasks can do everything that you can."
-IN_A_SANDBOX = "Their tasks run in a sandbox and cannot read your files."
-"""Shown before the user lets their other machines run tasks without asking."""
 WATCH_S = 1.0
 """Seconds between two requests for the state of an invite, while a terminal waits for its use."""
 JOIN_S = 180.0
@@ -262,8 +257,8 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.names import fingerprint_text
     from mesh.records.invite import PREFIX, read_link_untrusted
     from mesh.records.kinds import Role, role_names
-    from node.cli.machines.answer_from_question import settle_answer_from
-    from node.cli.node.service import offer_service
+    from node.cli.node.service import offer_service, start_node
+    from node.cli.setup.right_questions import settle_answer_from, settle_runs
 
     text = _code(" ".join(arguments.code), console)
     args: dict[str, object] = {"invite": text, "leave_current": arguments.leave_current}
@@ -304,23 +299,12 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def start_node(console: Console) -> None:
-    """Start this machine's node in the background if none runs, and print a note about it."""
-    if lock_holder(console.home) is None:
-        from node.cli.node.service import start_in_background
-
-        facts = start_in_background(console, {})
-        console.note(
-            f"started this machine's node in the background ({shown(facts['name'])}); "
-            "`hivemesh down` stops it, `hivemesh self service install` starts it at every login"
-        )
-
-
 def _opened(text: str, console: Console) -> dict[str, object]:
     """Fetch the link for a code or phrase from the machine that created it; typing errors are found before anything is
     sent.
     """
     from mesh.join.short_code import read_code_untrusted
+    from node.cli.node.service import start_node
 
     read_code_untrusted(text)
     start_node(console)
@@ -370,32 +354,3 @@ def _read_paste() -> str:
         line = sys.stdin.readline(PASTE_CHARS_MAX)
         text += line
     return text
-
-
-def settle_runs(console: Console) -> None:
-    """Ask whether the user's other machines may run tasks here, unless it was decided; without a terminal, print how to
-    allow it.
-
-    It is decided if the settings file has ``runs``, or the node was started with ``--runs mine`` or ``--runs off``.
-    """
-    if "runs" in load_settings(console.home, console.environ).stated:
-        return
-    try:
-        status: Any = call(console.home, "status")
-    except MeshError:
-        status = {"runs": "ask", "sandbox": "none"}
-    if status["runs"] != "ask":
-        return
-    sandboxed = status["sandbox"] != "none"
-    about = IN_A_SANDBOX if sandboxed else NO_SANDBOX
-    if not console.may_ask():
-        console.note(
-            "tasks of your other machines wait here for your approval; to run them without asking: "
-            "hivemesh config set runs mine"
-        )
-        console.note(about)
-        return
-    allowed = console.ask(
-        f"May your other machines run tasks here without asking each time? {about}", default=sandboxed
-    )
-    call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})

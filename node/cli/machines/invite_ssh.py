@@ -25,9 +25,8 @@ from node.base.system.ssh import Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
-from node.cli.machines.invite_and_join import start_node
-from node.cli.machines.rights_question import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
-from node.cli.node.service import judge
+from node.cli.machines.offered_rights import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
+from node.cli.node.service import judge, start_node
 from node.cli.setup.first_start import offer_setup
 from node.cli.setup.init import HOOK_EFFECTS
 from node.cli.table import machine

@@ -14,9 +14,9 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused
 from node.cli.client import Conversation, call, stream
 from node.cli.console import Console, shown
-from node.cli.machines.answer_from_question import settle_answer_from
-from node.cli.machines.invite_and_join import settle_runs, start_node
-from node.cli.machines.rights_question import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
+from node.cli.machines.offered_rights import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
+from node.cli.node.service import start_node
+from node.cli.setup.right_questions import settle_answer_from, settle_runs
 
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""

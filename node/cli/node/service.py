@@ -234,6 +234,16 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
     return _run_anyhow(console, service)
 
 
+def start_node(console: Console) -> None:
+    """Start this machine's node in the background if none runs, and print a note about it."""
+    if lock_holder(console.home) is None:
+        facts = start_in_background(console, {})
+        console.note(
+            f"started this machine's node in the background ({shown(facts['name'])}); "
+            "`hivemesh down` stops it, `hivemesh self service install` starts it at every login"
+        )
+
+
 def offer_service(console: Console) -> None:
     """Ask once whether the node shall start at login; only on a terminal, and only where services can be installed."""
     asked = os.path.join(console.home.data_dir, "run", "service.asked")

@@ -15,11 +15,10 @@ from node.base.home.paths import Home
 from node.base.operations.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.machines.answer_from_question import settle_answer_from
-from node.cli.machines.invite_and_join import settle_runs, start_node
-from node.cli.node.service import install_service, offer_service
+from node.cli.node.service import install_service, offer_service, start_node
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.right_questions import settle_answer_from, settle_runs
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
 from node.hooks.command import hook_argv

@@ -1,4 +1,4 @@
-"""The question of ``init`` and ``join``: which machines may answer the sessions on this one, and open terminals."""
+"""The questions of ``init``, ``join`` and ``pair`` on what the user's other machines may do on this one."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import machine
 
+NO_SANDBOX = "This machine has no sandbox: their tasks can do everything that you can."
+IN_A_SANDBOX = "Their tasks run in a sandbox and cannot read your files."
+"""Shown before the user lets their other machines run tasks without asking."""
 KEY = "sessions.answer_from"
 
 
@@ -47,3 +50,32 @@ def settle_answer_from(console: Console) -> None:
     question = "May all your machines, also later ones, open terminals here as you, without asking?"
     if named and "terminals.allow" not in stated and console.ask(question):
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
+
+
+def settle_runs(console: Console) -> None:
+    """Ask whether the user's other machines may run tasks here, unless it was decided; without a terminal, print how to
+    allow it.
+
+    It is decided if the settings file has ``runs``, or the node was started with ``--runs mine`` or ``--runs off``.
+    """
+    if "runs" in load_settings(console.home, console.environ).stated:
+        return
+    try:
+        status: Any = call(console.home, "status")
+    except MeshError:
+        status = {"runs": "ask", "sandbox": "none"}
+    if status["runs"] != "ask":
+        return
+    sandboxed = status["sandbox"] != "none"
+    about = IN_A_SANDBOX if sandboxed else NO_SANDBOX
+    if not console.may_ask():
+        console.note(
+            "tasks of your other machines wait here for your approval; to run them without asking: "
+            "hivemesh config set runs mine"
+        )
+        console.note(about)
+        return
+    allowed = console.ask(
+        f"May your other machines run tasks here without asking each time? {about}", default=sandboxed
+    )
+    call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})

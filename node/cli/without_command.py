@@ -14,7 +14,7 @@ def without_command(console: Console) -> int:
     """On a person's terminal, set a new machine up and open the full screen; elsewhere change nothing."""
     if not has_full_screen(console) or agents_behind_me():
         return _print_fleet(console)
-    from node.cli.machines.invite_and_join import start_node
+    from node.cli.node.service import start_node
 
     problems = ""
     if not console.home.identity_dir.exists():
