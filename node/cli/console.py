@@ -304,3 +304,12 @@ class Console:
         sys.stderr.flush()
         answer = sys.stdin.readline().strip().lower()
         return answer in ("y", "yes") or (default and not answer)
+
+    def confirm_deletion(self, question: str) -> None:
+        """Ask before work is deleted, but only on a terminal: scripts need no ``--yes``.
+
+        Raises:
+            Refused: The answer is no.
+        """
+        if self.may_ask() and not self.ask(question):
+            raise Refused("nothing was deleted", reason="declined")

@@ -62,13 +62,15 @@ MACHINES: Feature[MachineHandlers] = Feature(
 
 def _open_node_commands(node: Node, nursery: Supervisor) -> NodeHandlers:
     reload, count_jobs = partial(node.live.reload, node.overlay.speak), node.get(TASKS).context.store.count_jobs
-    return NodeHandlers(node.home, node.get(MACHINES), reload, node.end, node.live.overridden, partial(count_jobs, -1))
+    return NodeHandlers(node.home, node.get(MACHINES), reload, node.end, node.live, partial(count_jobs, -1))
 
 
 NODE_COMMANDS: Feature[NodeHandlers] = Feature(
     "settings",
     _open_node_commands,
     operations=(
+        Operation("config.get", "config_get", agents="allowed"),
+        Operation("config.unset", "config_unset", agents="refused"),
         Operation("config.set", "config_set", agents="refused"),
         Operation("config.reload", "config_reload", agents="refused"),
         Operation("down", "down", agents="refused"),

@@ -7,10 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from mesh.base.errors import MeshError, Usage
+from node.base.config.live import LiveSettings
 from node.base.config.people import machines_with_ids, with_ids
 from node.base.config.setting import Setting
-from node.base.config.settings import CHANGES, setting_of
-from node.base.config.settings_form import save_form
+from node.base.config.settings import CHANGES, setting_of, unset_setting
+from node.base.config.settings_form import save_form, without_secrets
 from node.base.home.paths import Home
 from node.base.operations.call import AfterReply, Call
 from node.machines.handlers import MachineHandlers
@@ -29,7 +30,6 @@ class NodeHandlers:
     Attributes:
         reload: Reads the settings again and applies those that need no restart; returns the applied keys.
         end: Stops the node.
-        overridden: Keys of the settings that were given for this run only.
         count_jobs: Counts the jobs that a stop interrupts.
     """
 
@@ -37,8 +37,18 @@ class NodeHandlers:
     machines: MachineHandlers
     reload: Callable[[], frozenset[str]]
     end: Callable[[], None]
-    overridden: tuple[str, ...] = ()
+    live: LiveSettings
     count_jobs: Callable[[], int] = int
+
+    async def config_get(self, call: Call) -> object:
+        """Return the value in effect of a setting, and whether an option of ``up`` gave it."""
+        key = call.text("key", bytes_max=64)
+        return {"value": without_secrets(key, self.live.in_effect(key)), "overridden": key in self.live.overridden}
+
+    async def config_unset(self, call: Call) -> object:
+        """Give a setting its default again."""
+        key = call.text("key", bytes_max=64)
+        return self._applied(key, unset_setting(self.home, key))
 
     async def config_set(self, call: Call) -> object:
         """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs
@@ -52,6 +62,9 @@ class NodeHandlers:
         value = CHANGES[how](self.home, key, text) if how in CHANGES else None
         if value is None:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
+        return self._applied(key, value)
+
+    def _applied(self, key: str, value: object) -> object:
         return {"key": key, "value": value, "applied": key in self.reload() or key.startswith("models.")}
 
     def _save(self, call: Call) -> object:
@@ -71,7 +84,7 @@ class NodeHandlers:
 
     async def down(self, call: Call) -> object:
         """Stop the node after the reply is sent."""
-        result: dict[str, object] = {"stopping": True, "overridden": list(self.overridden)}
+        result: dict[str, object] = {"stopping": True, "overridden": list(self.live.overridden)}
         with suppress(MeshError):
             if count := self.count_jobs():
                 result["jobs"] = count

@@ -52,6 +52,12 @@ def write_key(path: Path, key: str, value: Value) -> None:
     _edit(path, {key: change})
 
 
+def remove_key(path: Path, key: str) -> None:
+    """Remove one key from the file, if it is there; raises as :func:`write_key` does."""
+    if key in read_keys(path):
+        _edit(path, {key: lambda table, name: table.pop(name, None)})
+
+
 def write_keys(path: Path, values: Mapping[str, Value], file_hash: str) -> None:
     """Set several keys at once if the file still has a hash. Items that stay in a list keep their comments.
 

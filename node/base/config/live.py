@@ -13,7 +13,7 @@ from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import refused_path
-from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
+from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
 from node.base.peers.rights import RightSettings
 from node.base.system.power import PowerState
@@ -100,7 +100,7 @@ class LiveSettings:
         self._keep_rule = keep_rule
         self._power = PowerState()
         self._home = home
-        self._settings = settings
+        self._settings = self._at_start = settings
         self._overrides = overrides
         self._listeners: list[Callable[[], None]] = []
         remember_settings(home)
@@ -118,6 +118,10 @@ class LiveSettings:
     def overridden(self) -> tuple[str, ...]:
         """Keys of the settings that were given for this run, in place of those of the file."""
         return tuple(sorted(self._overrides))
+
+    def in_effect(self, key: str) -> Value | None:
+        """Return the value of a setting that the node works with."""
+        return value_of(self._settings if key in LIVE_KEYS else self._at_start, key)
 
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""

@@ -78,7 +78,7 @@ def _lost_files(home: Home) -> list[Path]:
     return sorted(Path(home.gate_dir).glob("lost-settings-*.toml"), key=os.path.getmtime)
 
 
-def remember_settings(home: Home, *, hook_is_older: bool = True) -> None:
+def remember_settings(home: Home, *, hook_is_older: bool = True, may_be_empty: bool = False) -> None:
     """Note the protective settings of the file, or keep the earlier ones as lost if it has no setting at all.
 
     It is called before the file is edited and when it is applied. It raises nothing: a node also starts on a full disk.
@@ -86,6 +86,7 @@ def remember_settings(home: Home, *, hook_is_older: bool = True) -> None:
     Args:
         home: The node's folders.
         hook_is_older: The hook's rules are still those of the last use, and stand in for a note that is missing.
+        may_be_empty: A command has just removed a setting, perhaps the last one.
     """
     last_file = Path(home.gate_dir, "last-settings.toml")
     if not last_file.parent.is_dir():
@@ -94,7 +95,9 @@ def remember_settings(home: Home, *, hook_is_older: bool = True) -> None:
         keys, last = read_keys(home.config_file), None
         with suppress(MeshError):
             last = read_keys(last_file) if last_file.exists() else None
-        if not keys and (text := _toml(_of_hook(home) if last is None and hook_is_older else last or {})):
+        if not (keys or may_be_empty) and (
+            text := _toml(_of_hook(home) if last is None and hook_is_older else last or {})
+        ):
             write_text(last_file.with_name(f"lost-settings-{digest(text)[:6]}.toml"), text)
             for path in _lost_files(home)[:-LOST_MAX]:
                 path.unlink()

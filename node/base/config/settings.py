@@ -16,7 +16,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import clean_name
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
-from node.base.config.file import Value, insert_item, read_keys, remove_item, write_key
+from node.base.config.file import Value, insert_item, read_keys, remove_item, remove_key, write_key
 from node.base.config.lost_settings import remember_settings
 from node.base.config.policy_rules import PolicyRule, read_line
 from node.base.config.setting import LISTS, Setting, check_value, read_typed
@@ -915,6 +915,20 @@ def set_setting(home: Home, key: str, text: str) -> Value:
     remember_settings(home)
     write_key(home.config_file, key, value)
     return value
+
+
+def unset_setting(home: Home, key: str) -> Value | None:
+    """Remove a setting from the file, and return its default; raises as :func:`set_setting` does."""
+    default = value_of(default_settings(home, os.environ), key)
+    remember_settings(home)
+    remove_key(home.config_file, key)
+    remember_settings(home, may_be_empty=True)
+    return default
+
+
+def default_settings(home: Home, environ: Mapping[str, str]) -> Settings:
+    """Return the settings of a home without its file."""
+    return load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), environ)
 
 
 def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -> Value:

@@ -128,7 +128,7 @@ def _print_doubt(row: Row, console: Console) -> None:
         console.line(shown(f"        {'and:  ' if number else 'write:'} {line}"))
 
 
-def _warn_unprotected(console: Console) -> None:
+def warn_unprotected(console: Console) -> None:
     """Say what keeps all rules from holding."""
     home = console.home
     remember_settings(home)
@@ -185,7 +185,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
         console.note(
             "no rules; only the danger table decides. Add one: hivemesh rule add 'deny command=\"npm publish\"'"
         )
-    _warn_unprotected(console)
+    warn_unprotected(console)
     return 0
 
 
@@ -212,7 +212,7 @@ def _check(arguments: argparse.Namespace, console: Console) -> int:
             f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} "
             f"ignored{never}"
         )
-    _warn_unprotected(console)
+    warn_unprotected(console)
     return 1 if invalid else 0
 
 
@@ -239,7 +239,7 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             ),
         )
         _warn_unmatched(line, found["number"], console)
-    _warn_unprotected(console)
+    warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
         console.note("notices are sent only while the node runs: hivemesh up -d")
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "limit" for line in lines):

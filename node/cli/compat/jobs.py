@@ -67,7 +67,7 @@ def _status(rest: list[str], values: dict[str, str], console: Console) -> list[s
 def _confirmed(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if "--confirm" in values and not (rest and values["--confirm"].startswith(rest[0])):
         raise Usage("--confirm names another run")
-    return rest
+    return [*rest, "--yes"] if "--confirm" in values else rest
 
 
 CLAUDECTL_JOBS: Mapping[str, Row] = {

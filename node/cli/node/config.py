@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from mesh.base.errors import MeshError
+from node.base.config.live import LIVE_KEYS
 from node.base.config.lost_settings import lost_warnings
 from node.base.config.setting import check_value, read_typed
-from node.base.config.settings import CHANGES, load_settings, parse_setting, setting_of, value_of
+from node.base.config.settings import CHANGES, load_settings, parse_setting, setting_of, unset_setting, value_of
 from node.base.config.settings_form import read_form, save_form, without_secrets
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
@@ -19,6 +21,8 @@ from node.cli.table import Column, print_table
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
 _OF_THE_HOOK = ("rules", "danger")
 """Settings that take effect without a node."""
+_READ_AT_USE = ("tui.", "bell.", "models.", "query.")
+"""Groups of settings that are read from the file when they are needed, whatever the node has."""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -43,6 +47,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
                 help="only if the file is unchanged since `config list --json` gave this file_hash",
             )
         change.set_defaults(act=_change, how=how, if_hash=None)
+    unset = inner.add_parser("unset")
+    unset.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
+    unset.set_defaults(act=_unset)
     inner.add_parser("reload").set_defaults(act=_reload)
     token = inner.add_parser("claude-token")
     token.add_argument("--remove", action="store_true", help="delete the stored token")
@@ -74,7 +81,41 @@ def _print_settings(console: Console, rows: list[dict[str, Any]]) -> None:
 def _get(arguments: argparse.Namespace, console: Console) -> int:
     setting_of(arguments.key)
     value = without_secrets(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
-    return console.show({"key": arguments.key, "value": value}, lambda *_: console.line(_text(value)))
+    console.show({"key": arguments.key, "value": value}, lambda *_: console.line(_text(value)))
+    console.flush()
+    if not arguments.key.startswith(_READ_AT_USE):
+        _note_value_in_effect(console, arguments.key, value)
+    return 0
+
+
+def _note_value_in_effect(console: Console, key: str, value: object) -> None:
+    try:
+        found: Any = call(console.home, "config.get", {"key": key})
+    except MeshError:  # No node runs, or one of an earlier version.
+        return
+    if found["value"] == value:
+        return
+    if found["overridden"]:
+        why = "an option of `up` set it for this run"
+    else:
+        why = "to apply the file: " + (
+            "hivemesh config reload" if key in LIVE_KEYS else "hivemesh down && hivemesh up -d"
+        )
+    console.note(f"in effect: {_text(found['value']) or 'nothing'}; {why}")
+
+
+def _unset(arguments: argparse.Namespace, console: Console) -> int:
+    key = setting_of(arguments.key).key
+    if key in ("rules", "policy"):
+        console.confirm_deletion(f"Delete all lines of the setting {key}?")
+    if lock_holder(console.home) is not None:
+        found = call(console.home, "config.unset", {"key": key})
+    else:
+        refuse_agents_here("config unset", console.home)
+        with open_change(console) as outcome:
+            default = unset_setting(console.home, key)
+        found = {"key": key, "value": default, "applied": key in _OF_THE_HOOK and outcome["applied"]}
+    return console.show(found, _print_changed, arguments, key)
 
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:

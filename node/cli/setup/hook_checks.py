@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import pwd
 import time
 from typing import NamedTuple
 
 from node import VERSION
 from node.base.config.settings import Settings, load_settings
 from node.base.home.lock import lock_holder
+from node.base.home.paths import Home
+from node.base.operations.caller import judge, read_chain, read_makers
 from node.base.operations.checks import Check
 from node.cli.console import Console, age
 from node.hooks.gate.compiled import read_compiled
@@ -40,6 +44,20 @@ def plugins_of(console: Console, settings: Settings) -> list[Plugin]:
     return find_plugins(
         console.home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, console.environ
     )
+
+
+def refuse_agents(command: str, home: Home, plugins: list[Plugin]) -> None:
+    """Refuse agents, also on a new home: with its rules an agent could allow itself every call.
+
+    An agent that started a node of its own, for a test, may only use agents' folders outside the account's home folder.
+    """
+    try:
+        account = os.path.realpath(pwd.getpwuid(os.getuid()).pw_dir)
+    except KeyError:
+        account = "/"
+    of_account = any(plugin.folder.resolve().is_relative_to(account) for plugin in plugins)
+    chain = read_chain(os.getpid())
+    judge(command, chain, (), frozenset() if of_account else read_makers(home), readable=bool(chain))
 
 
 def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import argparse
 import os
-import pwd
 import time
 
 from mesh.base.errors import Usage
 from node.base.config.lost_settings import lost_warnings, remember_settings
-from node.base.config.settings import Settings, load_settings, set_setting
+from node.base.config.settings import Settings, default_settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
-from node.base.home.paths import Home
-from node.base.operations.caller import judge, read_chain, read_makers, refuse_agents_here
+from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.service import install_service, offer_service, start_node
 from node.cli.setup.folder_role import ask_role, bind_folder
-from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.hook_checks import list_missing, plugins_of, refuse_agents
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
@@ -97,7 +95,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     plugins = [plugin for plugin in plugins_of(console, settings) if arguments.agent in (None, plugin.agent)]
     if mode == "check":
         return _check(console, plugins)
-    _refuse_agents(console.home, plugins)
+    refuse_agents("init", console.home, plugins)
     if mode in ("remove", "purge"):
         answer = _purge(console, plugins) if mode == "purge" else _remove(console, plugins)
     else:
@@ -115,21 +113,7 @@ def _settings(console: Console, *, or_defaults: bool = False) -> Settings:
     except Usage:
         if not or_defaults:
             raise
-    return load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), console.environ)
-
-
-def _refuse_agents(home: Home, plugins: list[Plugin]) -> None:
-    """Refuse agents, also on a new home: with its rules an agent could allow itself every call.
-
-    An agent that started a node of its own, for a test, may only use agents' folders outside the account's home folder.
-    """
-    try:
-        account = os.path.realpath(pwd.getpwuid(os.getuid()).pw_dir)
-    except KeyError:
-        account = "/"
-    of_account = any(plugin.folder.resolve().is_relative_to(account) for plugin in plugins)
-    chain = read_chain(os.getpid())
-    judge("init", chain, (), frozenset() if of_account else read_makers(home), readable=bool(chain))
+    return default_settings(home, console.environ)
 
 
 def _check(console: Console, plugins: list[Plugin]) -> int:
@@ -214,7 +198,7 @@ def install_hooks(console: Console, plugins: list[Plugin]) -> None:
     Raises:
         MeshError: An agent is calling, or the files cannot be written.
     """
-    _refuse_agents(console.home, plugins)
+    refuse_agents("init", console.home, plugins)
     plan = {plugin: plugin.plan_install() for plugin in plugins}
     _make_home(console)
     _install(console, plan)

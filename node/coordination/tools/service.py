@@ -119,7 +119,7 @@ class Work:
         self._nursery.keep_running("submitted work", self._follow, one.id)
         self._record("work.submitted", one, party, after=earlier and earlier.id)
         status = await self._results.status(one)
-        return {name: status.get(name) for name in ("id", "kind", "state", "name", "agent", "budget_usd")} | {
+        return {name: status.get(name) for name in ("id", "kind", "task", "state", "name", "agent", "budget_usd")} | {
             "notes": [*notes, "its end comes to you as mail"]
         }
 

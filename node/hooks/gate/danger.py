@@ -136,6 +136,7 @@ LITERAL_COMMANDS = {
         "codex ** features.hooks=false",
     ),
     "hivemesh-stop": (
+        "hivemesh self uninstall",
         "pkill|killall *hivemesh*",
         "systemctl stop|kill|disable|mask hivemesh*",
         "launchctl bootout|unload|stop|kill|remove *hivemesh*",

@@ -126,6 +126,7 @@ def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session:
     laptop, mini = fleet.nodes
     lines = (ASK, 'write("colour.txt", letters()[0]["text"])', 'said += [budget, tool("whoami")]')
     begun = session.tool("submit_task", prompt=program(*lines), budget_usd=50)
+    assert begun["task"] == begun["id"]
     assert (begun["kind"], begun["name"], begun["budget_usd"]) == ("task", "mini", 2.0)
     question = letter(session, "Which colour?")
     assert (question["from"]["kind"], question["from"]["session"], question["from"]["name"]) == (

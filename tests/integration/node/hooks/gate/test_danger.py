@@ -157,6 +157,8 @@ CASES = {
             "sudo kill -STOP 4242",
             "systemctl --user stop hivemesh.service",
             "python -m pip uninstall -y hivemesh",
+            "hivemesh self uninstall --yes",
+            "hivemesh --home /srv/mesh self uninstall",
             "ps ax | grep hivemesh | cut -c1-7 | xargs kill",
         ],
         [
