@@ -114,6 +114,8 @@ COMMANDS = {
     "completion": "completion",
     "help": "help.command",
     "machine trust": "machines.trust",
+    "self uninstall": "setup.uninstall",
+    "spend limit": "limits.limit",
     "session pause": "limits.hold",
     "session resume": "limits.hold",
 }

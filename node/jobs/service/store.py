@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -99,6 +100,15 @@ def _decoded(decoder: msgspec.json.Decoder[_Value], data: bytes) -> _Value:
         return decoder.decode(data)
     except (ValueError, RecursionError, msgspec.MsgspecError) as error:
         raise UnreadableJob(f"its stored state is damaged ({str(error)[:100]})") from None
+
+
+def job_origins(connection: Connection) -> dict[str, str]:
+    """Read the work trees of the jobs that are not damaged, by the jobs' ids."""
+    found, decoder = {}, msgspec.json.Decoder(Origin)
+    for id_, origin in connection.execute("SELECT id, origin FROM job"):
+        with suppress(UnreadableJob):
+            found[id_] = _decoded(decoder, origin).base.top
+    return found
 
 
 def _put(connection: Connection, change: Change) -> None:

@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shlex
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -64,6 +66,18 @@ class Installation:
         except OSError:
             return None
         return found.st_ino, found.st_mtime_ns
+
+    def removal_command(self, prefix: Path = Path(sys.prefix)) -> str:
+        """Return the shell command that removes the package from the Python environment at a path."""
+        if (prefix / "uv-receipt.toml").exists():
+            return "uv tool uninstall hivemesh"
+        if (prefix / "pipx_metadata.json").exists():
+            return "pipx uninstall hivemesh"
+        if prefix == Path.home() / ".local/lib/hivemesh":  # By ``invite --ssh``.
+            return "rm -r ~/.local/lib/hivemesh ~/.local/bin/hivemesh"
+        if read_note(str(self.about / "INSTALLER")) == "uv":
+            return f"uv pip uninstall --python {shlex.quote(sys.executable)} hivemesh"
+        return f"{shlex.quote(sys.executable)} -m pip uninstall hivemesh"
 
     def check(self) -> None:
         """Check that an update may change this installation.

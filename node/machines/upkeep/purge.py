@@ -115,11 +115,7 @@ def refuse_running_tasks(home: Home) -> None:
     Raises:
         Refused: A task runs.
     """
-    in_clusters = [
-        folder
-        for folder in _in_clusters(home)
-        if os.path.isdir(folder / "tree") and not os.path.exists(folder / "exit")
-    ]
+    in_clusters = running_in_clusters(home)
     if in_clusters or running_tasks(home):
         by_node = in_clusters or lock_holder(home) not in (None, os.getpid()) or not stopping_file(home)
         hint = (
@@ -128,6 +124,11 @@ def refuse_running_tasks(home: Home) -> None:
             else "to end it and keep its files: hivemesh down --terminals"
         )
         raise Refused("a task or terminal still runs on this machine", reason="busy", hint=hint)
+
+
+def running_in_clusters(home: Home) -> list[Path]:
+    """List the folders of the tasks that run in this machine's clusters."""
+    return [one for one in _in_clusters(home) if os.path.isdir(one / "tree") and not os.path.exists(one / "exit")]
 
 
 def running_tasks(home: Home) -> list[Path]:
@@ -172,13 +173,14 @@ def only_copies(home: Home) -> list[OnlyCopy]:
     return list_only_copies(home, [*own_paths(home), *_in_clusters(home)])
 
 
-def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None) -> list[Path]:
+def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None, *, is_saved: bool = False) -> list[Path]:
     """Delete the files of a home whose node has stopped, and its folders if that empties them; returns what else is in
     them.
 
     Args:
         home: The node's folders.
         rescued: Gets the folder to which the only copies were moved, before anything is deleted.
+        is_saved: The caller has saved the only copies itself.
 
     Raises:
         Refused: A node or a task runs.
@@ -191,7 +193,7 @@ def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None) -> 
     with lock_home(home):
         refuse_running_tasks(home)
         trio.run(TmuxServer(home, os.environ).stop)
-        if place := rescue(home, only_copies(home)):
+        if not is_saved and (place := rescue(home, only_copies(home))):
             rescued(place)
         for folder in _in_clusters(home):
             trio.run(remove_folder, folder)

@@ -6,15 +6,15 @@ import json
 import os
 import re
 import shutil
+import stat
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from mesh.base.errors import OurFault
-from node.base.git.bare import copy_objects
 from node.base.home.paths import Home
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.hooks.undo.store import list_copies
@@ -26,16 +26,25 @@ README = """\
 
 {listed}
 
+{how}"""
+HOW_TO_USE = """\
 A task's `tree` is a git work tree, and a task may have changed the settings in its `repo`.
-`files` has set-aside files as they were. To read a bundle, in the repository that it came from:
+`files` has set-aside files as they were; to put them back:
+
+    cp -a files/. WORK_TREE
+
+To read a bundle, in the repository that it came from:
 
     git fetch FILE.bundle 'refs/*:refs/rescued/*'
+    git log --oneline --decorate-refs=refs/rescued --glob=refs/rescued
 
-A `.pack` has the versions that were only staged; `manifest.json` names their objects under "staged":
+A `.pack` has the versions that were only staged, and commits that were on no branch.
+`manifest.json` names them under "staged" and "head":
 
     git unpack-objects < 0.pack && git show OBJECT
 """
 _ALTERNATES_BYTES_MAX = 8_192
+Transfer = Callable[[Path, Path], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,15 +119,10 @@ def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
             )
         )
         (place / "README.txt").write_bytes(
-            os.fsencode(README.format(listed="\n".join(f"{one.name}: {one.about}" for one in copies)))
+            os.fsencode(README.format(listed="\n".join(f"{one.name}: {one.about}" for one in copies), how=HOW_TO_USE))
         )
         for one in copies:
-            if one.name.startswith("task-"):
-                _move_task(home, one.path, place / one.name)
-            else:
-                shutil.move(one.path, place / one.name)
-            if one.name.startswith("undo-"):
-                _bundle_refs(place / one.name)
+            rescue_one(home, one, shutil.move, place / one.name)
     except OSError as error:
         message = (
             f"work that exists nowhere else cannot be moved to {place}, so the home stays: {error.strerror or error}"
@@ -127,20 +131,35 @@ def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
     return place
 
 
-def _move_task(home: Home, folder: Path, target: Path) -> None:
+def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> None:
+    """Move or copy an only copy to a path, and make it usable there; raises OSError."""
+    if copy.name.startswith("task-"):
+        _rescue_task(home, copy.path, transfer, target)
+    else:
+        transfer(copy.path, target)
+    if copy.name.startswith("undo-"):
+        _bundle_refs(target)
+
+
+def _rescue_task(home: Home, folder: Path, transfer: Transfer, target: Path) -> None:
     bundle_result(folder)
     target.mkdir(mode=0o700)
     for name in parts_with_work(folder):
-        shutil.move(folder / name, target / name)
+        transfer(folder / name, target / name)
     if has_files(target, "tree"):
+        objects = None
         with suppress(OSError):  # The files are safe; a task may have broken its repository.
-            _detach(home, target)
+            objects = _detach(home, target)
+        if objects:
+            (target / "history").mkdir()
+            link_tree(objects, target / "history" / "objects")
 
 
-def _detach(home: Home, target: Path) -> None:
-    """Give a task's repository the objects that it read from a mirror in the home, and let its tree find it at the new
-    place.
+def _detach(home: Home, target: Path) -> Path | None:
+    """Let a task's tree find its repository at the new place; returns the objects that it read from a mirror in the
+    home, which it now expects in ``history``.
     """
+    borrowed = None
     with ExitStack() as stack:
 
         def opened(handle: int) -> int:
@@ -158,9 +177,10 @@ def _detach(home: Home, target: Path) -> None:
         named = read_file(info, "alternates", _ALTERNATES_BYTES_MAX).split(b"\n")
         for objects in home.repos_dir.glob("*/*.git/objects"):
             if {os.fsencode(objects), os.fsencode(objects.resolve())}.intersection(named):
-                copy_objects(objects.parent, target / "history")
+                borrowed = objects
                 write(info, "alternates", b"../../history/objects\n")
         write(opened(open_inner(at, "tree")), ".git", b"gitdir: ../repo\n")
+    return borrowed
 
 
 def _bundle_refs(copy: Path) -> None:
@@ -176,3 +196,20 @@ def _bundle_refs(copy: Path) -> None:
                     bundle.write(bundle_start(refs))
                     shutil.copyfileobj(pack, bundle)
                 (copy / f"{number}.pack").unlink()
+
+
+def link_tree(source: Path, target: Path) -> None:
+    """Copy a file or folder, by hard links where possible; no symbolic link is followed."""
+    with suppress(FileNotFoundError):  # A node that still runs deletes the tree of a task that has just ended.
+        mode = source.lstat().st_mode
+        if stat.S_ISDIR(mode):
+            target.mkdir()
+            for inner in source.iterdir():
+                link_tree(inner, target / inner.name)
+        elif stat.S_ISLNK(mode):
+            target.symlink_to(source.readlink())
+        elif stat.S_ISREG(mode):
+            try:
+                os.link(source, target, follow_symlinks=False)
+            except OSError:  # Another file system, or one without links.
+                shutil.copy2(source, target, follow_symlinks=False)

@@ -6,6 +6,7 @@ transaction, so a state always has its time.
 
 from __future__ import annotations
 
+import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -310,6 +311,12 @@ def terminal_tasks(connection: Connection, side: str) -> list[Task]:
         (side,),
     )
     return [_task(connection, row) for row in rows]
+
+
+def task_origins(connection: Connection) -> dict[str, str]:
+    """Read the work trees from which tasks were sent, by the tasks' ids."""
+    rows = connection.execute("SELECT text_id, origin FROM task WHERE origin <> x''")
+    return {id_: os.fsdecode(origin) for id_, origin in rows}
 
 
 def recent_tasks(connection: Connection, since_ms: int) -> list[Task]:

@@ -9,6 +9,8 @@ from collections.abc import Collection
 from node.base.system.files import inner_place
 from node.hooks.gate.work_tree import WorkTree
 
+HEADING = b"\n# Put into work trees by hivemesh\n"
+
 
 def exclude(tree: WorkTree, paths: Collection[bytes]) -> None:
     """Have git ignore exactly these paths from the top of a tree.
@@ -28,4 +30,4 @@ def exclude(tree: WorkTree, paths: Collection[bytes]) -> None:
         os.close(common)
     lines = (b"/" + re.sub(rb"[\\*?[ ]", rb"\\\g<0>", path) + b"\n" for path in sorted(paths))
     with os.fdopen(handle, "ab") as file:
-        file.write(b"\n# Put into work trees by hivemesh\n" + b"".join(lines))
+        file.write(HEADING + b"".join(lines))

@@ -353,7 +353,7 @@ class Worktrees:
                 reason="nested",
                 hint="move it away; for submodules, push their commits and run: git submodule deinit --all",
             )
-        if _has_autostash(private.tree):
+        if has_autostash(private.tree):
             raise Refused(
                 f"a stopped rebase or merge in {top} has put uncommitted work aside",
                 reason="uncommitted",
@@ -378,7 +378,8 @@ class Worktrees:
         return work
 
 
-def _has_autostash(tree: WorkTree) -> bool:
+def has_autostash(tree: WorkTree) -> bool:
+    """Tell whether a stopped rebase or merge has put uncommitted work aside."""
     return any(
         os.path.lexists(f"{tree.git_dir}/{name}")
         for name in ("rebase-merge/autostash", "rebase-apply/autostash", "MERGE_AUTOSTASH")

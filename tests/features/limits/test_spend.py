@@ -125,3 +125,22 @@ def test_a_machine_that_is_away_is_named_and_counts_as_last_heard(fleet: tuple[N
     mini.end()
     until("mini is unheard", lambda: verb(laptop, "spend")["unheard"] == ["mini"])
     assert rows(laptop, since_ms=0) == before
+
+
+@pytest.mark.parametrize("is_up", [False, True])
+def test_spend_limit_sets_replaces_and_removes_rules(tmp_path, is_up: bool) -> None:
+    with open_network(tmp_path) as network:
+        mini = network.node("mini")
+        mini.up() if is_up else mini.prepare_start()
+
+        def limit(options: str = "") -> list[str]:
+            return [row["rule"] for row in mini.ask("spend", "limit", *options.split())["limits"]]
+
+        day, tokens = "limit usd=30 per=day then=stop", "limit tokens=2m per=day project=shop then=pause"
+        assert limit() == []
+        assert "only this machine's agents" in mini.run("spend", "limit", "$20", "--per", "day", "--then", "stop").err
+        assert limit("30 --per day") == limit("30 --per day") == [day]
+        assert limit("--tokens 2m --per day --project shop") == [day, tokens]
+        for wrong in ("5", "many --per day", "5 --quota 5", "--per day --remove", "--per week --remove"):
+            mini.fault("spend", "limit", *wrong.split(), code=2)
+        assert limit("30 --remove") == [row["rule"] for row in mini.ask("rules")] == [tokens]

@@ -1,0 +1,111 @@
+"""``spend limit``: lists, sets and removes the user's own ``limit`` rules by plain options."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, parse_rule_untrusted
+from node.base.home.lock import lock_holder
+from node.cli.agents.rules import add_rule, remove_own_rule, warn_unprotected
+from node.cli.console import Console, shown
+from node.cli.table import print_table
+from node.inbox.notices.rule_handlers import own_lines
+
+Pairs = Mapping[str, str]
+_SCOPE = ("per", "project", "agent")
+_FIELDS = (*MEASURES, *_SCOPE, "then")
+_UNITS = {"usd": "${}", "tokens": "{} tokens", "quota": "{}% of quota"}
+_EXAMPLE = "hivemesh spend limit 20 --per day"
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of this command."""
+    parser.add_argument("usd", metavar="USD", nargs="?", help="dollars; without an amount, the limits are listed")
+    parser.add_argument("--tokens", metavar="N", help="tokens instead of dollars, such as 20m")
+    parser.add_argument("--quota", metavar="PERCENT", help="percent of a subscription's quota instead")
+    parser.add_argument("--per", choices=("session", "task", "project", "day", "week"), help="what the amount is for")
+    parser.add_argument("--project", metavar="P", help="only this project")
+    parser.add_argument("--agent", choices=("claude", "codex"), help="only this agent")
+    parser.add_argument("--then", choices=("ask", "pause", "stop", "end"), help="action at the limit; default: pause")
+    parser.add_argument("--remove", action="store_true", help="remove the limit that matches the other options")
+    parser.set_defaults(act=_limit)
+
+
+def _limit(arguments: argparse.Namespace, console: Console) -> int:
+    given = {name: value for name in _FIELDS if (value := getattr(arguments, name)) is not None}
+    added, removed = None, []
+    if arguments.remove:
+        removed = [_only_match(console, given)]
+    elif given.keys() & MEASURES:
+        new = _checked(given)
+        earlier = {line: old for line, old in _limits(console, {}).items() if _subject(old) == _subject(new)}
+        if earlier and "then" not in given:
+            new["then"] = next(iter(earlier.values()))["then"]
+        # The new line first, so that agents are never without a limit.
+        added = add_rule(format_rule("limit", new), console)["rule"]
+        removed = [line for line, old in earlier.items() if old != new]
+    for line in removed:
+        remove_own_rule(line, console)
+    limits = _limits(console, {} if added or removed else given)
+    rows = [{"rule": line, **dict.fromkeys(_FIELDS), **pairs} for line, pairs in limits.items()]
+    console.show({"limits": rows, "added": added, "removed": removed}, _print_limits)
+    if rows:
+        warn_unprotected(console)
+        if lock_holder(console.home) is None:
+            console.note("until HiveMesh runs, every call under a limit asks: hivemesh up -d")
+    return 0
+
+
+def _checked(given: Pairs) -> dict[str, str]:
+    """Return the pairs of a new limit in the form in which rules have them."""
+    if not given.keys() & {"per", "quota"}:
+        raise Usage("a limit needs --per session, task, project, day or week", hint=_EXAMPLE)
+    try:
+        return dict(parse_rule_untrusted(format_rule("limit", {**given, "then": given.get("then", "pause")})).pairs)
+    except InvalidRule as error:
+        raise Usage(f"this limit is not valid: {error.why}", hint=_EXAMPLE) from None
+
+
+def _subject(pairs: Pairs) -> tuple[object, ...]:
+    """Return what a limit counts; a new limit replaces those that count the same."""
+    return pairs.keys() & MEASURES, *map(pairs.get, _SCOPE)
+
+
+def _limits(console: Console, wanted: Pairs) -> dict[str, Pairs]:
+    found: dict[str, Pairs] = {}
+    for line in own_lines(console.home):
+        with suppress(InvalidRule):
+            rule = parse_rule_untrusted(line)
+            if rule.action == "limit" and all(rule.pairs.get(name) == value.lower() for name, value in wanted.items()):
+                found[line] = rule.pairs
+    return found
+
+
+def _only_match(console: Console, given: Pairs) -> str:
+    lines = list(_limits(console, given))
+    if not lines:
+        raise Usage("no limit of this machine matches", hint="list them: hivemesh spend limit")
+    if len(lines) > 1:
+        raise Usage(
+            f"{len(lines)} limits match",
+            hint="add the amount, --per or --project, or remove it by its number in: hivemesh rule list",
+        )
+    return lines[0]
+
+
+def _print_limits(console: Console, found: Any) -> None:
+    for line in found["removed"]:
+        console.text(f"removed: {shown(line)}")
+    rows = [
+        (*(unit.format(row[name]) for name, unit in _UNITS.items() if row[name]), *map(row.get, (*_SCOPE, "then")))
+        for row in found["limits"]
+    ]
+    print_table(console, ("LIMIT", "PER", "PROJECT", "AGENT", "THEN"), rows, empty=f"no limits; to set one: {_EXAMPLE}")
+    console.flush()
+    if rows:
+        console.note("Limits count what all your machines spend, but bind only this machine's agents.")
+        console.note("To bind another machine, set them there too.")

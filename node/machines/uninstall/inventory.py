@@ -1,0 +1,165 @@
+"""Lists what HiveMesh has on this machine, and which of it exists nowhere else. A damaged database is skipped."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError
+from mesh.base.readonly_db import read_once
+from node.base.home.paths import Home
+from node.base.storage.checksummed import digest
+from node.base.system.files import read_plain
+from node.hooks.gate.work_tree import TreeFinder, resolved
+from node.hooks.undo.loss import Loss
+from node.jobs.service.store import job_origins
+from node.machines.offline_root import open_replica
+from node.machines.uninstall.repositories import Traces, find_traces, search_repositories, unmerged_refs, write_bundle
+from node.machines.uninstall.save import PREFIX, Work, write_root_key, write_uncommitted
+from node.machines.upkeep.purge import only_copies, own_paths
+from node.machines.upkeep.rescue import link_tree, rescue_one
+from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
+from node.tasks.state.result import REFS
+from node.tasks.state.set_aside import has_only_copies
+from node.tasks.state.store import task_origins
+from node.tasks.state.task import FOLDER_CHARS
+from node.terminals.move.records import Record, Records
+
+_KINDS = {"job": "job", "moved": "moved session", "kept": "work tree", "handoff": "hand-over", "step": "step"}
+_MOVED = "????????-??????"
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    """All of HiveMesh on this machine but its plugins, service and processes.
+
+    Attributes:
+        work: What is saved.
+        folders: Folders that are deleted besides the home's own files.
+        parents: Folders that are deleted if that leaves them empty, the inner ones first.
+        kept: Work trees and refs that cannot be removed safely.
+        fleet: Names of the other machines.
+    """
+
+    work: list[Work]
+    repositories: list[Traces]
+    folders: list[Path]
+    parents: list[Path]
+    kept: list[Path]
+    fleet: list[str]
+
+
+def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
+    """List everything, without changing anything.
+
+    Args:
+        home: The node's folders.
+        user: The user's home folder.
+        cwd: The current folder.
+
+    Raises:
+        Refused, OurFault: A work tree or repository with HiveMesh's work cannot be read.
+    """
+    root = Path(f"{home.data_dir}-worktrees").resolve()
+    trees = sorted(link.readlink() for link in Path(home.data_dir, "checkouts").glob("tree-*") if link.is_symlink())
+    moves = Records(home.gate_dir, str).all()
+    places = {Path(os.fsdecode(one.top)).parent for one in moves if one.made} | set(root.glob(f"moved/{_MOVED}"))
+    moved = sorted(path for path in places if path.match(f"moved/{_MOVED}") and path.is_dir())
+    carry = [path for path in [Path(home.config_dir, "carry")] if path.is_dir() and not home.one_folder]
+    origins = _origins(home, moves)
+    folders: list[str | Path] = [*origins.values(), *trees]
+    if not home.one_folder:  # The ref of a task outlasts its record.
+        folders += [*search_repositories(user, PREFIX), *filter(None, [cwd])]
+    repositories, unreadable = _repositories(home, folders, trees, origins, [*own_paths(home), *moved])
+    removed = [path for traces in repositories for path in traces.work_trees]
+    work = [
+        *(one for traces in repositories for one in _work_in(home, traces)),
+        *(Work(one.name, one.path, one.about, partial(rescue_one, home, one, link_tree)) for one in only_copies(home)),
+        *(Work(f"moved-{path.name}", path, "a session that moved here", partial(link_tree, path)) for path in moved),
+        *(Work("carry", path, "your private files for tasks", partial(link_tree, path)) for path in carry),
+    ]
+    fleet, key = _fleet(home), home.identity_dir / "root.key"
+    if fleet != [] and key.exists():
+        about = "the fleet's root key, which makes another machine an admin"
+        work.append(Work("root-key.txt", key, about, partial(write_root_key, key)))
+    parents = [*(path.parent for path in (*removed, *moved)), *root.glob("*"), root]
+    kept = [path for path in trees if path not in removed and path.exists()]
+    return Inventory(work, repositories, [*moved, *carry], parents, [*kept, *unreadable], fleet or [])
+
+
+def _fleet(home: Home) -> list[str] | None:
+    """List the other machines; None if that cannot be read."""
+    try:
+        with open_replica(home) as (_, _, replica):
+            return sorted(member.name for member in replica.members() if member.is_in)
+    except MeshError:
+        return None
+
+
+def _origins(home: Home, moves: list[Record]) -> dict[str, str]:
+    """Return the work tree of each recorded task, job and moved session, by its id."""
+    found = {one.session: os.fsdecode(one.top) for one in moves if one.top}
+    for read in (task_origins, job_origins):
+        with suppress(MeshError):
+            found |= read_once(home.tasks_db, read)
+    return found
+
+
+def _repositories(
+    home: Home, folders: list[str | Path], trees: list[Path], ids: Collection[str], deleted: list[Path]
+) -> tuple[list[Traces], list[Path]]:
+    """Return HiveMesh's part of the repositories around some folders, and the refs that git cannot read."""
+
+    def is_own(ref: str) -> bool:
+        # A folder of --home may be one of several homes that use a repository.
+        return not home.one_folder or _subject(ref)[1] in ids
+
+    found, unreadable, finder = [], [], TreeFinder()
+    around = (finder.nearest(resolved(str(folder))) for folder in set(folders))
+    for git_dir in sorted({Path(tree.common_dir) for tree in around if tree.git_dir}):
+        if any(git_dir.is_relative_to(path.parent.resolve() / path.name) for path in deleted):
+            continue
+        try:
+            found.append(find_traces(git_dir, trees, is_own, with_settings=not home.one_folder))
+        except MeshError:
+            unreadable += [git_dir / REFS] if os.path.isdir(git_dir / REFS) else []
+    return list(filter(None, found)), unreadable
+
+
+def _subject(ref: str) -> tuple[str, str]:
+    """Return the kind and the id of the thing that a ref belongs to."""
+    first, *rest = ref.removeprefix(REFS).split("/")
+    return (_KINDS.get(first, first), rest[0]) if rest else ("task", first.partition("-")[0])
+
+
+def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
+    if refs := [ref for ref in unmerged_refs(traces) if not _is_applied(home, ref)]:
+        about = ", ".join(sorted({f"{kind} {id_[:12]}" for kind, id_ in map(_subject, refs)}))
+        write = partial(write_bundle, traces.git_dir, refs)
+        yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write)
+    for path in traces.work_trees:
+        if trio.run(has_only_copies, Loss(paths=[str(path)])):
+            about = "uncommitted work in a terminal's work tree"
+            yield Work(f"work-tree-{_name(path)}", path, about, partial(write_uncommitted, path))
+
+
+def _name(path: Path) -> str:
+    return f"{path.name[:50]}-{digest(os.fsencode(path))[:6]}"
+
+
+def _is_applied(home: Home, ref: str) -> bool:
+    if not (named := re.fullmatch(rf"{REFS}([a-z2-7]+)(-\d+|-applied|)", ref)):
+        return False
+    note = read_plain(home.tasks_dir / f"{named[1][:FOLDER_CHARS]}{named[2]}" / NOTE, NOTE_BYTES_MAX)
+    try:
+        return named[2] == "-applied" or json.loads(note or b"")["state"] == "applied"
+    except (ValueError, LookupError, TypeError):
+        return False
