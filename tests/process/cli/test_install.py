@@ -123,7 +123,8 @@ def test_site_packages_gains_one_name(program: Path) -> None:
 
 
 def test_the_manual_is_installed(program: Path, tmp_path: Path) -> None:
-    assert subprocess.check_output([program, "help", "cli"], cwd=tmp_path) == (ROOT / "docs/CLI.md").read_bytes()
+    page = (ROOT / "docs/reference/commands.md").read_bytes()
+    assert subprocess.check_output([program, "help", "cli"], cwd=tmp_path) == page
 
 
 def test_the_page_is_installed_and_its_pictures_are_not(program: Path) -> None:
