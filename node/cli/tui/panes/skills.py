@@ -59,7 +59,7 @@ class SkillsPane(ListPane):
             return
         row = rows[at]
         command = shlex.join(
-            ["hivemesh", "skills", "install", row["name"], *([] if row["typed"] else ["--from", row["from"]])]
+            ["hivemesh", "lesson", "skills", "install", row["name"], *([] if row["typed"] else ["--from", row["from"]])]
         )
         self.show_detail(
             at,
