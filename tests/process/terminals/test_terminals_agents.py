@@ -74,10 +74,12 @@ def reaches(node, host, terminal, status, **fields):
         raise AssertionError(f"{late}\n{row_of(node, terminal)}\n{picture(host, terminal).rstrip()}") from None
 
 
-def allow_the_prompt(node, session):
+def allow_the_prompt(node, session, terminal=""):
     [item] = until(
         "the prompt is in the inbox", lambda: [one for one in ask(node, "inbox") if one["session"] == session]
     )
+    if terminal:  # Its name finds the item, but a script must give the id.
+        assert item["id"][:12] in node.fault("allow", row_of(node, terminal)["terminal_name"], code=5)["hint"]
     node.run("allow", item["id"], "--yes")
 
 
@@ -139,7 +141,7 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
         f"Work.\nDO touch forbidden\nDO touch asked-{agent}\n{again}SAY in the sandbox",
         cwd=shop,
     )
-    allow_the_prompt(laptop, reaches(laptop, mini, terminal, "working" if again else "needs_you")["session"])
+    allow_the_prompt(laptop, reaches(laptop, mini, terminal, "working" if again else "needs_you")["session"], terminal)
     if again:
         agents.models.release("inside")
     row = reaches(laptop, mini, terminal, "your_turn", last_words="in the sandbox")
