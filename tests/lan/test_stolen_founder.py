@@ -33,7 +33,7 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
 
         code, _, err = laptop.command("expel", "mini", "--yes")
         assert code == 0
-        assert "mesh root sign expel mini --out FILE" in err
+        assert "machine key root sign expel mini --out FILE" in err
         order = str(tmp_path / "order")
         laptop.ask("mesh", "root", "sign", "expel", "mini", "--out", order, typed=paper + "\n")
         laptop.ask("mesh", "root", "apply", order)

@@ -277,7 +277,7 @@ PARTS = (
                 "serve/key.pem",
                 "pem",
                 STAY,
-                "the pin of `query serve --tls`, which makes a new one once you delete the file",
+                "the pin of `share index serve --tls`, which makes a new one once you delete the file",
             ),
         ),
     ),
@@ -340,12 +340,12 @@ PARTS = (
     ),
     Part(
         InBackup.LEFT,
-        "indexes (`query index` makes them again)",
+        "indexes (`share index build` makes them again)",
         (
             "index/",
             "index-models/",
             "index-private/",
-            DataFile("index/*", "", TOLD, "that index, until `query index` makes it again"),
+            DataFile("index/*", "", TOLD, "that index, until `share index build` makes it again"),
         ),
     ),
     Part(
@@ -385,7 +385,7 @@ PARTS = (
                 "gate/mail.json", "checksum", RENEW, "which sessions were shown mail that they have not acknowledged"
             ),
             DataFile("gate/budgets.json", "checksum", RENEW, "what you allowed beyond limits"),
-            DataFile("gate/model.json", "checksum", RENEW, "the model's pass of `gate drill`"),
+            DataFile("gate/model.json", "checksum", RENEW, "the model's pass of `rule drill`"),
             DataFile("gate/moves/*.json", "checksum", RENEW, "where those sessions have moved"),
             DataFile("gate/repositories/*.json", "", TOLD, "the remembered rules of that repository; its calls ask"),
             DataFile("gate/sessions/*.json", "", TOLD, "the folder in which that session began"),

@@ -44,7 +44,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     declare_filter(parser)
     parser.add_argument("--tool", metavar="TOOL", help="only those about this tool, such as Bash")
     parser.add_argument(
-        "--corrected", action="store_true", help="only those where you went against the gate's answer or advice"
+        "--corrected", action="store_true", help="only those where you went against the automatic answer or the advice"
     )
     parser.add_argument("--export", choices=("md", "json"), help="print them as Markdown or JSON")
     parser.set_defaults(act=_decisions)

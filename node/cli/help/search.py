@@ -6,8 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 
-import apsw
-
+from mesh.base.db import Connection
 from node.base.config.settings import SETTINGS
 from node.cli.help.pages import list_pages
 from node.cli.help.texts import load_texts
@@ -42,7 +41,7 @@ def _sections() -> Iterator[Entry]:
 
 
 def _best(entries: Iterable[Entry], words: list[str]) -> list[tuple[str, str]]:
-    with closing(apsw.Connection(":memory:")) as index, index:
+    with closing(Connection(":memory:")) as index:
         index.execute("CREATE VIRTUAL TABLE entries USING fts5(name, about, body, tokenize=porter)")
         index.executemany("INSERT INTO entries VALUES (?, ?, ?)", entries)
         found = index.execute(

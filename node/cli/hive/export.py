@@ -25,7 +25,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     claude.add_export_options(export)
     export.set_defaults(act=_export)
     read = inner.add_parser("import")
-    read.add_argument("file", nargs="?", metavar="FILE", help="a file of hive export, or - for standard input")
+    read.add_argument("file", nargs="?", metavar="FILE", help="a file of `lesson export`, or - for standard input")
     read.add_argument("--clear", action="store_true", help="remove all imported lessons instead")
     read.set_defaults(act=_import)
 

@@ -198,7 +198,7 @@ def _note_effect(console: Console, rows: Any) -> None:
         return
     console.flush()
     if any(row["category"] == "permission" for row in rows):
-        console.note("in `gate auto` this answers prompts on this machine, except for dangerous calls")
+        console.note("in `rule mode auto` this answers prompts on this machine, except for dangerous calls")
     if any(row["text"] and row["class"] != "personal" for row in rows):
         console.note(
             "agents on another machine get the text once you accept it there too, or if its sessions.answer_from "
@@ -234,7 +234,7 @@ def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.undo:
         return _withdraw(arguments, console)
-    rows = _confirmed(console, arguments.lessons, "Agents and `gate auto` may follow what you accept. Accept {}?")
+    rows = _confirmed(console, arguments.lessons, "Agents and `rule mode auto` may follow what you accept. Accept {}?")
     found = call(
         console.home,
         "hive.accept",

@@ -39,7 +39,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     advise.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
     advise.set_defaults(act=_advise)
     trust = inner.add_parser("trust")
-    trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the mesh")
+    trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the fleet")
     trust.add_argument(
         "level",
         nargs="?",

@@ -65,7 +65,7 @@ def declare(parser: argparse.ArgumentParser) -> None:
         "file",
         metavar="FILE",
         nargs="?",
-        help="read only this file: a project's .claudectl.toml, or the JSON of claudectl hive export",
+        help="read only this file: a project's .claudectl.toml, or the JSON of its exported lessons",
     )
 
 

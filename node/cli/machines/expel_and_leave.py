@@ -17,7 +17,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "leave":
         parser.set_defaults(act=_leave)
         return
-    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
     parser.add_argument(
         "--keep",
         metavar="MACHINE",

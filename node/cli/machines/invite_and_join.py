@@ -61,7 +61,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--ssh",
         metavar="USER@HOST",
-        help="add this machine at once: install hivemesh there over ssh, start its node and join it",
+        help="add this machine at once: install hivemesh there over ssh, start it and join it",
     )
     parser.add_argument(
         "--for",

@@ -30,7 +30,7 @@ def declare(parser: argparse.ArgumentParser) -> None:
         choices=("expel", "admin", "rotation"),
         help="expel a machine, make it an admin, or approve an admin's new key",
     )
-    sign.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
+    sign.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
     sign.add_argument("--out", metavar="FILE", required=True, help="file to write; it is not secret")
     sign.set_defaults(act=_sign)
     apply = inner.add_parser("apply")

@@ -50,14 +50,14 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
         parser.set_defaults(act=_discover)
     elif name == "connect":
-        parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
+        parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
         parser.add_argument("address", metavar="HOST[:PORT]", help=f"its address; default port: {MESH_PORT}")
         parser.set_defaults(act=_connect)
     elif name == "mesh":
         inner = parser.add_subparsers(required=True)
         inner.add_parser("show").set_defaults(act=_mesh_show)
         renew = inner.add_parser("renew")
-        renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
+        renew.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
         renew.set_defaults(act=_renew)
         inner.add_parser("identity").set_defaults(act=_mesh_identity)
         from node.cli.machines.offline_root import declare

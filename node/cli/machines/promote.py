@@ -12,7 +12,7 @@ from node.cli.console import Console, shown
 
 def declare_promote(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``mesh promote``."""
-    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a member")
+    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
     parser.set_defaults(act=_promote)
 
 

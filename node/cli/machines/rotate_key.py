@@ -12,7 +12,7 @@ from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, shown
 
 TIMEOUT_S_MAX = 3600
-"""Largest `mesh rotate-key --timeout`; more is a usage error."""
+"""Largest `machine key rotate --timeout`; more is a usage error."""
 
 
 def declare_rotate(parser: argparse.ArgumentParser) -> None:

@@ -36,7 +36,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             "--with-owner-key", action="store_true", help="include the key with which you invite your own machines"
         )
         parser.add_argument(
-            "--with-root-key", action="store_true", help="include the key that overrules all admins of the mesh"
+            "--with-root-key", action="store_true", help="include the key that overrules all admins of the fleet"
         )
     else:
         parser.add_argument("file", metavar="FILE", help="the backup")
@@ -305,7 +305,8 @@ def _print_next(console: Console, plan: Plan, replaced: Path | None) -> None:
     )
     if plan.alone:
         console.note(
-            "then check `access list`, and let grants and invites work again: hivemesh doctor --accept-restore"
+            "then check `share list --outsider`, and let grants and invites work again: "
+            "hivemesh doctor --accept-restore"
         )
     else:
         console.note("grants, shares and invites wait until it has reached another of the machines")

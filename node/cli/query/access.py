@@ -58,10 +58,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="ask questions (default), read whole documents, or both: query,docs",
     )
     grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31")
-    grant.add_argument("--label", metavar="L", default="", help="a name for the grant, such as who gets the token")
+    grant.add_argument("--label", metavar="L", default="", help="a name for the token, such as who gets it")
     grant.add_argument("--rate", metavar="N", type=int, help="questions a minute; default: 20")
     grant.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
-    grant.add_argument("--parent", metavar="GRANT", help="share the limits of this grant, and end with it")
+    grant.add_argument("--parent", metavar="GRANT", help="share the limits of this token, and end with it")
     grant.add_argument("--url", metavar="URL", help=_URL)
     grant.add_argument(
         "--no-index", action="store_true", help="has no effect: a project without an index only gets a warning"

@@ -20,7 +20,7 @@ HEADS = (Column("TIME"), Column("GRANT", 0, 8), Column("OPERATION", 1), Column("
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``access audit`` and its arguments."""
     audit = inner.add_parser("audit")
-    audit.add_argument("grant", metavar="GRANT", nargs="?", help="only this grant: its label, or the start of its id")
+    audit.add_argument("grant", metavar="GRANT", nargs="?", help="only this token: its label, or the start of its id")
     audit.add_argument("--limit", metavar="N", type=int, default=50, help="number of the newest rows; default: 50")
     audit.add_argument("--verify", action="store_true", help="check that no row of the log was changed or removed")
     audit.add_argument("--head", metavar="HEAD", help="verify also against the head that an earlier --verify printed")

@@ -39,13 +39,13 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     index.add_argument(
         "--replace",
         action="store_true",
-        help="replace the index of another repository with this name, and revoke its grants",
+        help="replace the index of another repository with this name, and revoke its tokens",
     )
     mode = index.add_mutually_exclusive_group()
     mode.add_argument(
         "--watch", action="store_true", help="then index each commit of the current branch, until stopped"
     )
-    mode.add_argument("--follow", action="store_true", help="then let the node index each commit of the current branch")
+    mode.add_argument("--follow", action="store_true", help="from now on, index each commit of the current branch")
     mode.add_argument("--no-follow", action="store_true", help="end --follow, and leave the index as it is")
     mode.add_argument("--remove", action="store_true", help="delete the index of the project")
     index.set_defaults(act=_index)

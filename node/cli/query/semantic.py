@@ -50,7 +50,7 @@ def _install(arguments: argparse.Namespace, console: Console) -> int:
         )
         make_home(console.home)
         store(index_dir, contents)
-        console.note("a running `query serve` or `query stdio` uses the models after a restart")
+        console.note("a running `share index serve` or `share index stdio` uses the models after a restart")
     for project in indexed_projects(index_dir):
         lock = ProjectFiles(index_dir, project).open_lock(lambda: console.note(_WAITING))
         with lock, open_progress(console, f"vectors of {shown(project)}", "quotes") as progress:

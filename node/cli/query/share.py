@@ -50,9 +50,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         )
         parser.set_defaults(act=_unshare)
         return
-    parser.add_argument(
-        "--with", dest="person", metavar="PERSON", help="the person, as peers shows the owner of a machine"
-    )
+    parser.add_argument("--with", dest="person", metavar="PERSON", help="the person, as `machine list` shows them")
     about = (
         "status (default); detail adds titles, folders, branches, current commands and lessons; "
         "cost adds tokens and cost to that"

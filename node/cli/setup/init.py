@@ -41,7 +41,7 @@ _MODES = {
     "check": "list what is missing, and exit with 1 if anything is",
     "upgrade": "rewrite the installed plugins for this version",
     "remove": "take the plugins out of the agents' folders",
-    "purge": "also stop the node, and delete its service, keys, settings and data",
+    "purge": "also stop HiveMesh, and delete its service, keys, settings and data",
 }
 
 
@@ -55,7 +55,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed"
     )
     parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
-    parser.add_argument("--service", action=switch, help="start the node at login")
+    parser.add_argument("--service", action=switch, help="start HiveMesh at login")
     parser.add_argument(
         "--runs",
         choices=("mine", "ask", "off"),
@@ -234,7 +234,7 @@ def _offer_model(console: Console) -> None:
             _set(console, "brain.key_file", "")  # It is another server's key.
         _set(console, "brain.model", chosen.model)
         _set(console, "brain.url", chosen.url)
-        console.note("the model only advises; to let it answer in `gate auto`: hivemesh rule drill")
+        console.note("the model only advises; to let it answer in `rule mode auto`: hivemesh rule drill")
 
 
 def _set(console: Console, key: str, value: str) -> None:

@@ -74,7 +74,7 @@ TROUBLES = {
         "set clocks that are more than 36 h apart; else `hivemesh doctor` there",
     ),
     "multicast": Trouble(
-        "`pair` and `discover` find nothing",
+        "`machine pair` and `machine discover` find nothing",
         "machines cannot find each other on this network by themselves",
         "open UDP port 5353, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
@@ -147,7 +147,7 @@ TROUBLES = {
         "git sends, receives and merges the trees of tasks",
         "install git 2.38 or newer",
     ),
-    "tmux": Trouble("`new` is refused", "terminals run in tmux", "install tmux"),
+    "tmux": Trouble("`terminal new` is refused", "terminals run in tmux", "install tmux"),
     "sandbox": Trouble(
         "tasks are not isolated, or are refused",
         "only a sandbox isolates tasks; without one, those of other people are refused",

@@ -40,7 +40,7 @@ def refusal(job: Job, verb: str, step: str = "") -> str | None:
         return _promote_refusal(job)
     if job.ended:
         return f"the job is {job.state}" + (
-            "; `job more` plans a further round" if verb == "say" and _more_refusal(job) is None else ""
+            "; `job revise more` plans a further round" if verb == "say" and _more_refusal(job) is None else ""
         )
     if verb == "say":
         return None
@@ -58,7 +58,7 @@ def refusal(job: Job, verb: str, step: str = "") -> str | None:
             f"these are open: {listed(names)}" if names else "the open one needs no name"
         )
     if any(one.kind == "problem" for one in job.lead.gates):
-        return "the planner has failed; `job changes` has it try again, `job edit` takes your own plan"
+        return "the planner has failed; `job revise plan` has it try again, `job revise edit` takes your own plan"
     return "the plan is still being written" if job.is_planning else "nothing waits for an approval"
 
 
@@ -157,10 +157,12 @@ def _edit(turn: Turn, gate: Gate, order: Order) -> None:
         turn.log("", "a person edits the document")
         return
     if order.plan is None:
-        raise Usage("`job edit` needs a plan", hint=f"hivemesh job show {job.id[:8]} --document plan > plan.toml")
+        raise Usage(
+            "`job revise edit` needs a plan", hint=f"hivemesh job show {job.id[:8]} --document plan > plan.toml"
+        )
     others = {name: one.plan for name, one in job.steps.items() if name not in gate.steps}
     if changed := [one.name for one in order.plan.steps if others.get(one.name, one) != one]:
-        raise Usage(f"{listed(changed)} is not at this gate", hint="`job change` changes approved steps")
+        raise Usage(f"{listed(changed)} is not at this gate", hint="`job revise replace` changes approved steps")
     plan = replace(
         order.plan,
         goal=job.text,

@@ -68,7 +68,7 @@ def repeated_answers(lines: Iterable[ProposedLine]) -> Iterator[Insight]:
             "missing_rule" if line.action == "allow" else "friction",
             f"{line.tool}({line.pattern}): {line.why}",
         )
-        yield Insight(kind, line.key, line.project, f"{text} To make it a rule:", ("rules", "add", line.text))
+        yield Insight(kind, line.key, line.project, f"{text} To make it a rule:", ("rule", "add", line.text))
 
 
 def error_loops(failures: Iterable[tuple[Lesson | None, int, int]]) -> Iterator[Insight]:
@@ -80,7 +80,7 @@ def error_loops(failures: Iterable[tuple[Lesson | None, int, int]]) -> Iterator[
                 f"{topic.pattern} failed at least {count} times in {sessions} sessions of {topic.project}. "
                 "To tell agents the cause:"
             )
-            yield Insight("error_loop", lesson.lesson, topic.project, text, ("hive", "accept", lesson.lesson))
+            yield Insight("error_loop", lesson.lesson, topic.project, text, ("lesson", "accept", lesson.lesson))
 
 
 def accuracy_gaps(
@@ -107,7 +107,7 @@ def accuracy_gaps(
                 "accuracy_gap", rule, None, f"{start} of one rule. To remove it:", ("config", "remove", "rules", rule)
             )
         elif is_auto(project):
-            words = ("gate", "advise", f"--project={project}") if project else ("gate", "advise")
+            words = ("rule", "mode", "advise", f"--project={project}") if project else ("rule", "mode", "advise")
             yield Insight(
                 "accuracy_gap",
                 project,
@@ -130,7 +130,7 @@ def context_blowouts(
             f"{len(full)} sessions used over {FULL_PCT}% of their context in the last 7 days. "
             "To be told in time to compact:"
         )
-        yield Insight("context_blowout", "", None, text, ("rules", "add", CONTEXT_LINE))
+        yield Insight("context_blowout", "", None, text, ("rule", "add", CONTEXT_LINE))
 
 
 def cost_trend(sessions: Sequence[SessionUse], rules: Iterable[str], now_ms: int) -> Iterator[Insight]:
@@ -144,4 +144,4 @@ def cost_trend(sessions: Sequence[SessionUse], rules: Iterable[str], now_ms: int
             "To be told of one above that week's mean:"
         )
         if line not in rules:
-            yield Insight("cost_trend", "", None, text, ("rules", "add", line))
+            yield Insight("cost_trend", "", None, text, ("rule", "add", line))

@@ -227,7 +227,7 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
             if "admin" in me.roles and not (new / OWNER_KEY).exists():
                 warnings.append(
                     "without the owner's key this machine cannot invite your other machines; "
-                    "`mesh promote` on one that has the key sends it"
+                    "`machine key promote` on one that has the key sends it"
                 )
         merge.mark_restored(new, now)
         after = rights_of(new, restored=True)
@@ -297,7 +297,7 @@ def decide(home: Home, saved: Collection[str] = ()) -> Path | None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     shutil.rmtree(staged / "now")
     replaced = _free_name(staged.parent)
-    # A key that stays gets no second copy, which `mesh root export` and a rotation would not delete.
+    # A key that stays gets no second copy, which `machine key root export` and a rotation would not delete.
     staying = {
         name
         for name in new

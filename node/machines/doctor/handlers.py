@@ -157,4 +157,8 @@ class DoctorHandler:
         ):
             return []
         found = "the key that overrules all admins is here; a thief of this machine could take over the mesh"
-        return [Check("root", "ok", found, "after `mesh promote`, move it to paper: hivemesh machine key root export")]
+        return [
+            Check(
+                "root", "ok", found, "after `machine key promote`, move it to paper: hivemesh machine key root export"
+            )
+        ]

@@ -95,7 +95,7 @@ class MemberHandlers:
             raise Refused(
                 f"this machine was expelled, so it cannot expel {title(member)}",
                 reason="expelled",
-                hint="run `expel` on an admin machine",
+                hint="run `machine remove` on an admin machine",
             )
         log.warning("%s was expelled from the mesh", title(member))
         return plan
@@ -152,7 +152,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can renew a certificate",
                 reason="role",
-                hint="run the command on an admin machine (`mesh show` lists them)",
+                hint="run the command on an admin machine (`machine key list` lists them)",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         certified = self._certified(member)
@@ -209,7 +209,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can expel",
                 reason="role",
-                hint="run `expel` on an admin machine (`mesh show` lists them)",
+                hint="run `machine remove` on an admin machine (`machine key list` lists them)",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:

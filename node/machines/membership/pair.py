@@ -41,7 +41,7 @@ SHOWN_MAX = 8
 """Machines listed to choose from; if there are more, a note is printed once."""
 LINK_TTL_S = 120
 """Validity of the invite that pairing creates; it is closed when the pairing ends."""
-_ONCE_MORE = "run `pair` on both machines, and choose the other machine on each"
+_ONCE_MORE = "run `machine pair` on both machines, and choose the other machine on each"
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +215,7 @@ class PairHandlers:
                 f"{obstacles}",
                 reason="role",
                 hint=(
-                    "run `pair` on an admin machine (`mesh show` lists them); "
+                    "run `machine pair` on an admin machine (`machine key list` lists them); "
                     "or, to join another mesh, run `leave` first"
                 ),
             )
@@ -244,8 +244,8 @@ class PairHandlers:
         state, reason = discovery.state
         detail = f" (discovery is off here: {reason})" if state == "off" else ""
         raise Unreachable(
-            f"no other machine that runs `pair` was found on this LAN within two minutes{detail}",
-            hint="run `pair` on both machines at the same time; across networks: hivemesh invite",
+            f"no other machine that runs `machine pair` was found on this LAN within two minutes{detail}",
+            hint="run `machine pair` on both machines at the same time; across networks: hivemesh invite",
         )
 
     def _names(self, mine: Introduction) -> dict[str, str]:

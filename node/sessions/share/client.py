@@ -196,7 +196,7 @@ def read_reply(reply: object, machine: Member, request: AskIndex) -> dict[str, A
                 return answer_untrusted(data, project, request.limit)
         case Declined("not_found") if machine.mine:
             raise Usage(
-                f"the project {project} has no index on {name}", hint="run `query index` in its repository there"
+                f"the project {project} has no index on {name}", hint="run `share index build` in its repository there"
             )
         case Declined("not_found"):
             hint = f"{machine.owner_name} has to share the project, and to index it on that machine"

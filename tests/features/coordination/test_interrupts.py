@@ -114,7 +114,7 @@ def test_a_finding_becomes_a_lesson_and_both_start_a_session(fleet: Fleet) -> No
     assert ".env" in laptop.run(*words, cwd=shop, code=5).err
     (shop / ".env").unlink()
     sent = laptop.ask(*words, cwd=shop)
-    assert f"hive promote {sent['message'][:12]}" in laptop.run("hive", "promote", "--project", "learned").out
+    assert f"lesson add --evidence {sent['message'][:12]}" in laptop.run("hive", "promote", "--project", "learned").out
     laptop.run("hive", "promote", sent["message"], code=5)
     assert session.fault("hive", "promote", sent["message"], "--yes", code=5)["reason"] == "agent_caller"
     lesson = laptop.ask("hive", "promote", sent["message"], "--yes")["lesson"]

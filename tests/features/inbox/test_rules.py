@@ -127,7 +127,7 @@ def test_each_change_reaches_the_hook_and_the_journal_and_an_agent_may_only_add_
     assert verdict(node, "make") == "deny"
     assert "rules add 'allow tool=Bash'" in as_agent(node, "rules", "add", "allow tool=Bash", code=5).err
     refused = as_agent(node, "rules", "add", "when status=ended then=ntfy:http://127.0.0.1/SECRET", code=5).err
-    assert ("SECRET" in refused, "rules add -" in refused) == (False, True)
+    assert ("SECRET" in refused, "rule add -" in refused) == (False, True)
     assert "rules remove 1" in as_agent(node, "rules", "remove", "1", code=5).err
     as_agent(node, "rules", "import", code=5)
     config = node.home / "config.toml"

@@ -66,5 +66,5 @@ def test_what_does_not_go_together_is_said(tmp_path: Path):
         assert "one machine" in studio.fault("invite", "--code", "--uses", "2", code=2)["message"]
         assert studio.run("invite", "--code", "--words", code=2).err
         assert studio.fault("invite", "--code", "--approve", code=5)["reason"] == "needs_terminal"
-        assert "mesh promote MACHINE" in studio.run("invite", "--code", "--role", "admin").err
+        assert "machine key promote MACHINE" in studio.run("invite", "--code", "--role", "admin").err
         assert studio.run("invite", "--qr").out.startswith("hmi_")

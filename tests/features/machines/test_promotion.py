@@ -30,7 +30,7 @@ def risks(node: Node) -> dict[str, tuple[str, str]]:
     it advises.
     """
     return {
-        one["check"]: (one["state"], one["mend"].partition(" mesh ")[2])
+        one["check"]: (one["state"], one["mend"].partition(" machine key ")[2])
         for one in node.ask("doctor")
         if one["check"] in ("admins", "root")
     }
@@ -40,7 +40,7 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
     """The founder is promoted away, loses the root's key to paper, and is then stolen on the first day."""
     boss, mini, third = network.mesh("boss", "mini", "third")
     refused = mini.fault("invite", code=5)
-    assert (refused["reason"], "there: hivemesh mesh promote mini" in refused["hint"]) == ("role", True)
+    assert (refused["reason"], "there: hivemesh machine key promote mini" in refused["hint"]) == ("role", True)
     assert risks(boss)["root"] == ("warn", "root export")
     assert risks(boss)["admins"] in (("warn", "promote mini"), ("warn", "promote third"))
     assert boss.fault("mesh", "promote", "mini", code=5)["reason"] == "needs_yes"

@@ -54,7 +54,7 @@ def test_an_admins_key_is_let_in_with_the_words_on_paper(network: Network) -> No
     words = " ".join(boss.ask("mesh", "root", "export", "--yes")["words"])
     network.secrets.add(words)
     refused = boss.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=5)
-    assert "mesh root sign rotation boss" in refused["hint"]
+    assert "machine key root sign rotation boss" in refused["hint"]
     said = str(network.folder / "word")
     boss.run("mesh", "root", "sign", "rotation", "boss", "--out", said, stdin=words + "\n")
     boss.ask("mesh", "root", "apply", said)

@@ -268,7 +268,7 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     fleet.on(PLANNER, "and a fourth").play(
         amended, letter("plan.toml", HEAD + required + task("four", more='covers = ["R2"]'))
     )
-    assert "job more" in user.run(f"run promote {job}", code=5).err
+    assert "job revise more" in user.run(f"run promote {job}", code=5).err
     user.run(f"run iterate {job} 'and a fourth'")
     for kind in ("spec", "plan"):
         user.gate(job, kind)
@@ -306,7 +306,7 @@ def test_a_run_is_held_told_edited_and_cancelled(user: User) -> None:
     )
     user.run("hold on")
     try:
-        assert "hold off" in user.run(f"run start --plan {file} --yes", code=5).err
+        assert "fleet release" in user.run(f"run start --plan {file} --yes", code=5).err
     finally:
         user.run("hold off")
     job = user.run(f"run start --plan {file} --yes").out.strip()

@@ -380,7 +380,7 @@ def test_the_stages_of_a_goal_are_each_checked_and_the_profile_chooses_the_deliv
 def test_a_job_is_refused_before_it_starts_if_it_could_not_be_delivered_and_a_local_one_can_be_later(scene):
     home, top = scene.home, scene.top
     job = scene.fleet.run(ONE + TWO.replace("stage", 'after = ["one"]\nstage'), cwd=top)["job"]
-    assert "job deliver" in home.fault("job", "prs", job, code=5)["hint"]
+    assert "job pr open" in home.fault("job", "prs", job, code=5)["hint"]
     assert "no open pull request" in home.fault("job", "comment", job, code=5)["message"]
     scene.job = job
     assert [one["steps"] for one in home.ask("job", "deliver", job)["prs"]] == [["one", "two"]]

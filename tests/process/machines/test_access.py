@@ -98,8 +98,8 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert node.fault("access", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
         server.register.revoke(apart.stdout[4:20], later(read_clock(), 86_400_000))
-        assert "access reset-clock" in call_here(node.home, "access", "list").err
-        assert "access reset-clock" in call_here(node.home, "--json", "status").out
+        assert "share reset-clock" in call_here(node.home, "access", "list").err
+        assert "share reset-clock" in call_here(node.home, "--json", "status").out
 
         node.end()
         for refused in (("revoke", "bob"), ("audit", "--accept"), ("reset-clock",)):

@@ -55,7 +55,7 @@ def test_hooks_are_mended_or_named(node: Node):
 
 def test_rules_that_do_not_hold_are_named(node: Node):
     added = node.run("rules", "add", "deny path=*.pem,*.key")
-    assert """rules add 'deny path="*.key"'""" in added.err
+    assert """rule add 'deny path="*.key"'""" in added.err
     checked = node.ask("rules", "check")
     assert (checked["ok"], checked["active"], checked["warnings"][0]["instead"]) == (
         True,

@@ -37,7 +37,7 @@ def test_a_share_shows_its_repository_and_its_clones_and_status_asks_if_it_has_n
         return operate(desk, "query.ask", project="wiki", question="what is the secret word?", limit=5, node=node.name)
 
     warning = laptop.run("share", "wiki", "--with", "ben").err
-    assert f" project assign {acme} --project wiki" in " ".join(warning.split())
+    assert f" rule assign {acme} --project wiki" in " ".join(warning.split())
     until("mini asks too", lambda: questions(mini, "wiki"))
     assert seen() == set()
     assert laptop.ask("project", "assign", str(acme)) == {

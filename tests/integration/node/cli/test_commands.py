@@ -192,11 +192,13 @@ def test_every_command_is_called_here():
     with_their_own_tests = (
         "undo record skills claim project role send mail mcp slash job jobs goal goals profile models idle up down "
         "dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules "
-        "notify import claudectl anthrex attach tui"
+        "notify import claudectl anthrex attach tui help"
     )
     assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(
         with_their_own_tests.split()
-    ) >= set(COMMANDS)
+    ) | {"machine trust", "self uninstall", "spend limit", "terminal list", "session pause", "session resume"} >= set(
+        COMMANDS
+    )
     for name in ("hive", "lessons", "gate", "stats"):
         subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
         assert subcommands <= {tuple(words.split()[:2]) for words in ASKING + COMPUTING + ALONE}

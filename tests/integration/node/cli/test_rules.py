@@ -112,9 +112,9 @@ def test_an_invalid_line_is_named_stops_the_node_and_can_be_removed(user):
     )
     assert "dennny command=x" in user.run("up --listen 127.0.0.1:0 --no-discovery", 2)
     assert [row["number"] for row in user.ask("rules check", 1)["problems"]] == [1, 3]
-    assert "rules remove 1" in user.run("rules")
+    assert "rule remove 1" in user.run("rules")
     assert "not in force" in user.run("rules remove 1")
-    assert "rules check" in user.run("config show")
+    assert "rule check" in user.run("config show")
     user.run("rules remove 2")
     assert (user.hook("y"), "# kept" in (user.home / "config.toml").read_text()) == ("deny", True)
 

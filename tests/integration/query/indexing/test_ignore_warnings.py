@@ -47,7 +47,7 @@ def test_an_ignore_file_is_named_until_the_index_obeys_it(tmp_path: Path, name: 
     (shop / name).write_text("pricing.md\n")
     assert index_repository(shop, None, index).files_indexed == 2
     assert [text.split()[0] for text in index_status(index, "shop", with_files=False)["warnings"]] == [name]
-    assert "query status shop" in stored_warnings(index)[0]
+    assert "share index status shop" in stored_warnings(index)[0]
 
     (shop / name).unlink()
     commit_files(shop, {".queryignore": "pricing.md\n"})

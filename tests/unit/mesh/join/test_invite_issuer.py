@@ -448,7 +448,7 @@ async def test_a_founder_without_the_persons_key_invites_others_only(node: Node,
     with pytest.raises(Refused) as caught:
         await node.invite()
     assert caught.value.reason == "owner_key"
-    assert "mesh promote" in caught.value.hint
+    assert "machine key promote" in caught.value.hint
     assert "--for" not in caught.value.hint, "that would make a second person"
     assert isinstance((await join(node, await node.invite(for_person="ben")))[0], tuple)
 

@@ -5,6 +5,7 @@ import shlex
 
 import pytest
 
+from node.base.command_names import shown_spelling
 from node.base.config.file import read_keys
 from node.base.home.paths import find_home
 from node.cli.commands import command_parser
@@ -82,7 +83,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
     asked = list(daemon.asked)
     daemon.asked.clear()
     assert (ran.code, call_here(home, *shlex.split(new)).out, daemon.asked) == (0, ran.out, asked)
-    assert f"runs: hivemesh {new}\n" in ran.err
+    assert f"runs: hivemesh {' '.join(shown_spelling(new.split()))}\n" in ran.err
 
 
 @pytest.mark.parametrize(

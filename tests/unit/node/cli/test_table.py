@@ -79,7 +79,7 @@ SCREENS = {
     "discover": ("mac-mini", "10.0.0.17"),
     "hive lessons": ("lfy2humk", "Bash(terraform apply"),
     "config show": ("tasks.output_bytes_max", "268435456"),
-    "--help": ("glossary",),
+    "--help": ("hivemesh help WORDS",),
 }
 """Commands with a table, and texts that every width of the terminal must show."""
 

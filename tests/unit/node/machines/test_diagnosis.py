@@ -88,7 +88,7 @@ def test_the_error_of_the_last_attempt_says_why_a_machine_is_away():
     checks = [judge_absence(replace(MINI, state="gone"), "mini", failure) for failure in failures]
     assert [check.trouble for check in checks] == ["unreachable", "unreachable", "firewall", "refused"]
     for check, advice in zip(
-        checks, ("peers forget mini", "there: hivemesh up -d", "TCP port 9000", "update it"), strict=True
+        checks, ("machine forget mini", "there: hivemesh up -d", "TCP port 9000", "update it"), strict=True
     ):
         assert advice in check.mend
 

@@ -40,7 +40,7 @@ def test_a_clock_that_is_right_again_need_not_be_set():
     day_ms = 86_400_000
     assert found(0, 0, 3) == ""
     right = found(day_ms, 0, 3)
-    assert ("right again" in right, "24.0 h" in right, "mesh rotate-key" in right, "set it" in right) == (
+    assert ("right again" in right, "24.0 h" in right, "machine key rotate" in right, "set it" in right) == (
         True,
         True,
         True,

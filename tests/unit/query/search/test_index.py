@@ -262,7 +262,7 @@ def test_a_failed_build_leaves_the_old_one(tmp_path):
 def test_missing_damaged_and_older_files_give_a_hint(tmp_path, monkeypatch):
     with pytest.raises(NoIndex) as caught:
         Index(tmp_path / "p.db")
-    assert "query index" in caught.value.hint
+    assert "share index build" in caught.value.hint
     (tmp_path / "p.db").write_bytes(b"x" * 5000)
     with pytest.raises(Damaged):
         Index(tmp_path / "p.db")
