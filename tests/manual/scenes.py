@@ -16,6 +16,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from tests.fakes.transcripts import Claude
 from tests.manual.blocks import Command, commands
 from tests.manual.machines import Machine
@@ -137,12 +139,6 @@ def past_session(machine: Machine, session: Claude | None = None) -> str:
     return session.session
 
 
-def live_session(machine: Machine, prompt: str = "say hello", status: str = "your_turn", name: str = "api") -> str:
-    """Start Claude Code in a terminal, and wait for its status; returns the session's id."""
-    machine.sh(f"hivemesh terminal new --agent claude --name {name} --prompt '{prompt}'")
-    return wait_session(machine, status)
-
-
 def ask_to_deploy(machine: Machine) -> Path:
     """Start Claude Code as a user does, and wait for its prompt in the inbox; returns the file that a yes creates."""
     (machine.shop / "Makefile").write_text("deploy:\n\ttouch ../deployed\n")
@@ -176,19 +172,12 @@ def wait_session(machine: Machine, status: str) -> str:
 
 def vpn(machine: Machine) -> None:
     """Give a machine the interface of a VPN."""
+    if not Path("/dev/net/tun").exists():
+        pytest.skip("a tunnel needs /dev/net/tun")
     with machine.network():
         tun = machine.stack.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115 - the stack closes it
         fcntl.ioctl(tun, 0x400454CA, struct.pack("16sH22x", b"tun0", 0x1001))  # TUNSETIFF, with IFF_TUN | IFF_NO_PI
     machine.sh("ip addr add 100.64.0.1/24 dev tun0; ip link set tun0 up")
-
-
-def certify(machine: Machine, name: str, certificate: str, key: str) -> None:
-    """Make a certificate in place of an authority's."""
-    curve = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
-    machine.sh(
-        f"openssl req -x509 {curve} -nodes -subj /CN={name} -addext subjectAltName=DNS:{name} -out {certificate} "
-        f"-keyout {key}"
-    )
 
 
 def export(read: Reader, name: str, **variables: str) -> None:
