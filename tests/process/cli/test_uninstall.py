@@ -16,11 +16,13 @@ import pytest
 
 from mesh.records.offline_root import write_words
 from mesh.replica.keystore import read_key
+from node.base.home.paths import find_home
 from node.base.system.process_table import process_table
 from node.hooks.protocol import IDLE
 from node.hooks.undo.loss import Loss
 from node.hooks.undo.save import set_aside
 from node.machines.update.installation import Installation
+from node.machines.upkeep.purge import only_copies
 from tests.fakes.service_managers import ServiceManagers
 from tests.fakes.transcripts import Claude
 from tests.process.jobs import job_models, with_agents
@@ -192,7 +194,7 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
     shop = repository(laptop)
     git(laptop, shop, "update-ref", "refs/hivemesh/ofanotherhome", "HEAD")
     before, task = files(shop), write_there(laptop, shop, "result")
-    until("mini has no work", lambda: not mini.ask("self", "uninstall", "--dry-run")["work"])
+    until("mini has cleaned up", lambda: not only_copies(find_home(str(mini.home), {})))
     laptop.end()
     own = {"notes.txt": b"mine", "tasks": None, "tasks/todo.txt": b"mine"}
     for name in ("notes.txt", "tasks/todo.txt"):
