@@ -33,6 +33,7 @@ ITEMS = Listing(
     ("permission", "question", "gate", "task", "proposal", "problem"),
     fields("id", "name", "project", "what", "command", "why"),
     states_of=fields("kind"),
+    without=("state",),
 )
 
 
@@ -40,7 +41,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "inbox":
         parser.add_argument("id", metavar="ID", nargs="?", help="show this item in full")
-        ITEMS.add_options(parser, state="--kind")
+        ITEMS.add_options(parser)
+        about = "only those of this kind, such as permission, question or task"
+        parser.add_argument("--state", "--kind", metavar="KIND", type=str.lower, choices=ITEMS.states, help=about)
         parser.set_defaults(act=_inbox)
         return
     parser.add_argument("id", metavar="NAME", help="id from `hivemesh inbox`, or the session, task or job that asks")

@@ -35,12 +35,12 @@ def test_every_released_line_has_the_same_arguments_in_the_words_of_the_help(mon
 @pytest.mark.parametrize(
     ("line", "field", "value"),
     [
-        ("share index --with bob", "project", "index"),
-        ("share --see cost --with=bob remove", "project", "remove"),
-        ("share add --watch 1h", "project", "add"),
-        ("share add index --with bob", "project", "index"),
+        ("share index --with bob", "subject", "index"),
+        ("share --see cost --with=bob remove", "subject", "remove"),
+        ("share add --watch 1h", "subject", "add"),
+        ("share add index --with bob", "subject", "index"),
         ("share index build --watch", "watch", True),
-        ("share", "project", "list"),
+        ("share", "subject", "list"),
         ("claim add", "words", ["add"]),
         ("claim add --for 1h", "words", ["add"]),
         ("claim add list", "words", ["./list"]),
