@@ -302,8 +302,8 @@ class Console:
             )
         sys.stderr.write(self._folded(f"{question} {'[Y/n]' if default else '[y/N]'}", sys.stderr) + " ")
         sys.stderr.flush()
-        answer = sys.stdin.readline().strip().lower()
-        return answer in ("y", "yes") or (default and not answer)
+        answer = sys.stdin.readline()  # Empty after Ctrl-D, which is no consent.
+        return answer.strip().lower() in ("y", "yes") or (default and answer.isspace())
 
     def confirm_deletion(self, question: str) -> None:
         """Ask before work is deleted, but only on a terminal: scripts need no ``--yes``.

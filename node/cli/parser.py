@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 
 from mesh.base.errors import Usage
 from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
@@ -72,7 +73,9 @@ class ArgumentParser(argparse.ArgumentParser):
     """
 
     def __init__(self, prog: str, **inherited: Any) -> None:
-        super().__init__(prog=prog, allow_abbrev=False, **inherited)
+        # argparse makes a formatter for each argument, and would import slow modules for its width and its colours.
+        plain = {"formatter_class": _formatter, **({"color": False} if sys.version_info >= (3, 14) else {})}
+        super().__init__(prog=prog, allow_abbrev=False, **(inherited | plain))
         self.set_defaults(subparser=self)
         self.advice = ""
         """Follows the hint of a usage error."""
@@ -127,6 +130,10 @@ class ArgumentParser(argparse.ArgumentParser):
     def subcommands(self) -> dict[str, ArgumentParser]:
         """Return the parsers of the sub-commands, by name."""
         return next((dict(one.choices) for one in self._actions if isinstance(one, argparse._SubParsersAction)), {})
+
+
+def _formatter(prog: str, **options: Any) -> argparse.HelpFormatter:
+    return argparse.HelpFormatter(prog, width=80, **options)
 
 
 def shown_options(action: argparse.Action) -> list[str]:

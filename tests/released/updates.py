@@ -113,7 +113,7 @@ class Pair:
     root: Path
 
     def offer(self, wheel: Wheel, *, older: bool = False, to: str = "mini") -> dict[str, Any]:
-        """Do what ``hivemesh update mini`` does on a laptop that has this version."""
+        """Do what ``hivemesh machine update mini`` does on a laptop that has this version."""
         found: Any = call(
             find_home(str(self.laptop.home), {}),
             "update",

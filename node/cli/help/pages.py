@@ -11,7 +11,7 @@ RELEASED_PAGES = {
     for new, names in {
         "agents-together": "interrupts mail claims delegating",
         "commands": "cli",
-        "concepts": "glossary projects",
+        "concepts": "glossary",
         "index-and-server": "index search server",
         "job-files": "profile steps lead history",
         "jobs": "pull_requests",
@@ -20,11 +20,12 @@ RELEASED_PAGES = {
         "outsiders": "outsider access",
         "performance": "scale",
         "rules": "gate review model",
-        "run-and-delegate": "environment",
+        "reference/machines": "projects",
         "screens-and-notices": "tui record dashboard phone",
         "slurm": "cluster",
         "spending": "spend hold",
         "states": "sessions health transcripts",
+        "tasks": "environment",
         "team": "sharing",
         "terminals": "move",
     }.items()

@@ -59,6 +59,8 @@ def _print_tasks(console: Console, found: Any) -> None:
 
 def _task(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
+    if arguments.id is None:
+        console.note("this is the newest; for all: hivemesh task list")
     found = with_any_name(console, "task show", named, lambda id_: call(console.home, "task", {"task": id_}))
     if console.as_json:
         console.json(found)

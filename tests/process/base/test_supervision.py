@@ -113,7 +113,7 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
             ), (words, ran)
         ran = ana.run("role", "free", "impl", code=4)
         assert ("ben" in ran.err, "nobody" in ran.err) == (True, False)
-        assert ana.fault("new", "ben", code=4)["hint"].endswith(" peers")
+        assert ana.fault("new", "ben", code=4)["hint"].endswith(" machine list")
 
 
 def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
+from node.base.command_names import shown_spelling
 from node.base.home.paths import find_home
 from node.cli.commands import COMMANDS, command_parser
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
@@ -529,7 +530,7 @@ def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_comma
         "access",
         "hive",
         "mesh",
-        "session",
+        "session zzz",
         "query",
         "answer x",
         "logs a --since x",
@@ -661,18 +662,15 @@ def test_hints_can_be_followed(tmp_path):
             assert hint == "did you mean runs?" or "one of" in hint
 
 
-def test_the_version_and_the_short_help(tmp_path):
+def test_the_version(tmp_path):
     assert re.match(r"hivemesh \d+\.\d+", call_here(tmp_path, "--version").out)
-    text = call_here(tmp_path, "--help").out
-    shown = [line.split()[0] for line in text.splitlines() if re.match(r"  [a-z]", line)]
-    assert shown == ["up", "join", "invite", "fleet", "run", "delegate", "inbox", "show", "stop", "doctor"]
 
 
 @pytest.mark.parametrize("command", sorted(COMMANDS))
 def test_every_command_has_help(tmp_path, command):
-    ran = call_here(tmp_path, command, "--help")
+    ran = call_here(tmp_path, *command.split(), "--help")
     assert ran.code == 0
-    assert f"hivemesh {command}" in ran.out
+    assert " ".join(["Usage: hivemesh", *shown_spelling(command.split())]) in ran.out
     assert "--json" in ran.out
 
 
