@@ -39,7 +39,7 @@ def jobs(read: Reader) -> None:
         ),
     ]
     alone(read)
-    read.values["25kl"] = found(r"job approve (\w+)", read.run("job start", code=5))
+    read.run("job start", code=5)
     read.run("job accept")
     assert laptop.sh("git show HEAD:limiter.py HEAD:routes.py") == "TRIES = 5\nTRIES = 5"
     laptop.sh("hivemesh job file check -", stdin=found(_TOML, PAGES["reference/job-files.md"].read_text()))
