@@ -428,7 +428,7 @@ PARTS = (
             DataFile(
                 "quota.json", "checksum", RENEW, "readings of quotas, until an agent or another machine reports them"
             ),
-            DataFile("attendance.json", "checksum", RENEW, "when you were present, for `report`"),
+            DataFile("attendance.json", "checksum", RENEW, "when you were present, for `fleet report`"),
             DataFile("update/*.json", "json", RENEW, "the result of the last update, or a waiting offer"),
             DataFile("claude.token", "text", STAY, "the login of delegated Claude Code, until `config claude-token`"),
             DataFile("mail/*.txt", "", REWRITE),
