@@ -29,7 +29,7 @@ EXAMPLE = """\
 # Each task is a step with a copy of your tree, on whichever machine fits.
 # Check this file:  hivemesh job file check FILE
 # Run it:           hivemesh job start --file FILE
-# All keys:         hivemesh help jobs
+# All keys:         hivemesh help job-files
 
 [[task]]
 name = "change"

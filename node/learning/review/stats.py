@@ -1,4 +1,4 @@
-"""Statistics of the gate's decisions, each counted in one pass; docs/internals/lessons.md defines the figures."""
+"""Statistics of the gate's decisions, each counted in one pass; docs/reference/json.md defines the figures."""
 
 from __future__ import annotations
 
