@@ -54,7 +54,7 @@ def test_claudectls_lines_to_watch_and_filter_run_as_written(pair: tuple[Node, N
         assert any(json.loads(line)["session"] == session for line in headless.stdout)
     for command in (watch, headless):
         command.terminate()
-    assert "gate auto" in mini.finish(headless, code=None).err
+    assert "rule mode auto" in mini.finish(headless, code=None).err
     assert ask(mini, "gate", "status")["mode"] == "auto"
 
 

@@ -68,7 +68,7 @@ def test_the_command_that_rebuilds_an_index_is_quoted_for_the_shell(tmp_path, co
     commit(folder, {"b.md": "# B\n\nwords\n"})
     ask_local(tmp_path / "index", "pot", "words", 1, on_stale=notes.append)
     assert [shlex.split(command) for command in commands_of(notes)] == [
-        ["hivemesh", "query", "index", str(folder), "--project", "pot"]
+        ["hivemesh", "share", "index", "build", str(folder), "--project", "pot"]
     ]
 
 
