@@ -76,7 +76,7 @@ _LOGIN = re.compile(
     r"(?<![\w-])(?:-u|--user)(?:\s{1,4}|=)?[\"']?"
     r"(?P<login>[^\s:\"'<>/-][^\s:\"'<>/]{0,63}:(?!\d{1,5}(?:[\s\"'/]|\Z)|\s|//)[^\s\"'<>]++)"
 )
-_INVITE = re.compile(r"(?<=hivemesh join )[^\s<>-][^\s<>]{11,}+|(?<=relay join )[^\s<>-][^\s<>]{11,}+")
+_INVITE = re.compile(r"(?:(?<=hivemesh join )|(?<=hivemesh machine join )|(?<=relay join ))[^\s<>-][^\s<>]{11,}+")
 
 _PLACEHOLDER = re.compile(r"<[a-z-]{3,12}>\Z")
 _REFERENCE = re.compile(r"\$(?:[A-Za-z_]\w*|\{[^{}]*\}|\([^()]*\)|)\Z|%[A-Z_]+%\Z|\$?\{\{[^{}]*+\}{0,2}\Z|\*\Z")

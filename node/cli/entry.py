@@ -151,10 +151,10 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         return int(found.act(found, console))
     except (Usage, NodeError) as error:
         # These take any word as an operand, so only the handler finds out that a sub-command was mistyped.
-        if typed[0] in WITH_OPERAND and error.kind == Usage.kind:
+        if typed[0] in WITH_OPERAND and len(typed) == 2 and error.kind == Usage.kind:
             from node.cli.help.command import nearest_command
 
-            error.hint = nearest_command(typed) or error.hint
+            error.hint = "; else ".join(filter(None, (nearest_command(typed), error.hint)))
         raise
 
 

@@ -95,7 +95,7 @@ def _read(path: str) -> bytes:
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.clear == (arguments.file is not None):
-        raise Usage("hive import needs either FILE or --clear")
+        raise Usage("lesson import needs either FILE or --clear")
     if arguments.clear:
         console.confirm_deletion("Remove all imported lessons?")
     operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))

@@ -87,7 +87,7 @@ def _print_exceptions(console: Console, found: Mapping[str, Any]) -> None:
         if rows := [row for row in found["withheld"] if row["from"] == whom]:
             _print_lessons(console, head, rows)
     if found["choices"]:
-        console.line("Set by hive share and hive hide:")
+        console.line("Set by lesson share add and remove:")
     for one in found["choices"]:
         state = {"hidden": "hidden from", "shared": "shared with", "suspended": "suspended for"}[one["state"]]
         console.text("  " + shown(f"{_target(one)}: {state} {_person(one) if one['person_id'] else 'everybody'}"))

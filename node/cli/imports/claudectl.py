@@ -173,7 +173,7 @@ def _without_secrets(item: Item) -> Item:
         return item
     return item._replace(
         text=text,
-        command=item.command.partition(" rules add ")[0] + " rules add -" if item.command else "",
+        command=item.command.partition(" rule add ")[0] + " rule add -" if item.command else "",
         question=item.question or item.text,
     )
 

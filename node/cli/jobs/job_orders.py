@@ -38,7 +38,7 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job approve``, ``reject``, ``changes``, ``back`` or ``rethink``."""
     if arguments.verb == "changes" and not arguments.text:
         raise Usage(
-            "job changes needs your note for the planner", hint=f'hivemesh job revise plan {arguments.id} "TEXT"'
+            "job revise plan needs your note for the planner", hint=f'hivemesh job revise plan {arguments.id} "TEXT"'
         )
     job, _, name = arguments.id.partition("/")
     name, digest = arguments.hold or name, arguments.digest

@@ -36,7 +36,9 @@ def run(arguments: argparse.Namespace, console: Console) -> int:
 def add(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job add``, which is ``job run`` with a file of one step."""
     if bool(arguments.text) == (arguments.prompt is not None):
-        raise Usage("job add takes one prompt", hint='hivemesh job start --single "PROMPT" --verify "COMMAND"')
+        raise Usage(
+            "job start --single takes one prompt", hint='hivemesh job start --single "PROMPT" --verify "COMMAND"'
+        )
     prompt = read_text(arguments.text or [arguments.prompt], arguments, console)
     keys = ("name", "cwd", "agent", "model", "role", "budget_usd", "max_retries", "timeout_min", "verify")
     step = {"name": "task", "prompt": prompt} | {

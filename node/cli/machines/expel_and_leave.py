@@ -24,7 +24,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         help=(
-            "keep this machine, which the expelled one let in; repeatable; `none` keeps none; default: "
+            "keep this machine, which the removed one let in; repeatable; `none` keeps none; default: "
             "those known for a day"
         ),
     )
@@ -37,7 +37,7 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
     name = shown(plan["name"])
     if not console.as_json:
         _show_plan(console, plan)
-    if not console.ask(f"Expel {name} for good?"):
+    if not console.ask(f"Remove {name} for good?"):
         raise Refused(f"{name} was not expelled", reason="needs_yes", hint="to confirm, answer y or add --yes")
     return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
 

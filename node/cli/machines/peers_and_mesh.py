@@ -128,7 +128,7 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     refuse_list_options(arguments, "machine list")
     if bool(arguments.nodes) == arguments.gone:
-        raise Usage("peers forget needs machines or --gone", hint="hivemesh machine forget --gone")
+        raise Usage("machine forget needs machines or --gone", hint="hivemesh machine forget --gone")
     found: Any = call(console.home, "peers.forget", {"nodes": arguments.nodes, "gone": arguments.gone})
     return console.show(found, _print_forgotten)
 

@@ -39,7 +39,8 @@ class LessonShareHandlers:
             hidden = [entry for entry in entries if entry.see == HIDDEN]
             if not hidden and not policy.audience(*target):
                 raise Usage(
-                    "hive share needs a person here", hint="add --with PERSON; without it, it only undoes hive hide"
+                    "lesson share add needs a person here",
+                    hint="add --with PERSON; without it, it only undoes lesson share remove",
                 )
             return await self._change(target, [], hidden)
         if target[1] and policy.hidden_from(target[0], b"") & {person, EVERYBODY}:

@@ -56,6 +56,7 @@ CONTEXTS = [
     ("mysql -uroot -phunter2 shop", "hunter2", None),
     ("Cookie: sid=hunter2; theme=dark", "hunter2", "Cookie: <secret>"),
     ("the deploy key is 9f8a7s6d5f4g3h2j1k0l9m8n", "9f8a7s6d", "the deploy key is <secret>"),
+    ("hivemesh machine join FW00-009J-X5NZ-XAV0", "X5NZ", "hivemesh machine join <invite>"),
     ("hivemesh join hm1abcdefghijklmnopqrstuvwxyz", "abcdefgh", "hivemesh join <invite>"),
     ("AWS_SECRET_ACCESS_KEY=wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", "wJalr", "AWS_SECRET_ACCESS_KEY=<secret>"),
     ("wJalrXUtnFEMI3K7MDENG5bPxRfiCYEXAMPLEKEY77aq left alone", "wJalr", "<secret> left alone"),

@@ -121,7 +121,7 @@ def test_a_line_leads_to_its_help(tmp_path, line, path):
 )
 def test_a_mistyped_command_gets_the_nearest_one(line, hint):
     code, out, _ = call_here("", "--json", *line.split())
-    assert (code, json.loads(out)["error"]["hint"]) == (2, hint)
+    assert (code, json.loads(out)["error"]["hint"].partition("; else ")[0]) == (2, hint)
 
 
 def test_a_released_name_of_a_page_prints_the_page_with_its_subject(tmp_path):
