@@ -38,7 +38,7 @@ class Traces:
     Attributes:
         git_dir: The git folder that all its work trees share.
         refs: Commits by the names of HiveMesh's refs.
-        work_trees: The linked work trees that HiveMesh made, also those whose folder is gone.
+        work_trees: The linked work trees that HiveMesh made.
         has_settings: Its ``config`` or ``info/exclude`` has lines to remove.
     """
 
@@ -89,7 +89,7 @@ def find_traces(
 def _is_removable(path: Path, git_dir: Path) -> bool:
     """Tell whether a work tree can go: its own git folder may hold a lock, submodules' commits or a rebase's stash."""
     if not os.path.lexists(path):
-        return True
+        return False  # It may have been moved, or be on a disk that is away. Else `git gc` drops its entry.
     tree = WorkTree(str(path))
     is_linked = bool(tree.linked) and tree.common_dir == str(git_dir) and not path.is_symlink()
     is_held = any(os.path.lexists(f"{tree.git_dir}/{name}") for name in ("locked", "modules"))

@@ -203,7 +203,8 @@ def test_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path
     assert list(node.user.rglob("hivemesh*")) == []
 
 
-def test_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node):
+def test_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node, request: pytest.FixtureRequest):
+    request.addfinalizer(lambda: node.run("down", code=None))
     for key, value in (("listen", "127.0.0.1:0"), ("discovery", "false"), ("api.listen", "off")):
         node.run("config", "set", key, value)
     ours, theirs = pty.openpty()

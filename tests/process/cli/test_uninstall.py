@@ -21,6 +21,7 @@ from node.base.system.process_table import process_table
 from node.hooks.protocol import IDLE
 from node.hooks.undo.loss import Loss
 from node.hooks.undo.save import set_aside
+from node.machines.uninstall.repositories import find_traces
 from node.machines.update.installation import Installation
 from node.machines.upkeep.purge import only_copies
 from tests.fakes.service_managers import ServiceManagers
@@ -227,6 +228,14 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
 
     assert mini.ask(*UNINSTALL)["saved"] is None
     assert (mini.home.exists(), os.listdir(mini.user)) == (False, [])
+
+
+def test_a_work_tree_that_was_moved_away_keeps_its_entry(network: Network, tmp_path: Path):
+    shop, tree = repository(laptop := network.node("laptop")), tmp_path / "tree"
+    git(laptop, shop, "worktree", "add", "-q", "--detach", str(tree))
+    assert find_traces(shop / ".git", [tree], bool, with_settings=True).work_trees == [tree]
+    tree.rename(tmp_path / "elsewhere")
+    assert find_traces(shop / ".git", [tree], bool, with_settings=True) is None
 
 
 @pytest.mark.parametrize(
