@@ -114,6 +114,8 @@ def _examples(examples: Sequence[str], columns: int) -> list[str]:
 
 
 def _value(action: argparse.Action) -> str:
+    if isinstance(action.metavar, tuple):
+        return " ".join(action.metavar)
     return str(action.metavar or "|".join(map(str, action.choices or ())) or action.dest.upper())
 
 

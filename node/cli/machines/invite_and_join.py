@@ -25,7 +25,9 @@ JOIN_S = 180.0
 """
 
 ROLES_HELP = (
-    "repeatable; default: member, worker and relay. A member reads your sessions, lessons and spending, holds, "
+    "repeatable; "
+    "default: member, worker and relay. Of your own machines, a member reads your sessions, lessons and spending, "
+    "holds, "
     "denies and sends mail,"
     " and does more where a machine's settings allow it. A viewer reads and can set holds. "
     "A worker runs your tasks and sees only those."

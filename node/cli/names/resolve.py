@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any
 
-NAME_HELP = "a session, terminal, task or job, as a list prints it"
+NAME_HELP = "a session, terminal, task or job, as `fleet`, `task list` or `job list` prints it"
 CANDIDATES_MAX = 9
 """Things that are offered if a name means several."""
 ABOUT_CHARS_MAX = 40
