@@ -175,6 +175,7 @@ _STILL_SHOWN = (
 SHOWN_AS = {old: new for new, old in RELEASED_AS.items() if old not in _STILL_SHOWN} | SUPERSEDED_BY
 """Every released spelling that the help hides, with the one that it shows."""
 GLOBAL_OPTIONS = ("--home", "--json", "--verbose", "--quiet", "--yes")
+_RELEASED_NOUNS = ("fleet", "inbox", "spend", "dashboard", "session", "task", "job", "mail", "share")
 _KEY_WORDS_MAX = 3
 
 
@@ -190,22 +191,52 @@ def shown_spelling(words: list[str]) -> list[str]:
 
 def spellings(words: list[str]) -> list[list[str]]:
     """List the other ways to write a command line. Its global options, which can stand between the words, come last."""
+    own, others = _without_global_options(words)
+    shown = shown_spelling(released_spelling(own))
+    found = [released_spelling(own), shown, released_spelling(shown)]
+    for table, line in ((RELEASED_AS, released_spelling(shown)), (SUPERSEDED_BY, shown)):
+        found += [
+            [*key.split(), *line[value.count(" ") + 1 :]]
+            for key, value in table.items()
+            if line[: value.count(" ") + 1] == value.split()
+        ]
+    same = {tuple(line) for line in found if shown_spelling(released_spelling(line)) == shown and line != own}
+    lines = [[*line, *others] for line in sorted(same)]
+    # These two have a parser of their own, and the handler of a hold.
+    for verb, hold in (("pause", "hold"), ("resume", "release")):
+        if own[:2] == ["session", verb]:
+            as_hold = ["fleet", hold, "--session", *own[2:], *others]
+            lines += [as_hold, *spellings(as_hold)]
+        elif shown[:2] == ["fleet", hold] and any(word.partition("=")[0] == "--session" for word in own):
+            rest = (word.removeprefix("--session=") for word in shown[2:] if word != "--session")
+            lines.append(["session", verb, *rest, *others])
+    return lines
+
+
+def was_moved_below(pattern: list[str], words: list[str]) -> bool:
+    """Check whether a rule's pattern names only a released noun, and a line is a command that the noun did not have.
+
+    A rule on ``task *`` was written for showing tasks, and says nothing about ``task cancel``.
+    """
+    noun = " ".join(pattern).rstrip("* ")
+    own = _without_global_options(words)[0]
+    is_new = released_spelling(own)[:1] != [noun] or " ".join(own[:2]) in (
+        "session pause",
+        "session resume",
+        "spend limit",
+    )
+    return noun in _RELEASED_NOUNS and is_new
+
+
+def _without_global_options(words: list[str]) -> tuple[list[str], list[str]]:
+    """Split a line into its own words, and its global options followed by all from a bare ``--`` on."""
     end = words.index("--") if "--" in words else len(words)
     own: list[str] = []
     options: list[str] = []
     for before, word in zip(["", *words], words[:end], strict=False):
-        is_global = word.partition("=")[0] in GLOBAL_OPTIONS or (word.rstrip("vq") == "-" != word)
+        is_global = word.partition("=")[0] in GLOBAL_OPTIONS or (word != "-" and word.rstrip("vq") == "-")
         (options if is_global or before == "--home" else own).append(word)
-    found = [released_spelling(own), shown_spelling(released_spelling(own))]
-    for table in (RELEASED_AS, SUPERSEDED_BY):
-        for line in found[:2]:
-            found += [
-                [*key.split(), *line[value.count(" ") + 1 :]]
-                for key, value in table.items()
-                if line[: value.count(" ") + 1] == value.split()
-            ]
-    same = {tuple(line) for line in found if shown_spelling(released_spelling(line)) == found[1] and line != own}
-    return [[*line, *options, *words[end:]] for line in sorted(same)]
+    return own, [*options, *words[end:]]
 
 
 def _rewritten(words: list[str], table: dict[str, str]) -> list[str]:

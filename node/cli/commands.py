@@ -144,7 +144,7 @@ def command_parser(name: str) -> ArgumentParser:
 def split_command(words: list[str]) -> tuple[str, list[str]]:
     """Split a line in released spelling into its key of ``COMMANDS``, which is empty if it has none, and the rest."""
     for count in (2, 1):
-        if len(words) >= count and (name := " ".join(words[:count])) in COMMANDS:
+        if (name := " ".join(words[:count])) in COMMANDS and name.split() == words[:count]:
             return name, words[count:]
     return "", words
 

@@ -431,8 +431,8 @@ def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path
             update = threads.submit(laptop.run, "--json", "update", "mini", timeout_s=WAIT_S)
             while wait([update], timeout=0.2).not_done:
                 before, verdict = packages.stat().st_ino, hook_verdict(mini)
-                # The released hook fails if the released updater exchanges its modules while it loads them.
-                verdicts += [verdict] if packages.stat().st_ino == before else []
+                # The released hook fails or asks if the released updater exchanges its modules while it loads them.
+                verdicts += [verdict] if verdict == "allow" or packages.stat().st_ino == before else []
             assert {*verdicts} == {hook_verdict(mini)} == {"deny"}
             end_task(pair, tmp_path, task)
         finally:

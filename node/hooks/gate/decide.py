@@ -86,7 +86,7 @@ class Decider:
         self._allowing = [rule for rule in compiled["rules"] if rule["action"] == "allow"]
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
         self._commands = call.commands + [statement for statement in sql if len(statement.words) > 1]
-        self._commands += [one for command in call.commands for one in _other_spellings(command)]
+        self._spellings = [one for command in call.commands for one in _other_spellings(command)]
         self._statements = {statement.program for statement in sql}
         self._programs = {name for command in self._commands for name in command.names}
         self._until = time.thread_time() + MATCH_CPU_S
@@ -158,7 +158,7 @@ class Decider:
             return NO
         pattern = [word.lower() for word in pattern] if first in self._statements else self._with_home(pattern)
         result = NO
-        for command in self._commands:
+        for command in (*self._commands, *(one for one in self._spellings if not _was_moved_below(pattern, one))):
             self._check_time()
             if (result := max(result, match_command(pattern, command))) == YES:
                 break
@@ -294,6 +294,7 @@ class Decider:
                 and not part.reads
                 and not part.writes
                 and self._allows_words(rule, part)
+                and not any(_was_moved_below(pattern, part) for pattern in rule["words"])
             )
         elif "command" in rule:
             covered = self._is_exact_line(rule) and call.folder == call.cwd
@@ -399,6 +400,14 @@ def _other_spellings(command: Invocation) -> list[Invocation]:
     from node.base.command_names import spellings
 
     return [Invocation([command.words[0], *words], command.folder) for words in spellings(command.words[1:])]
+
+
+def _was_moved_below(pattern: list[str], command: Invocation) -> bool:
+    if command.program != "hivemesh":
+        return False
+    from node.base.command_names import was_moved_below
+
+    return was_moved_below(pattern[1:], command.words[1:])
 
 
 def _by_rules(verdict: str, rules: list[Rule], relation: str) -> dict[str, Any]:

@@ -196,11 +196,13 @@ def test_ordinary_sentences_and_commands_are_unchanged(text: str) -> None:
 
 
 def test_the_documents_of_this_repository_are_unchanged() -> None:
-    """The only exceptions are examples of secrets: tokens, a topic, a passphrase, and the start of an invite."""
+    """The only exceptions are examples of secrets: tokens, addresses, a passphrase, and the start of an invite."""
     examples = (
         "Authorization: Bearer TOKEN",
         "--auth-token T`",
         "/SECRET_TOPIC",
+        "then=webhook:https://example.org/in",
+        "API_TOKEN=swordfish",
         'HIVEMESH_PASSPHRASE="five random words are good"',
     )
     root = Path(__file__).parents[4]

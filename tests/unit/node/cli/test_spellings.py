@@ -82,16 +82,29 @@ def test_the_gate_knows_each_spelling_of_a_command():
 @pytest.mark.parametrize(
     ("rule", "line", "verdict"),
     [
-        ("kill*", "terminal kill api", "deny"),
-        ("kill*", "--home /h terminal -vq kill api", "deny"),
-        ("terminal kill*", "kill api", "deny"),
-        ("hold on*", "fleet hold", "deny"),
-        ("access grant*", "share add shop --outsider", "deny"),
-        ("kill*", "terminal screen api", "none"),
+        ("deny kill*", "terminal kill api", "deny"),
+        ("deny kill*", "--home /h terminal -vq kill api", "deny"),
+        ("deny terminal kill*", "kill api", "deny"),
+        ("deny hold on*", "fleet hold", "deny"),
+        ("deny hold", "session pause api", "deny"),
+        ("deny session pause api", "drain --session=api", "deny"),
+        ("deny access grant*", "share add shop --outsider", "deny"),
+        ("deny fleet", "session list", "deny"),
+        ("deny kill*", "terminal screen api", "none"),
+        ("deny share", "query ask shop why", "none"),
+        ("allow task *", "task show a", "allow"),
+        ("allow task *", "task -q cancel a", "none"),
+        ("allow session*", "session pause a", "none"),
+        ("allow task cancel *", "task cancel a", "allow"),
     ],
 )
-def test_a_deny_rule_holds_for_every_spelling(tmp_path, rule, line, verdict):
-    (tmp_path / "config.toml").write_text(f"""rules = ['deny command="hivemesh {rule}"']\n""")
-    assert (
-        json.loads(call_here(tmp_path, "--json", "rule", "test", "Bash", f"hivemesh {line}").out)["verdict"] == verdict
-    )
+def test_a_rule_covers_the_same_commands_in_every_spelling(tmp_path, rule, line, verdict):
+    action, _, pattern = rule.partition(" ")
+    (tmp_path / "config.toml").write_text(f"""rules = ['{action} command="hivemesh {pattern}"']\n""")
+    tested = call_here(tmp_path, "--json", "rule", "test", "Bash", f"hivemesh {line}")
+    assert json.loads(tested.out)["verdict"] == verdict
+
+
+@pytest.mark.parametrize("word", ["session pause", "task cancel"])
+def test_two_words_in_quotes_are_no_command_since_no_rule_would_match_them(tmp_path, word):
+    assert call_here(tmp_path, word, "api").code == 2
