@@ -22,28 +22,28 @@ from tests.process.nodes import ROOT, Node, git, repository
 from tests.process.troubles import open_clinic, patient, pid_of, start
 
 HOSTILE = "a\x1b[31mb\u202ec"
-RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",)}
-"""Commands that go on by design; they have tests of their own."""
-ASK_FOR_MORE = {"backup", "join -", "mesh root sign"}
+RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",), ("self", "uninstall")}
+"""Commands that go on by design, or end all; they have tests of their own."""
+ASK_FOR_MORE = {"self backup", "join -", "machine key root sign"}
 """Advised commands that go on to ask for a secret or for arguments."""
 LAST = ("leave", "down")
 SERVERS = {("mcp",), ("query", "stdio")}
 """Commands that end only with their input."""
-NOT_JSON = {("hook",), *SERVERS}
-"""Commands whose output is a protocol of another program."""
+NOT_JSON = {("hook",), ("help",), *SERVERS}
+"""Commands whose output is help, or a protocol of another program."""
 
 
 def command_lines(word: str) -> list[list[str]]:
     """List every command, with a word for each argument that it needs."""
     lines = []
     for name in sorted(COMMANDS, key=lambda name: (name in LAST, name == "down")):
-        for words, parser in parsers(command_parser(name), (name,)):
+        for words, parser in parsers(command_parser(name), name.split()):
             needed = [
                 one
                 for one in parser._actions
                 if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)
             ]
-            if words not in RUN_ON:
+            if tuple(words) not in RUN_ON:
                 lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
     return [
         *lines[:-2],
