@@ -74,12 +74,15 @@ def run_all(
 
 def hints_in(results: list[tuple[list[str], int | None, str, str]]) -> list[list[str]]:
     """List the commands that errors advise, except those that need a value of the user; a start of the node
-    is first.
+    is first, and its stop last.
     """
     hints = [json.loads(out)["error"]["hint"] for _, _, out, _ in results if out.startswith('{"error"')]
     commands = {found for hint in hints for found in re.findall(r"(?:^|: |`)hivemesh ([-a-z ]+)(?=$|[`;,])", hint)}
     commands -= {"up", "fleet --watch --json"}  # They run on.
-    return [command.split() for command in sorted(commands, key=lambda command: (command != "up -d", command))]
+    return [
+        command.split()
+        for command in sorted(commands, key=lambda command: (command != "up -d", command == "down", command))
+    ]
 
 
 def is_json(out: str) -> bool:
