@@ -203,8 +203,9 @@ def _completed(given: GlobalOptions) -> list[str]:
     """Add what a line leaves out."""
     words = given.head
     count = next((at for at, word in enumerate(words) if word.startswith("--")), len(words))
-    if words[:count] == ["share"] and not given.tail:
-        return ["share", "list", *words[1:]]
+    # `task` without options is a released line, which shows the newest task.
+    if words[:count] in (["share"], ["task"]) and words != ["task"] and not given.tail:
+        return [words[0], "list", *words[1:]]
     if words[:2] == ["claim", "add"] and words[2:3] in (["list"], ["free"], ["keeper"]):
         return [*words[:2], f"./{words[2]}", *words[3:]]
     default = DEFAULT_SUBCOMMANDS.get(" ".join(words[:count]))

@@ -232,7 +232,7 @@ class _RightsScreen(_Screen):
         self.preset, self.issuer_key = "", event["fingerprint"]
         say = self._console.warn
         say(f"\nIs {name} your own machine, with its screen in front of you?")
-        say("Typing its digits says yes. Your machines see each other's sessions.")
+        say("If so, type its digits below. Your machines see each other's sessions.")
         describe(self._console, self.rights, name, "this machine")
         say(LATER_MACHINES)
         say("To choose the rights one by one, first type c and Enter.")

@@ -22,10 +22,17 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", metavar="MACHINE", nargs="?", help="another machine; default: list all")
     for right, words in _FOR_ALL.items():
         about = f"all your machines may {words} here: at once, after your approval, or never"
-        parser.add_argument(f"--{right}", choices=("mine", "ask", "off"), metavar="mine|ask|off", help=about)
+        parser.add_argument(
+            f"--{right}", type=_as_setting, choices=("mine", "ask", "off"), metavar="mine|ask|off", help=about
+        )
     for right, words in _BY_NAME.items():
         parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
     parser.set_defaults(act=_trust)
+
+
+def _as_setting(word: str) -> str:
+    """Take the words of the table too."""
+    return {"yes": "mine", "no": "off"}.get(word, word)
 
 
 def _trust(arguments: argparse.Namespace, console: Console) -> int:

@@ -34,6 +34,7 @@ def register(name: str, parser: ArgumentParser) -> None:
         parser.add_argument("-d", "--detach", action="store_true", help="print the id of the new task and return")
         parser.set_defaults(act=_say)
         return
+    parser.advice = f"the machine or `any` comes before the prompt; {parser.advice}"
     parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine, or `any`")
     parser.add_argument(
         "prompt",

@@ -199,7 +199,9 @@ def _promote_refusal(job: Job) -> str | None:
     if job.is_finishing:
         return "the job is finishing"
     if job.lead.is_led and (job.lead.versions.get("plan") or sum(not one.is_fix for one in job.steps.values()) > 1):
-        return f"the job has a plan and a lead already; `job {'more' if job.ended else 'say'}` gives it more to do"
+        return (
+            f"the job has a plan and a lead already; `job {'revise more' if job.ended else 'say'}` gives it more to do"
+        )
     return f"a job has at most {ROUNDS_MAX} rounds" if job.round >= ROUNDS_MAX else None
 
 

@@ -134,6 +134,8 @@ def test_a_released_name_of_a_page_prints_the_page_with_its_subject(tmp_path):
     ("words", "kind", "name"),
     [
         ("my laptop was stolen", "commands", "machine remove"),
+        ("budget", "commands", "spend limit"),
+        ("stop an agent", "commands", "stop"),
         ("sandboxes", "settings", "tasks.sandbox"),
         ('"Slurm" AND (partition*', "sections", "slurm"),
     ],

@@ -41,6 +41,8 @@ def test_every_released_line_has_the_same_arguments_in_the_words_of_the_help(mon
         ("share add index --with bob", "subject", "index"),
         ("share index build --watch", "watch", True),
         ("share", "subject", "list"),
+        ("task --state done", "state", "done"),
+        ("task", "id", None),
         ("claim add", "words", ["add"]),
         ("claim add --for 1h", "words", ["add"]),
         ("claim add list", "words", ["./list"]),
