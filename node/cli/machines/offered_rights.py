@@ -9,7 +9,7 @@ from mesh.base.errors import MeshError
 from node.cli.client import call
 from node.cli.console import Console, shown
 
-LATER_MACHINES = "Machines that you add later, or have already, get the first two rights too."
+LATER_MACHINES = "Machines that you have or add later may run commands and open terminals too."
 
 ChangeSetting = Callable[[str, str, str], object]
 """Takes ``set`` or ``add``, a key and a value, as ``config`` does."""
