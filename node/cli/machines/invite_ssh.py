@@ -338,7 +338,7 @@ class RemoteMachine:
         if _NO_DOWNLOAD.search(text):
             return OurFault(
                 f"{self._host} cannot download the packages that hivemesh needs",
-                hint="check its network, and the package index in its pip configuration",
+                hint="check its network, and the package index in its settings for pip or uv",
             )
         return OurFault(
             f"hivemesh could not be installed on {self._host}; nothing was changed there",

@@ -99,10 +99,11 @@ update() {
 
 install_wheel() {
   if "$1" -m pip --version >/dev/null; then
-    PIP_USER=0 "$1" -m pip install --disable-pip-version-check --no-input "$2"
-  else
-    uv pip install --python "$1" "$2"
+    PIP_USER=0 "$1" -m pip install --disable-pip-version-check --no-input "$2" && return
+    # uv has its own settings, which may name an index that works.
+    command -v uv >/dev/null || return
   fi
+  uv pip install --python "$1" "$2"
 }
 
 # Restart a running node, so that it runs the new version. Running tasks continue.
