@@ -16,7 +16,7 @@ from typing import Any
 
 from mesh.base.clock import rfc3339
 from mesh.base.names import base32
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, key_of
 
 LOGIN_BYTES_MAX = 8 << 20
 """Bytes of an agent's login or settings file; Claude Code keeps much else in one of them. A larger file is ignored, as
@@ -40,11 +40,13 @@ class Login:
         file: Content of its login file, or empty.
         env: Environment variables with an API key and the server's address.
         why_not: Reason why there are no credentials, or empty.
+        model: Model for a task that names none, since a gateway may not have the agent's default; or empty.
     """
 
     file: bytes = b""
     env: Mapping[str, str] = field(default_factory=dict)
     why_not: str = ""
+    model: str = ""
 
     def secrets(self, agent: str) -> tuple[str, ...]:
         """List the secrets in these credentials."""
@@ -70,7 +72,7 @@ def with_placeholder_keys(
         file = file.replace(json.dumps(secret), json.dumps(placeholder))
         env = {name: placeholder if value == secret else value for name, value in env.items()}
     address = env.pop(KNOWN[agent].address, KNOWN[agent].server)
-    return Login(file.encode(), env), address, keys
+    return Login(file.encode(), env, model=login.model), address, keys
 
 
 def works_with_placeholders(login: Login, agent: str) -> bool:
@@ -128,6 +130,40 @@ def uses_keyring(data: bytes) -> bool:
         return tomllib.loads(data.decode()).get("cli_auth_credentials_store") in ("keyring", "auto")
     except (ValueError, RecursionError):
         return False
+
+
+def codex_provider(data: bytes, login_file: bytes, own: Mapping[str, str]) -> Login | None:
+    """Read the address, key and model of the provider that Codex's settings select; None without an address or key.
+
+    Args:
+        data: Content of ``config.toml``; empty if it does not exist.
+        login_file: Content of the user's ``auth.json``, or empty.
+        own: Environment of the node.
+    """
+    try:
+        config = tomllib.loads(data.decode())
+        config |= config.get("profiles", {}).get(config.get("profile"), {})
+        name = config.get("model_provider", "openai")
+        built_in = {"base_url": config.get("openai_base_url"), "requires_openai_auth": True}
+        provider = built_in if name == "openai" else config["model_providers"][name]
+        key = _provider_key(provider, login_file, own)
+        env = {"CODEX_API_KEY": _text(key), KNOWN[CODEX].address: _text(provider["base_url"])}
+        return Login(env=env, model=str(config.get("model", "")))
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return None
+
+
+def _provider_key(provider: Any, login_file: bytes, own: Mapping[str, str]) -> object:
+    if "env_key" in provider:
+        return own.get(provider["env_key"])
+    if "experimental_bearer_token" in provider:
+        return provider["experimental_bearer_token"]
+    if not provider.get("requires_openai_auth"):
+        # OPENAI_API_KEY in one of the provider's headers is its key too, and must not go to OpenAI.
+        own = {name: own.get(name, "") for name in provider.get("env_http_headers", {}).values()}
+    elif usable := task_login(CODEX, login_file, 0)[0]:  # A ChatGPT login, also an expired one, gives no key.
+        return json.loads(usable)["OPENAI_API_KEY"]
+    return key_of(CODEX, own).get("CODEX_API_KEY")
 
 
 def console_key(data: bytes) -> str:

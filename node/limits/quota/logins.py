@@ -94,6 +94,8 @@ class Logins:
         if agent == CLAUDE:
             beside = folder.name == known.folder and self._environment.get(known.folder_variable) != str(folder)
             files = [(folder.parent if beside else folder) / ".claude.json", folder / "settings.json", *files]
+        else:
+            files.append(folder / "config.toml")
         stamp, before = [_stamp(path) for path in files], self._found.get((agent, folder, task))
         if before is not None and before[0] == stamp:
             return before[1]

@@ -36,6 +36,7 @@ from node.base.agents.credentials import (
     RUN_OUT,
     Login,
     claude_settings,
+    codex_provider,
     console_key,
     subscription_token,
     task_login,
@@ -252,16 +253,22 @@ def login_of(agent: str, own: Mapping[str, str], now_ms: int, token_file: str = 
     folder = own.get(known.folder_variable) or os.path.join(home, known.folder)
     variables, has_helper = claude_settings(_read(folder, "settings.json")) if agent == CLAUDE else ({}, False)
     key = key_of(agent, {**own, **variables})
+    stored = _read(folder, known.login)
+    config = _read(folder, "config.toml") if agent == CODEX else b""
+    provider = codex_provider(config, stored, own)
+    # An address in the environment comes first, but never gets the key of the provider.
+    if provider and (known.address not in key or provider.env["CODEX_API_KEY"] in key.values()):
+        return provider
     if known.address in key:
         return Login(env=key)
     if agent == CLAUDE and (token := subscription_token(_read(token_file))):
         return Login(env={"CLAUDE_CODE_OAUTH_TOKEN": token})
-    login_file, why_not = task_login(agent, _read(folder, known.login), now_ms)
+    login_file, why_not = task_login(agent, stored, now_ms)
     if login_file or why_not == RUN_OUT:
         return Login(login_file, why_not=why_not)
     if agent == CLAUDE and (own_key := console_key(_read(own.get(known.folder_variable) or home, ".claude.json"))):
         return Login(env={"ANTHROPIC_API_KEY": own_key})
-    if agent == CODEX and uses_keyring(_read(folder, "config.toml")):
+    if agent == CODEX and uses_keyring(config):
         why_not = KEYRING
     if agent == CLAUDE and DARWIN:
         why_not = KEYCHAIN
@@ -417,6 +424,7 @@ def prepare_agent(
     if program is None or login.why_not:
         reason, sentence = lack_of(context, spec.agent) or ("no_agent", "the agent is no longer installed")
         raise Refused(sentence, reason=reason)
+    spec = dataclasses.replace(spec, model=spec.model or login.model)
     secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
     credentials = b""
     if not context.is_mine(task.key.requester) or (

@@ -127,6 +127,7 @@ def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool) 
     settings += [
         f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address
     ]
+    settings += [f"model={json.dumps(login.model)}"] if login.model else []
     return [
         "--sandbox",
         "danger-full-access",

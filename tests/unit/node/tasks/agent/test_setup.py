@@ -302,3 +302,33 @@ def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(
     gateway = {"ANTHROPIC_API_KEY": "sk-1", "ANTHROPIC_BASE_URL": "http://gateway"}
     assert login_of("claude", own | gateway, NOW_MS, file).env == gateway, "the token goes to no other server"
     assert login_of("codex", own, NOW_MS, file).why_not == "nobody is logged in"
+
+
+PROVIDER = 'model_provider = "stub"\n[model_providers.stub]\nbase_url = "http://gateway"\n'
+
+
+@pytest.mark.parametrize(
+    ("config", "key"),
+    [
+        (PROVIDER + 'env_key = "OPENAI_API_KEY"', "usual"),
+        (PROVIDER + 'env_key = "STUB_KEY"', "special"),
+        (PROVIDER + 'experimental_bearer_token = "written"', "written"),
+        (PROVIDER + 'env_http_headers = {api-key = "OPENAI_API_KEY"}', "usual"),
+        (PROVIDER + "requires_openai_auth = true", "stored"),
+        ('openai_base_url = "http://gateway"', "stored"),
+        (f'profile = "work"\n[profiles.work]\n{PROVIDER}env_key = "STUB_KEY"', "special"),
+        (PROVIDER + 'env_key = "UNSET"', ""),
+        (PROVIDER + "env_key = [1]", ""),
+        (PROVIDER, ""),
+        ("not TOML", ""),
+    ],
+)
+def test_the_provider_of_codex_gets_its_own_key_and_no_other(own: dict[str, str], config: str, key: str):
+    own |= {"OPENAI_API_KEY": "usual", "STUB_KEY": "special"}
+    put(Path(own["HOME"], ".codex/auth.json"), b'{"OPENAI_API_KEY": "stored"}')
+    before = login_of("codex", own, NOW_MS)
+    put(Path(own["HOME"], ".codex/config.toml"), f'model = "small"\n{config}'.encode())
+    provider = Login(env={"CODEX_API_KEY": key, "OPENAI_BASE_URL": "http://gateway"}, model="small")
+    assert login_of("codex", own, NOW_MS) == (provider if key else before)
+    other = Login(env={"CODEX_API_KEY": "usual", "OPENAI_BASE_URL": "http://other"})
+    assert login_of("codex", {**own, **other.env}, NOW_MS) == (provider if key == "usual" else other)
