@@ -14,7 +14,7 @@ import trio
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Records
-from mesh.records.kinds import TERMINAL
+from mesh.records.kinds import EXPULSION, LEAVING, TERMINAL
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.server import OperationHandler
@@ -161,8 +161,10 @@ class OrderHandlers:
         """Release the tasks of terminals that were removed from elsewhere, once their machine confirms it or has left;
         until cancelled.
         """
+        departures = self.tasks.context.records.changes((EXPULSION, LEAVING))
         while True:
-            await trio.sleep(LOOK_S)
+            with trio.move_on_after(LOOK_S):
+                await departures.receive()
             for task in self.tasks.context.store.terminals(REQUESTED):
                 with suppress(MeshError):
                     if await self._is_removed(task):

@@ -22,6 +22,7 @@ from mesh.base.crypto import Context
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel
+from mesh.records.kinds import LEAVING
 from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.steps import StepFileChunk, WantStepFiles
@@ -191,11 +192,12 @@ class TaskTracker:
                 self.wake(key)
 
     async def _end_expelled_workers(self) -> None:
-        """End the tasks of expelled workers, at the start and whenever membership changes."""
-        changes = self._context.records.changes(MEMBERSHIP_KINDS)
+        """End the tasks of workers that were expelled or have left, at the start and whenever membership changes."""
+        changes = self._context.records.changes((*MEMBERSHIP_KINDS, LEAVING))
         while True:
             for task in self._context.store.live(REQUESTED):
-                if self._context.is_expelled(task.worker):
+                worker = self._context.directory.member(task.worker)
+                if self._context.is_expelled(task.worker) or (worker is not None and worker.left):
                     await self._end_expelled(task.key)
             await changes.receive()
 
@@ -204,11 +206,11 @@ class TaskTracker:
         task = self._context.store.get(key)
         if task is not None and task.state == "queued":
             await self._context.advance_requested(
-                key, OfferRefused("expelled", "the machine was removed from this mesh; nothing was started")
+                key, OfferRefused("expelled", "the machine left or was removed from this mesh; nothing was started")
             )
         else:
             await self._context.advance_requested(
-                key, TaskLost("expelled", "the machine was removed from this mesh; the task may have run")
+                key, TaskLost("expelled", "the machine left or was removed from this mesh; the task may have run")
             )
         self.wake(key)
 
@@ -311,7 +313,7 @@ class TaskTracker:
         if (lost := self._lost_event(task)) is not None:
             await self._context.advance_requested(key, lost)
         worker = self._context.directory.member(task.worker)
-        if worker is None or worker.state == "expelled":
+        if worker is None or not worker.is_in:
             await self._end_expelled(key)
         elif task.state == "offered" or task.until_ms > self._context.now_ms() + LONG_WAIT_MS:
             await self._pack_sender.detach_tree(task)
