@@ -26,7 +26,7 @@ from node.cli.setup.hook_checks import plugins_of, refuse_agents
 from node.hooks.gate.work_tree import working_folder
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
-from node.machines.uninstall.inventory import Inventory, take_inventory
+from node.machines.uninstall.inventory import Inventory, take_inventory, task_title
 from node.machines.uninstall.remove import end_processes, exports_of, remove_files
 from node.machines.uninstall.save import PREFIX, SavedFolder
 from node.machines.update.installation import Installation
@@ -101,16 +101,12 @@ def _tasks(home: Home) -> list[tuple[str, bool]]:
         for side in (REQUESTED, WORKED):
             for read in (live_tasks, terminal_tasks):
                 tasks += read_once(home.tasks_db, partial(read, side=side))
-    names = {folder_name(task.key): _title(task) for task in tasks}
+    names = {folder_name(task.key): task_title(task) for task in tasks}
     away = [task for task in tasks if task.key.side == REQUESTED and task.worker != task.key.requester]
     return [
         *((names.get(folder.name, f"task {folder.name[:12]}"), True) for folder in running_tasks(home)),
-        *((f"{_title(task)} on another machine; its changes stay there", False) for task in away),
+        *((f"{task_title(task)} on another machine; its changes stay there", False) for task in away),
     ]
-
-
-def _title(task: Task) -> str:
-    return f"terminal {task.terminal.name or task.text_id[:12]}" if task.terminal else f"task {task.text_id[:12]}"
 
 
 def _task_processes(home: Home) -> set[int]:
@@ -237,4 +233,7 @@ def _print_end(console: Console, answer: dict[str, Any]) -> None:
     # Also the folders of earlier runs, which may have been killed before they named theirs.
     for path in sorted(Path.home().glob(f"{PREFIX}*")):
         console.text(f"Your saved work, with a README.txt: {shown(path)}")
+    if answer["deleted"]:
+        console.line("Restart any agent that still runs; until then it may print hook errors.")
+        console.line("Close any HiveMesh screen that is still open.")
     console.line(f"To remove the program: {shown(answer['remove_package'])}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.printable import one_line
 from mesh.base.readonly_db import read_once
 from node.base.home.paths import Home
 from node.base.storage.checksummed import digest
@@ -25,16 +27,17 @@ from node.machines.offline_root import open_replica
 from node.machines.uninstall.repositories import Traces, find_traces, search_repositories, unmerged_refs, write_bundle
 from node.machines.uninstall.save import PREFIX, Work, write_root_key, write_uncommitted
 from node.machines.upkeep.purge import only_copies, own_paths
-from node.machines.upkeep.rescue import link_tree, rescue_one
+from node.machines.upkeep.rescue import OnlyCopy, link_tree, rescue_one
 from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
-from node.tasks.state.result import REFS
+from node.tasks.state.result import REFS, ref_of
 from node.tasks.state.set_aside import has_only_copies
-from node.tasks.state.store import task_origins
-from node.tasks.state.task import FOLDER_CHARS
+from node.tasks.state.store import find_tasks, task_origins
+from node.tasks.state.task import FOLDER_CHARS, Task
 from node.terminals.move.records import Record, Records
 
 _KINDS = {"job": "job", "moved": "moved session", "kept": "work tree", "handoff": "hand-over", "step": "step"}
 _MOVED = "????????-??????"
+_ABOUT_CHARS = 160
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +85,7 @@ def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
     removed = [path for traces in repositories for path in traces.work_trees]
     work = [
         *(one for traces in repositories for one in _work_in(home, traces)),
-        *(Work(one.name, one.path, one.about, partial(rescue_one, home, one, link_tree)) for one in only_copies(home)),
+        *(_work_of(home, one) for one in only_copies(home)),
         *(Work(f"moved-{path.name}", path, "a session that moved here", partial(link_tree, path)) for path in moved),
         *(Work("carry", path, "your private files for tasks", partial(link_tree, path)) for path in carry),
     ]
@@ -144,11 +147,53 @@ def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
     if refs := [ref for ref in unmerged_refs(traces) if not _is_applied(home, ref)]:
         about = ", ".join(sorted({f"{kind} {id_[:12]}" for kind, id_ in map(_subject, refs)}))
         write = partial(write_bundle, traces.git_dir, refs)
-        yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write)
+        results = tuple(filter(None, (_result(home, traces, ref) for ref in refs)))
+        yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write, results)
     for path in traces.work_trees:
         if trio.run(has_only_copies, Loss(paths=[str(path)])):
             about = "uncommitted work in a terminal's work tree"
             yield Work(f"work-tree-{_name(path)}", path, about, partial(write_uncommitted, path))
+
+
+def _result(home: Home, traces: Traces, ref: str) -> tuple[str, str] | None:
+    """Describe the result of a task or job, with the command that applies it; None for other refs."""
+    id_ = _subject(ref)[1]
+    if ref == f"{REFS}job/{id_}/line":
+        about, base = f"job {id_[:12]}", traces.refs.get(f"{REFS}job/{id_}/base")
+    elif tasks := [one for one in _recorded(home, id_) if ref == ref_of(one.text_id, one.key.attempt)]:
+        # The job's own result has the changes of its merged steps.
+        about, base = _about(tasks[0]), None if tasks[0].spec.step else tasks[0].spec.tree
+    else:
+        return None
+    # Unlike cherry-pick, this works for merges, and on top of the uncommitted changes that were sent.
+    words = ["git", "diff-tree", "--binary", str(base)[:12], ref.replace("refs/", "refs/rescued/", 1)]
+    return (about, f"{shlex.join(words)} | git apply") if base else None
+
+
+def _work_of(home: Home, copy: OnlyCopy) -> Work:
+    tasks = _recorded(home, copy.path.name[:FOLDER_CHARS]) if copy.name.startswith("task-") else []
+    about = _about(tasks[0]) if tasks else copy.about
+    return Work(copy.name, copy.path, about, partial(rescue_one, home, copy, link_tree))
+
+
+def _recorded(home: Home, prefix: str) -> list[Task]:
+    try:
+        return read_once(home.tasks_db, partial(find_tasks, prefix=prefix))
+    except MeshError:
+        return []
+
+
+def task_title(task: Task) -> str:
+    """Name a task or terminal for a person."""
+    terminal = task.terminal or task.spec.terminal
+    return f"terminal {terminal.name or task.text_id[:12]}" if terminal else f"task {task.text_id[:12]}"
+
+
+def _about(task: Task) -> str:
+    spec, title = task.spec, task_title(task)
+    title += f" in {spec.project}" if spec.project else ""
+    what = asked.prompt if (asked := spec.agent or spec.terminal) else shlex.join(map(os.fsdecode, spec.argv))
+    return one_line(f"{title}: {what}" if what else title, _ABOUT_CHARS)
 
 
 def _name(path: Path) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -20,12 +21,7 @@ from node.hooks.undo.save import set_aside
 from node.machines.upkeep.rescue import HOW_TO_USE
 
 PREFIX = "hivemesh-saved-"
-_README = """\
-`hivemesh self uninstall` saved these, because they may exist nowhere else.
-
-{listed}
-
-{how}"""
+_HEADING = "`hivemesh self uninstall` saved these, because they may exist nowhere else.\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +33,14 @@ class Work:
         path: Where it is.
         about: What it is, for a person.
         write: Makes the copy at a path.
+        results: For a bundle: what each result in it is, and the command that applies it.
     """
 
     name: str
     path: Path
     about: str
     write: Callable[[Path], None]
+    results: tuple[tuple[str, str], ...] = ()
 
 
 class SavedFolder:
@@ -68,8 +66,7 @@ class SavedFolder:
             for one in new.values():
                 trio.run(remove_parts, self.path, [one.name])
                 one.write(self.path / one.name)
-            listed = "\n".join(f"{one.name}\n  {one.about}\n  from {one.path}" for one in (self.saved | new).values())
-            (self.path / "README.txt").write_bytes(os.fsencode(_README.format(listed=listed, how=HOW_TO_USE)))
+            (self.path / "README.txt").write_bytes(os.fsencode(_readme(self.path, (self.saved | new).values())))
             _sync(self.path)
         except (OSError, RecursionError, NotSaved, MeshError) as error:
             if not self.saved:
@@ -79,6 +76,22 @@ class SavedFolder:
                 hint="fix that, then repeat this command",
             ) from None
         self.saved |= new
+
+
+def _readme(folder: Path, work: Iterable[Work]) -> str:
+    parts = [_HEADING]
+    for one in work:
+        parts.append(f"{one.name}\n  {one.about}\n  from {one.path}\n")
+        if one.results:
+            parts += [
+                "  To get the changes back, run these two commands, then that of a task or job:\n"
+                f"    cd {shlex.quote(str(one.path))}\n"
+                f"    git fetch {shlex.quote(str(folder / one.name))} 'refs/*:refs/rescued/*'\n",
+                *(f"  {about}\n    {command}\n" for about, command in one.results),
+                "  If `git apply` fails, commit your own changes and repeat it with --3way.\n",
+            ]
+    parts += [how for patterns, how in HOW_TO_USE.items() if any(any(folder.glob(one)) for one in patterns)]
+    return "\n".join(parts)
 
 
 def write_uncommitted(tree: Path, target: Path) -> None:

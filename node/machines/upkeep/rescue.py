@@ -27,22 +27,31 @@ README = """\
 {listed}
 
 {how}"""
-HOW_TO_USE = """\
-A task's `tree` is a git work tree, and a task may have changed the settings in its `repo`.
+HOW_TO_USE = {
+    ("task-*/tree",): """\
+A task's `tree` has its files; copy those that you need. It is a git work tree,
+and the task may have changed the git settings in `repo`.
+""",
+    ("*/files",): """\
 `files` has set-aside files as they were; to put them back:
 
     cp -a files/. WORK_TREE
-
-To read a bundle, in the repository that it came from:
+""",
+    ("*.bundle", "*/*.bundle"): """\
+To get all files of any ref in a bundle, in the repository that it came from:
 
     git fetch FILE.bundle 'refs/*:refs/rescued/*'
-    git log --oneline --decorate-refs=refs/rescued --glob=refs/rescued
-
+    git for-each-ref refs/rescued
+    git worktree add --detach NEW_FOLDER REF
+""",
+    ("*/*.pack",): """\
 A `.pack` has the versions that were only staged, and commits that were on no branch.
 `manifest.json` names them under "staged" and "head":
 
     git unpack-objects < 0.pack && git show OBJECT
-"""
+""",
+}
+"""Instructions for each kind of saved file, by the patterns that find it."""
 _ALTERNATES_BYTES_MAX = 8_192
 Transfer = Callable[[Path, Path], object]
 
@@ -118,9 +127,8 @@ def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
                 dir=data.parent if os.access(data.parent, os.W_OK) else Path.home(),
             )
         )
-        (place / "README.txt").write_bytes(
-            os.fsencode(README.format(listed="\n".join(f"{one.name}: {one.about}" for one in copies), how=HOW_TO_USE))
-        )
+        listed, how = "\n".join(f"{one.name}: {one.about}" for one in copies), "\n".join(HOW_TO_USE.values())
+        (place / "README.txt").write_bytes(os.fsencode(README.format(listed=listed, how=how)))
         for one in copies:
             rescue_one(home, one, shutil.move, place / one.name)
     except OSError as error:

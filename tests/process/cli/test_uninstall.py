@@ -109,9 +109,13 @@ def write_there(node: Node, shop: Path, name: str) -> str:
     return str(node.lines("run", "mini", "--", "sh", "-c", f"echo {name} >{name}", cwd=shop)[-1]["task"])
 
 
-def fetch_saved(node: Node, shop: Path, bundle: Path) -> None:
+def follow_readme(node: Node, shop: Path, saved: Path) -> str:
+    """Run the commands that the README has for tasks and jobs, and return its text."""
     git(node, shop, "gc", "-q", "--prune=now")
-    git(node, shop, "fetch", "-q", str(bundle), "refs/*:refs/rescued/*")
+    text = (saved / "README.txt").read_text()
+    commands = [line for line in text.partition("--3way")[0].splitlines() if line.startswith("    ")]
+    subprocess.run(["sh", "-ec", "\n".join(commands)], env=node.environ, cwd=saved, timeout=5 * NEAR_S, check=True)
+    return text
 
 
 @needs_tmux
@@ -155,6 +159,10 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
     assert server.stdout.readline().startswith(b"answers at")
     Session(mini, mini.user).hook(IDLE)
 
+    mini.run("run", "laptop", "--detach", "--no-tree", "--", "sleep", "600")
+    new(mini, "laptop", "--name", "away")
+    assert mini.run("self", "uninstall", "--dry-run").out.count("on another machine") == 2
+
     root_key = write_words(read_key(laptop.home / "identity/root.key"))
     try:
         laptop.end()
@@ -169,8 +177,9 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
     finally:
         managers.close()
     [saved] = laptop.user.glob("hivemesh-saved-*")
-    assert str(saved) in said
+    assert all(text in said for text in (str(saved), "Restart any agent", "Close any HiveMesh screen"))
     until("mini is alone", lambda: ask(mini, "status")["mesh"]["members"] == 1)
+    until("its work there has ended", lambda: "on another machine" not in mini.run(*UNINSTALL, "--dry-run").out)
     mini.kill()
     mini.run(*UNINSTALL, timeout_s=300)
 
@@ -178,9 +187,9 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
     assert files(mini.user) == before[1]
     assert os.listdir(runtime) == []
     until("no process is left", lambda: not processes(laptop) + processes(mini))
-    fetch_saved(laptop, shop, *saved.glob("*.bundle"))
-    assert git(laptop, shop, "show", f"refs/rescued/hivemesh/{task}:result") == "result\n"
-    assert git(laptop, shop, "show", f"refs/rescued/hivemesh/job/{job}/line:job.txt") == "job\n"
+    assert f"task {task[:12]} in shop: sh -c 'echo result >result'" in follow_readme(laptop, shop, saved)
+    assert [(shop / name).read_text() for name in ("result", "job.txt")] == ["result\n", "job\n"]
+    assert "terminal api in shop" in next(mini.user.glob("hivemesh-saved-*/README.txt")).read_text()
     names = ("work-tree-*/files/a.txt", "undo-*/files/applied", "carry/shop/.env", "root-key.txt")
     texts = [path.read_text().strip() for name in names for path in saved.glob(name)]
     assert texts == ["edited", "applied", "private", root_key]
@@ -194,7 +203,10 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
     network.pair(mini, laptop)
     shop = repository(laptop)
     git(laptop, shop, "update-ref", "refs/hivemesh/ofanotherhome", "HEAD")
-    before, task = files(shop), write_there(laptop, shop, "result")
+    (shop / "a.txt").write_text("sent\n")
+    before = files(shop)
+    commits = "for n in 1 2; do echo $n >>a.txt; git -c user.name=a -c user.email=a@b commit -qam $n; done"
+    laptop.run("run", "mini", "--", "sh", "-ec", f"{commits}; echo result >result", cwd=shop)
     until("mini has cleaned up", lambda: not only_copies(find_home(str(mini.home), {})))
     laptop.end()
     own = {"notes.txt": b"mine", "tasks": None, "tasks/todo.txt": b"mine"}
@@ -223,8 +235,9 @@ def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network:
     assert (files(shop), files(laptop.home)) == (before, own)
     saved = next(laptop.user.glob("hivemesh-saved-*/README.txt")).parent
     assert str(saved) in said
-    fetch_saved(laptop, shop, *saved.glob("*.bundle"))
-    assert git(laptop, shop, "show", f"refs/rescued/hivemesh/{task}:result") == "result\n"
+    readme = follow_readme(laptop, shop, saved)
+    assert [(shop / name).read_text() for name in ("a.txt", "result")] == ["sent\n1\n2\n", "result\n"]
+    assert not any(kind in readme for kind in ("`tree`", "`files`", "`.pack`"))
 
     assert mini.ask(*UNINSTALL)["saved"] is None
     assert (mini.home.exists(), os.listdir(mini.user)) == (False, [])
