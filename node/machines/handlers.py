@@ -184,7 +184,7 @@ class MachineHandlers:
                 ]
             return [
                 f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, there: "
-                f"hivemesh machine key renew {me.name}"
+                f"hivemesh mesh renew {me.name}"
             ]
         if "admin" not in me.roles:
             return []

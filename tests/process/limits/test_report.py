@@ -22,12 +22,9 @@ def test_the_report_is_shown_once_after_an_absence(tmp_path, words):
             window.shows("Done (1)", "1 file changed", "Stopped (1)", "Spent: $0.00")
             assert "apply" in window.text().replace("\n", ""), "the line breaks where the length of the home has it"
             assert -1 < window.text().find("Waits for you (1)") < window.text().find("Done (1)")
-            if words:
-                window.shows("Press Enter")
-                window.keys("Enter")
-                until("the full screen is there", lambda: window.fact("alternate_on") == "1")
-            else:
-                window.ends(0)
+            window.shows("Press Enter")
+            window.keys("Enter")
+            until("the full screen is there", lambda: window.fact("alternate_on") == "1")
         since = heard(laptop)["from"]
         laptop.end()
         assert ask(mini, "report", on_return=True) is None

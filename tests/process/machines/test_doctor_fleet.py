@@ -122,7 +122,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
         set_clock(node, 80 * DAY_S)
     row = named(mini, "certificate", "ends in 10 days")
     start(laptop)
-    follow(row, "hivemesh machine key renew mini", laptop)
+    follow(row, "hivemesh mesh renew mini", laptop)
     soon_gone(mini, "certificate")
     laptop.run("down")
     for node in (laptop, mini):
@@ -130,7 +130,7 @@ def test_a_certificate_that_ends_soon_or_has_ended(network: Network):
     row = named(mini, "certificate", "expired at")
     start(laptop)
     named(laptop, "certificate", "the certificate of mini")
-    follow(row, "hivemesh machine key renew mini", laptop)
+    follow(row, "hivemesh mesh renew mini", laptop)
     soon_gone(mini, "certificate")
 
 
