@@ -174,7 +174,7 @@ def test_a_person_steers_the_lead_and_reads_its_reply():
     world.run(until=lambda: world.open("write")).order("say", text="how far are you?").run()
     assert prompt_of(world.of("lead")[0]).endswith("how far are you?")
     assert world.json()["reply"] == "two steps are under way"
-    with pytest.raises(Refused, match="job more"):
+    with pytest.raises(Refused, match="job revise more"):
         world.order("say", text="and now?")
 
 
