@@ -112,10 +112,13 @@ class Terminal:
         """Press keys, by their names in tmux."""
         self.agents.tmux("send-keys", "-t", self.name, *keys)
 
-    def answer(self, key: str = "Enter") -> None:
-        """Wait for a permission dialog and close it with a key."""
+    def answer(self, key: str = "Enter", taken: Callable[[], bool] | None = None) -> None:
+        """Wait for a permission dialog and close it with a key.
+
+        Pass ``taken`` if another dialog follows at once: the screen may never be seen without a dialog.
+        """
         self.wait_dialog()
-        self._press(key, lambda: DIALOG[self.agent] not in self.screen())
+        self._press(key, taken or (lambda: DIALOG[self.agent] not in self.screen()))
 
     def draft(self) -> str:
         """Read the first line of the input box."""

@@ -124,7 +124,7 @@ def test_the_dialog_does_not_wait_for_the_model_and_the_first_answer_stands(node
         claude.wait_dialog()
         print(f"the dialog was seen {time.monotonic() - asked_s:.2f} s after the request")
         assert "did not answer" not in str(verb(node, "status")["warnings"])
-        claude.answer("Enter")
+        claude.answer(taken=(shop / "first").exists)
         claude.until("the model is asked again", lambda: len(server.requests) == 2)
         server.go.set()
         claude.wait_said("over")
