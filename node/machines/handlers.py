@@ -183,8 +183,8 @@ class MachineHandlers:
                     "to join again with a new invite: hivemesh join --leave-current -"
                 ]
             return [
-                f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, there: "
-                f"hivemesh mesh renew {me.name}"
+                f"this machine's certificate expired at {self._expiry(me)}; renew it on an admin machine, "
+                f"there: hivemesh mesh renew {me.name}"
             ]
         if "admin" not in me.roles:
             return []
