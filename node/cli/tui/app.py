@@ -337,7 +337,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if not self._nearby or self.pane or self._dialog or self._request or self._navigation.searching:
             return []
         more = f" (and {len(self._nearby) - 1} more)" * (len(self._nearby) > 1)
-        text = f"{shown(self._nearby[0])}{more} is on this network. If it is yours, press A here and there to pair."
+        text = f"{shown(self._nearby[0])}{more} is on this network. If it is yours, press A on both machines to pair."
         return [((f" {part}", "bold cyan"),) for part in folded(text, columns - 2)]
 
     def _notice_lines(self, entry: Entry | None, columns: int) -> list[Line]:
