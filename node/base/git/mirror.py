@@ -26,6 +26,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import OwnerId, base32
 from node.base.git.bare import make_bare
 from node.base.git.command import Git, GitFailed
+from node.base.git.tree_check import is_commit_id
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import KNOWN_COMMITS_MAX
 from node.base.system.cache import InUse, set_aside
@@ -35,7 +36,11 @@ TREES_MAX = 32
 """
 PACKS_MAX = 50
 """Packs that one mirror can hold; with more, they are combined into one."""
+SMALL_PACK_BYTES = 64 << 10
+"""After a pack up to this size, the mirror's history is not listed again; at worst, its objects are sent once more."""
 _DAMAGED = "damaged"
+_HISTORY = "history"
+"""File with the last listing of the mirror's commits."""
 
 _log = logging.getLogger(__name__)
 
@@ -67,21 +72,37 @@ class Mirror:
             commit: The wanted commit; if it is here, it is the only one returned.
 
         Returns:
-            The newest commits, at most KNOWN_COMMITS_MAX; none if the mirror is damaged.
+            The last received commits, then the newest of their ancestors, at most KNOWN_COMMITS_MAX in all; none if the
+            mirror is damaged.
         """
         if self.has_tree(commit):
             os.utime(self._mark(commit))
             return (bytes.fromhex(commit),)
-        if not any(self.marks.iterdir()):
+        if not (marks := self.newest_marks()[:TREES_MAX]):
             return ()
         try:
-            args = ["rev-list", "--all", f"--max-count={KNOWN_COMMITS_MAX}"]
-            listed = await git.run(args, cwd=self.folder, env={"GIT_DIR": str(self.folder)})
+            # A requester that no longer has the snapshots still knows their ancestors.
+            listed = dict.fromkeys([*(mark.name for mark in marks), *await self._history(git)])
         except GitFailed as failed:
             _log.warning("the mirror %s is damaged and will be made again: %s", self.folder, failed.message)
             self.mark_damaged()
             return ()
-        return tuple(bytes.fromhex(line.decode()) for line in listed.split())
+        return tuple(map(bytes.fromhex, filter(is_commit_id, listed)))[:KNOWN_COMMITS_MAX]
+
+    async def _history(self, git: Git) -> list[str]:
+        file, listed = self.folder / _HISTORY, b""
+        with suppress(OSError):
+            listed = file.read_bytes()
+        if not listed.endswith(b"\n"):
+            args = ["rev-list", "--all", f"--max-count={KNOWN_COMMITS_MAX}"]
+            listed = await git.run(args, cwd=self.folder, env={"GIT_DIR": str(self.folder)})
+            with suppress(OSError):
+                file.write_bytes(listed)
+        return listed.decode("ascii", "replace").split()
+
+    def newest_marks(self) -> list[Path]:
+        """List the references of the received commits, the last used one first."""
+        return sorted(self.marks.iterdir(), key=lambda mark: mark.stat().st_mtime, reverse=True)
 
     def store_pack(self, repo: Path, commit: str) -> None:
         """Move a task's received objects into the mirror, and record the commit.
@@ -98,6 +119,8 @@ class Mirror:
         packs = repo / "objects" / "pack"
         # Move the index last: git ignores a pack without one.
         for path in sorted(packs.iterdir(), key=lambda path: path.suffix == ".idx"):
+            if path.stat().st_size > SMALL_PACK_BYTES:
+                (self.folder / _HISTORY).unlink(missing_ok=True)
             path.rename(self.objects / "pack" / path.name)
         self._mark(commit).write_text(f"{commit}\n")
 
@@ -231,9 +254,7 @@ class Mirrors:
             if folder in self._held or not Mirror(folder).marks.is_dir():
                 continue
             needed = in_use().get(folder, frozenset())
-            for mark in sorted(Mirror(folder).marks.iterdir(), key=lambda mark: mark.stat().st_mtime, reverse=True)[
-                TREES_MAX:
-            ]:
+            for mark in Mirror(folder).newest_marks()[TREES_MAX:]:
                 if mark.name not in needed:
                     mark.unlink()
             if len(list((folder / "objects" / "pack").glob("*.pack"))) > PACKS_MAX:
@@ -244,6 +265,8 @@ class Mirrors:
         with trio.CancelScope() as scope:
             self._packing[folder] = scope, over
             try:
+                # It may name commits that are deleted now.
+                (folder / _HISTORY).unlink(missing_ok=True)
                 for torn in (folder / "objects" / "pack").glob("*tmp*"):
                     torn.unlink()
                 args = ["repack", "-a", "-d", "-q"]

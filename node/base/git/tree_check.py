@@ -69,6 +69,11 @@ class TreeEntry:
     name: bytes
     object_id: bytes
 
+    @property
+    def is_tree(self) -> bool:
+        """True for a folder."""
+        return self.mode == _TREE
+
 
 def is_commit_id(text: str) -> bool:
     """Check whether a text is a complete object id."""
@@ -122,6 +127,8 @@ def is_git_name(name: bytes) -> bool:
     """Check whether any file system could take a name for ``.git``, by case, invisible characters, or NTFS's short and
     padded forms.
     """
+    if name.isascii() and b"git" not in name.lower():
+        return False
     text = name.decode("utf-8", "replace").translate(_INVISIBLE_TO_HFS)
     folded = unicodedata.normalize("NFKC", text).casefold().split(":", 1)[0].rstrip(" .")
     return folded in (".git", "git~1")
@@ -165,7 +172,7 @@ def measure(
 def _subtrees(tree: bytes, trees: Mapping[bytes, list[TreeEntry]]) -> Iterator[bytes]:
     if tree not in trees:
         raise BadTree("the tree is incomplete")
-    return iter([entry.object_id for entry in trees[tree] if entry.mode == _TREE])
+    return iter([entry.object_id for entry in trees[tree] if entry.is_tree])
 
 
 def _sum(entries: list[TreeEntry], totals: Mapping[bytes, TreeTotals], sizes: Mapping[bytes, int]) -> TreeTotals:
@@ -174,7 +181,7 @@ def _sum(entries: list[TreeEntry], totals: Mapping[bytes, TreeTotals], sizes: Ma
     for entry in entries:
         count += 1
         name_bytes = len(entry.name)
-        if entry.mode == _TREE:
+        if entry.is_tree:
             below = totals[entry.object_id]
             count += below.entries
             file_bytes += below.file_bytes

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import os
 import re
+import subprocess
 import sys
 from binascii import hexlify, unhexlify
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
@@ -21,7 +23,9 @@ from mesh.base.errors import Refused
 from node.base.git.bare import make_bare, set_work_tree
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.mirror import Mirror
+from node.base.git.parallel import run_both
 from node.base.git.tree_check import (
+    DEPTH_MAX,
     ENTRIES_MAX,
     BadTree,
     TreeEntry,
@@ -40,7 +44,7 @@ UNPACK_CPU_S_MAX = 300
 TREES_BYTES_MAX = 64 << 20
 """Total size of the tree objects of a received tree; a tree with more is refused."""
 MEASURED_MAX = 20_000
-"""Folders whose totals are remembered, so that only changed ones are parsed for the next task; with more, all are
+"""Folders whose totals are remembered, so that only changed ones are read for the next task; with more, all are
 forgotten.
 """
 ARRIVAL_S_MAX = 6 * 3600.0
@@ -75,6 +79,9 @@ TAKE_CONFIG = {
     "core.autocrlf": "false",
 }
 _TREE_LINE = re.compile(rb"([0-9a-f]{40,64}) tree ([0-9]{1,12})\n")
+_OBJECT_LINE = re.compile(rb"([0-9a-f]{40,64}) [a-z]+ ([0-9]{1,12})\n")
+_IDS_PER_WRITE = 60
+"""So many ids fit into the smallest pipe, so writing them cannot block while git waits for its answers to be read."""
 
 
 def _limits(bytes_max: int) -> tuple[str, ...]:
@@ -112,7 +119,11 @@ async def take_tree_untrusted(
         received = await index_pack(git, repo, chunks)
         if not received and mirror is not None and mirror.has_tree(commit):
             return
-        totals = await count_tree(git, repo, commit)
+        # The walk finds objects that the mirror has lost, also in folders that are not measured again.
+        walk = ["rev-list", "--objects", "--quiet", "--no-walk", commit]
+        _, totals = await run_both(
+            partial(git.run, walk, cwd=repo, env={"GIT_DIR": str(repo)}), partial(count_tree, git, repo, commit)
+        )
         refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
         if mirror is not None:
             mirror.store_pack(repo, commit)
@@ -167,6 +178,8 @@ async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool
 async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit") -> TreeTotals:
     """Measure the tree of a commit without checking it out.
 
+    Folders that were measured before are not read, so this does not prove that their objects are in the repository.
+
     Args:
         git: Git without any user's configuration.
         repo: Repository that contains all its objects.
@@ -177,42 +190,94 @@ async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit")
         Totals of the tree.
 
     Raises:
-        BadTree: The tree contains a forbidden entry, or exceeds a limit.
-        GitFailed: Objects are missing.
+        BadTree: The tree is incomplete, contains a forbidden entry, or exceeds a limit.
+        GitFailed: The repository cannot be read.
     """
     env = {"GIT_DIR": str(repo)}
-    id_bytes = len(top) // 2
-    listed_max = (ENTRIES_MAX + 1) * (len(top) + 32)
-    # A commit is listed first, then its tree with everything in it.
-    ids = await git.run(
-        ["rev-list", "--objects", "--no-object-names", "--no-walk", top], cwd=repo, env=env, stdout_bytes_max=listed_max
-    )
-    form = "--batch-check=%(objectname) %(objecttype) %(objectsize)"
-    lines = await git.run(["cat-file", "--buffer", form], cwd=repo, env=env, feed=ids, stdout_bytes_max=2 * listed_max)
-    first, *rest = lines.splitlines()
-    if not first.startswith(top.encode() + b" " + kind + b" "):
-        raise BadTree(f"{top} is not a {kind.decode()}")
-    sizes: dict[bytes, int] = {}
-    trees: list[bytes] = []
-    for line in rest if kind == b"commit" else [first, *rest]:
-        name, what, size = line.split(b" ")
-        if what == b"tree":
-            trees.append(unhexlify(name))
-        sizes[unhexlify(name)] = int(size)
-    if sum(sizes[tree] for tree in trees) > TREES_BYTES_MAX:
-        raise BadTree("the tree's folders are too large")
-    totals = {tree: git.measured[tree] for tree in trees if tree in git.measured}
-    new = b"".join(hexlify(tree) + b"\n" for tree in trees if tree not in totals)
-    content = await git.run(
-        ["cat-file", "--buffer", "--batch"], cwd=repo, env=env, feed=new, stdout_bytes_max=2 * TREES_BYTES_MAX
-    )
-    found = await trio.to_thread.run_sync(
-        lambda: measure(trees[0], _read_trees_untrusted(content, id_bytes), sizes, totals)
-    )
+    async with git.open(["cat-file", "--batch"], cwd=repo, env=env, stdout=subprocess.PIPE) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        async with process.stdout:
+            reader = _ObjectReader(process.stdin, process.stdout)
+            root = await reader.root_tree(top, kind)
+            trees, totals = await _read_new_trees(reader, root, git.measured)
+    files = {entry.object_id for entries in trees.values() for entry in entries if not entry.is_tree}
+    lines = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=repo, env=env, feed=_id_lines(files))
+    sizes = {unhexlify(name): int(size) for name, size in _OBJECT_LINE.findall(lines)}
+    found = await trio.to_thread.run_sync(measure, root, trees, sizes, totals)
     if len(git.measured) + len(totals) > MEASURED_MAX:
         git.measured.clear()
     git.measured.update(islice(((tree, one) for tree, one in totals.items() if not one.clashes), MEASURED_MAX))
     return found
+
+
+def _id_lines(ids: Iterable[bytes]) -> bytes:
+    return b"".join(hexlify(one) + b"\n" for one in ids)
+
+
+class _ObjectReader:
+    """Reads objects from a running ``git cat-file --batch``, at most TREES_BYTES_MAX in all."""
+
+    def __init__(self, requests: trio.abc.SendStream, answers: trio.abc.ReceiveStream) -> None:
+        self._requests = requests
+        self._answers = answers
+        self._left_bytes = TREES_BYTES_MAX
+
+    async def root_tree(self, top: str, kind: bytes) -> bytes:
+        """Check the type of a commit or tree, and return the id of its tree."""
+        header, _, body = (await self.read([bytes.fromhex(top)])).partition(b"\n")
+        tree = body.removeprefix(b"tree ")[: len(top)].decode("ascii", "replace") if kind == b"commit" else top
+        if not header.startswith(b"%s %s " % (top.encode(), kind)) or not is_commit_id(tree):
+            raise BadTree(f"{top} is not a {kind.decode()}")
+        return bytes.fromhex(tree)
+
+    async def read(self, ids: list[bytes]) -> bytes:
+        """Return git's output for the objects.
+
+        Raises:
+            BadTree: One is missing, or they are too large.
+        """
+        content, at = bytearray(), 0
+        for number in range(len(ids)):
+            if number % _IDS_PER_WRITE == 0:
+                # If git ended early, its output ends too.
+                with suppress(trio.BrokenResourceError):
+                    await self._requests.send_all(_id_lines(ids[number : number + _IDS_PER_WRITE]))
+            while content.find(b"\n", at) < 0:
+                content += await self._receive()
+            if (found := _OBJECT_LINE.match(content, at)) is None:
+                raise BadTree("the tree is incomplete")
+            self._left_bytes -= int(found[2])
+            if self._left_bytes < 0:
+                raise BadTree("the tree's folders are too large")
+            at = found.end() + int(found[2]) + 1
+            while len(content) < at:
+                content += await self._receive()
+        return bytes(content)
+
+    async def _receive(self) -> bytes | bytearray:
+        if data := await self._answers.receive_some():
+            return data
+        raise BadTree("the tree is incomplete")
+
+
+async def _read_new_trees(
+    reader: _ObjectReader, root: bytes, measured: Mapping[bytes, TreeTotals]
+) -> tuple[dict[bytes, list[TreeEntry]], dict[bytes, TreeTotals]]:
+    """Read a tree level by level, and return the entries of its new folders and the totals of those measured before."""
+    trees: dict[bytes, list[TreeEntry]] = {}
+    totals: dict[bytes, TreeTotals] = {}
+    level = {root}
+    for _ in range(DEPTH_MAX + 1):
+        totals.update((tree, measured[tree]) for tree in level if tree in measured)
+        if not (wanted := [tree for tree in level if tree not in totals and tree not in trees]):
+            return trees, totals
+        new = await trio.to_thread.run_sync(_read_trees_untrusted, await reader.read(wanted), len(root))
+        trees.update(new)
+        if sum(map(len, trees.values())) > ENTRIES_MAX:
+            raise BadTree(f"the tree has over {ENTRIES_MAX} files and folders")
+        level = {entry.object_id for entries in new.values() for entry in entries if entry.is_tree}
+    raise BadTree(f"the tree is deeper than {DEPTH_MAX} folders")
 
 
 def _read_trees_untrusted(content: bytes, id_bytes: int) -> dict[bytes, list[TreeEntry]]:

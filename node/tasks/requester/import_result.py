@@ -13,11 +13,14 @@ import dataclasses
 import itertools
 import os
 import re
+from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.git.bare import make_bare
 from node.base.git.command import GitFailed, last_line
+from node.base.git.parallel import run_both
 from node.base.git.tree_check import refuse_clashes
 from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -121,21 +124,13 @@ class _Import:
         Raises:
             Refused, PeerFault: The result is invalid, or the user's repository is missing.
         """
-        head = self._head
         await self._prepare()
         try:
-            await index_pack(self._git, self._back, read_chunks(result, head.size))
-            if self._task.spec.tree:
-                tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
-                await check_origin(
-                    self._git, self._back, self._task.spec.tree, tops, os.fstat(result).st_size - head.size
-                )
-            if head.unmerged and not head.tip and (only := await self._only_unmerged()):
-                self._notes.append("the task left its changes in a stash or on another branch")
-                head = self._head = dataclasses.replace(head, tip=only, unmerged="")
-            found = await self._check_tip() if head.tip else TaskResult()
-            if head.unmerged:
-                await self._check(head.unmerged)
+            async with aclosing(read_chunks(result, self._head.size)) as chunks:
+                await run_both(self._check_repository, partial(index_pack, self._git, self._back, chunks))
+            origin = partial(self._check_origin, self._head, os.fstat(result).st_size - self._head.size)
+            _, found = await run_both(origin, self._check_commits)
+            head = self._head
             artifacts = await self._check_out_artifacts() if head.artifacts else 0
         except GitFailed as failed:
             raise BadResult(f"the result is invalid: {last_line(failed.text)}") from failed
@@ -149,6 +144,22 @@ class _Import:
         if ref or not head.tip:
             await remove_parts(self._folder, ("result",), self._task.inode)
         return ImportedResult(dataclasses.replace(found, ref=ref, artifacts=artifacts), "; ".join(self._notes))
+
+    async def _check_origin(self, head: ResultHeader, pack_bytes: int) -> None:
+        if sent := self._task.spec.tree:
+            tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
+            await check_origin(self._git, self._back, sent, tops, pack_bytes)
+
+    async def _check_commits(self) -> TaskResult:
+        """Check the returned commits. Their origin is not known yet, so nothing of them may leave ``back``."""
+        head = self._head
+        if head.unmerged and not head.tip and (only := await self._only_unmerged()):
+            self._notes.append("the task left its changes in a stash or on another branch")
+            head = self._head = dataclasses.replace(head, tip=only, unmerged="")
+        found = await self._check_tip() if head.tip else TaskResult()
+        if head.unmerged:
+            await self._check(head.unmerged)
+        return found
 
     async def _only_unmerged(self) -> str:
         """Return the commit of the only stash or branch that the task left; empty if there are several, or it is not
@@ -187,15 +198,9 @@ class _Import:
         return made.decode().strip()
 
     async def _prepare(self) -> None:
-        """Create ``back`` anew, with access to the objects that a thin pack builds on.
-
-        Raises:
-            Refused: The user's repository is missing.
-        """
+        """Create ``back`` anew, with access to the objects that a thin pack builds on."""
         sent, back = self._task.spec.tree or "", self._back
         await remove_parts(self._folder, ("back", "artifacts"), self._task.inode)
-        if sent:
-            await self._check_repository()
         # Through the snapshot git also reads the objects that the snapshot borrows from the user's repository and
         # submodules.
         make_bare(back, sha256=len(sent) == 64, alternates=[self._folder / "sent" / "objects"] if sent else [])
@@ -204,6 +209,8 @@ class _Import:
         (back / "info" / "attributes").write_text("* -text -eol -ident -filter -working-tree-encoding\n")
 
     async def _check_repository(self) -> None:
+        if not self._task.spec.tree:
+            return
         try:
             await self._own_git.run(["rev-parse", "--git-dir"], cwd=self._top)
         except (GitFailed, Refused) as fault:
@@ -233,9 +240,11 @@ class _Import:
             BadResult, BadTree: The commit is invalid.
         """
         sent = self._task.spec.tree or ""
-        totals = await count_tree(self._git, self._back, tip)
+        totals, listed = await run_both(
+            partial(count_tree, self._git, self._back, tip),
+            partial(self._run, "log", "--format=%P%x09%ae", f"--max-count={COMMITS_MAX + 1}", tip, f"^{sent}"),
+        )
         refuse_clashes(totals, case_sensitive=is_case_sensitive(self._folder))
-        listed = await self._run("log", "--format=%P%x09%ae", f"--max-count={COMMITS_MAX + 1}", tip, f"^{sent}")
         commits = [line.partition("\t")[::2] for line in listed.decode("utf-8", "replace").split("\n") if line]
         if len(commits) > COMMITS_MAX:
             raise BadResult(f"the result has more than {COMMITS_MAX} commits")

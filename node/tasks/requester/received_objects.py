@@ -8,11 +8,13 @@ import os
 import tempfile
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 from pathlib import Path
 
 import trio
 
 from node.base.git.command import Git, feed_all
+from node.base.git.parallel import run_both
 from node.base.git.unpack import TAKE_CONFIG
 from node.tasks.state.result import BadResult
 
@@ -56,21 +58,25 @@ async def check_origin(git: Git, back: Path, sent: str, tops: Sequence[str], pac
     Raises:
         BadResult: The result refers to other objects of the user's repository.
     """
-    form = f"--object-format={'sha256' if len(sent) == 64 else 'sha1'}"
-    index = b"".join(path.read_bytes() for path in (back / "objects" / "pack").glob("*.idx"))
-    rows = (
-        [line.split(b" ") for line in (await git.run(["show-index", form], feed=index)).splitlines()] if index else []
+    offsets, fresh = await run_both(
+        partial(_pack_offsets, git, back, sha256=len(sent) == 64), partial(_list, git, back, *tops, "--not", sent)
     )
-    came = {name for at, name, *_ in rows if int(at) < pack_bytes - len(sent) // 2}
-    borrowed = {name for _, name, *_ in rows} - came
-    fresh = set((await _list(git, back, *tops, "--not", sent)).split())
+    came = {name for name, at in offsets if at < pack_bytes - len(sent) // 2}
+    not_received = {*fresh.split(), *(name for name, _ in offsets)} - came
     # The worker leaves out objects that it had from older commits, for example a file that is as it once was again.
-    not_received = (fresh | borrowed) - came
-    if not_received <= set((await _list(git, back, f"{sent}^{{tree}}")).split()) or not_received <= set(
-        (await _list(git, back, sent)).split()
-    ):
-        return
-    raise BadResult("the result refers to objects of your repository that were not sent to the worker")
+    for source in (f"{sent}^{{tree}}", sent):
+        if not_received:
+            not_received.difference_update((await _list(git, back, source)).split())
+    if not_received:
+        raise BadResult("the result refers to objects of your repository that were not sent to the worker")
+
+
+async def _pack_offsets(git: Git, back: Path, *, sha256: bool) -> list[tuple[bytes, int]]:
+    """List the objects of a repository's only pack, each with its position there."""
+    index = b"".join(path.read_bytes() for path in (back / "objects" / "pack").glob("*.idx"))
+    form = f"--object-format={'sha256' if sha256 else 'sha1'}"
+    listed = await git.run(["show-index", form], feed=index) if index else b""
+    return [(name, int(at)) for at, name, *_ in map(bytes.split, listed.splitlines())]
 
 
 async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str]) -> None:

@@ -12,7 +12,8 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import OwnerId
-from node.base.git.mirror import PACKS_MAX, TREES_MAX, Mirror, Mirrors
+from node.base.git.command import Git
+from node.base.git.mirror import PACKS_MAX, SMALL_PACK_BYTES, TREES_MAX, Mirror, Mirrors
 from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.tasks import TaskSpec
 from node.base.system.cache import ASIDE, remove_aside
@@ -21,6 +22,7 @@ from tests.integration.node.base.git.test_repository import make, sh, snap
 from tests.integration.node.base.git.test_unpack import GIT, Chunks
 
 ANA, BEN = OwnerId(b"a" * 16), OwnerId(b"b" * 16)
+UNKNOWN = "f" * 40
 
 
 def spec(commit: str, repository: bytes | None = b"r" * 16, project: str = "shop") -> TaskSpec:
@@ -85,6 +87,40 @@ async def test_objects_of_one_owner_are_neither_used_for_nor_shown_to_another(tm
     )
 
 
+async def test_commits_are_listed_without_git_until_a_large_pack_arrives(tmp_path: Path):
+    mirrors, sender = Mirrors(tmp_path / "repos"), Sender(tmp_path)
+    base, first = sh(sender.folder, "rev-parse", "HEAD"), await sender.commit()
+    mirror = mirrors.mirror(ANA, spec(first))
+    await sender.arrive(mirrors, ANA, first, await sender.pack(first))
+    assert [one.hex() for one in await mirror.commits(GIT, UNKNOWN)] == [first, base]
+    second = await sender.commit()
+    await sender.arrive(mirrors, ANA, second, await sender.pack(second, base))
+    no_git = Git({"PATH": str(tmp_path)}, time_limit_s=60, trusted_home=False)
+    assert {one.hex() for one in await mirror.commits(no_git, UNKNOWN)} == {second, first, base}
+    (sender.folder / "a").write_bytes(os.urandom(2 * SMALL_PACK_BYTES))
+    sh(sender.folder, "commit", "-qam", "large")
+    third = await sender.commit()
+    await sender.arrive(mirrors, ANA, third, await sender.pack(third, base))
+    assert bytes.fromhex(sh(sender.folder, "rev-parse", "HEAD")) in await mirror.commits(GIT, UNKNOWN)
+
+
+async def test_a_file_that_the_mirror_lost_is_noticed_in_a_folder_that_was_measured_before(tmp_path: Path):
+    mirrors, sender = Mirrors(tmp_path / "repos"), Sender(tmp_path)
+    first = sh(sender.folder, "rev-parse", "HEAD")
+    await snap(sender.folder)
+    await sender.arrive(mirrors, ANA, first, await sender.pack(first))
+    first_pack = list((mirrors.mirror(ANA, spec(first)).objects / "pack").iterdir())
+    tree = sh(sender.folder, "mktree", stdin=f"100644 blob {sh(sender.folder, 'rev-parse', 'HEAD:a')}\tb\n")
+    second = sh(sender.folder, "commit-tree", tree, "-p", first, "-m", "renamed")
+    await sender.arrive(mirrors, ANA, second, await sender.pack(second, first))
+    for file in first_pack:
+        file.unlink()
+    third = sh(sender.folder, "commit-tree", tree, "-p", second, "-m", "the same files")
+    with pytest.raises(Refused, match="missing blob") as refused:
+        await sender.arrive(mirrors, ANA, third, await sender.pack(third, second))
+    assert refused.value.reason == "bad_tree"
+
+
 async def test_a_refused_tree_leaves_nothing_in_the_mirror(tmp_path: Path):
     mirrors, sender = Mirrors(tmp_path / "repos"), Sender(tmp_path)
     first = sh(sender.folder, "rev-parse", "HEAD")
@@ -109,6 +145,7 @@ async def test_many_packs_are_combined_and_needed_trees_stay(tmp_path: Path):
     for _ in range(3):
         commits.append(await sender.commit())
         folder = await sender.arrive(mirrors, ANA, commits[-1], await sender.pack(commits[-1], first))
+    assert bytes.fromhex(commits[1]) in await mirror.commits(GIT, UNKNOWN)
     for n in range(PACKS_MAX):
         (mirror.marks / f"{n:040x}").write_text(f"{first}\n")
         (mirror.objects / "pack" / f"pack-{n}.pack").touch()
@@ -120,6 +157,7 @@ async def test_many_packs_are_combined_and_needed_trees_stay(tmp_path: Path):
     objects = sh(mirror.folder, "cat-file", "--batch-check=%(objectname)", "--batch-all-objects").splitlines()
     assert commits[0] in objects
     assert commits[1] not in objects
+    assert bytes.fromhex(commits[1]) not in await mirror.commits(GIT, UNKNOWN)
     assert sh(folder / "repo", "rev-list", "--objects", "--count", first) == "3", (
         "a task's own repository reads the new pack"
     )

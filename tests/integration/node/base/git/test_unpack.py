@@ -15,7 +15,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from node.base.git.command import Git
-from node.base.git.unpack import check_out, take_tree_untrusted
+from node.base.git.unpack import check_out, count_tree, take_tree_untrusted
 
 GIT = Git(os.environ, time_limit_s=60, trusted_home=False)
 COMMIT, TREE, BLOB = 1, 2, 3
@@ -220,6 +220,21 @@ async def test_filters_named_by_the_tree_do_not_run(tmp_path: Path):
     await take(tmp_path / "t", commit, pack_of((BLOB, BODY), (BLOB, attributes), (TREE, tree), (COMMIT, commit)))
     await check_out(GIT, tmp_path / "t", object_id(COMMIT, commit).hex())
     assert (tmp_path / "t" / "tree" / "a").read_bytes() == BODY
+
+
+async def test_only_changed_folders_are_read_and_all_are_counted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """There are more folders than git's input and output hold at once."""
+    folders = [evil_tree(b"%0100d" % number) for number in range(3_000)]
+    wide = b"".join(line(b"40000", b"%04d" % number, object_id(TREE, one)) for number, one in enumerate(folders))
+    top = b"".join(line(b"40000", name, object_id(TREE, wide)) for name in (b"a", b"b"))
+    trees = [(TREE, one) for one in (*folders, wide, top)]
+    await take(tmp_path, commit_of(wide), pack_of((BLOB, BODY), *trees, (COMMIT, commit_of(wide))))
+    args = tmp_path / "repo", object_id(TREE, top).hex()
+    monkeypatch.setattr("node.base.git.unpack.TREES_BYTES_MAX", 1_000)
+    totals = await count_tree(GIT, *args, kind=b"tree")
+    assert (totals.entries, totals.file_bytes, totals.depth) == (12_002, 6_000 * len(BODY), 3)
+    with pytest.raises(MeshError, match="folders are too large"):
+        await count_tree(Git(os.environ, time_limit_s=60, trusted_home=False), *args, kind=b"tree")
 
 
 async def test_a_missing_git_is_refused(tmp_path: Path):
