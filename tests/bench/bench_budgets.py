@@ -1,5 +1,5 @@
 """The hook's time without and with limits, and the time until a limit that is reached on one machine stops a call on
-another (target: 2 s).
+another.
 """
 
 from __future__ import annotations

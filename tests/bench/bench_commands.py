@@ -1,4 +1,4 @@
-"""Whole commands against what they compete with: ``status`` against bare imports, ``run`` against ssh, in one run.
+"""``status`` against bare imports, and the nodes and the sshd with which other benchmarks time whole commands.
 
 Each pair is timed in turn (A B A B ...), so a machine whose speed drifts shifts both.
 """
@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 ROUNDS = 15
@@ -50,7 +51,9 @@ def pair(a: list[str], b: list[str], rounds: int = ROUNDS, **how: object) -> tup
 @contextlib.contextmanager
 def node(home: Path, *words: str) -> Iterator[dict[str, object]]:
     command = [*binary(), "--home", str(home), "--json", "up", "--listen", "127.0.0.1:0", "--no-discovery", *words]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+    # Reading the user's own transcripts would keep the node busy.
+    env = {**os.environ, "CLAUDE_CONFIG_DIR": f"{home}-claude", "CODEX_HOME": f"{home}-codex"}
+    process = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     try:
         assert process.stdout is not None
         yield json.loads(process.stdout.readline())
@@ -107,7 +110,7 @@ def ssh(folder: Path) -> Iterator[tuple[list[str], list[str]] | None]:
         "-o",
         "BatchMode=yes",
     ]
-    shared = [*base, "-o", f"ControlPath={folder}/mux", "-o", "ControlMaster=auto", "-o", "ControlPersist=60"]
+    shared = [*base, "-o", f"ControlPath={folder}/mux", "-o", "ControlMaster=auto", "-o", "ControlPersist=600"]
     try:
         for _ in range(100):
             if subprocess.run([*base, "127.0.0.1", "true"], capture_output=True).returncode == 0:
@@ -120,32 +123,41 @@ def ssh(folder: Path) -> Iterator[tuple[list[str], list[str]] | None]:
         server.wait()
 
 
-def main() -> None:
-    print("\nwhole commands, medians in ms, and the median of the ratios pair by pair")
+@dataclass(frozen=True, slots=True)
+class Machines:
+    """Two joined nodes and an sshd.
+
+    Attributes:
+        folder: A temporary folder.
+        run: The command ``hivemesh run MACHINE``.
+        new_ssh: The command ``ssh HOST true``, with a new connection each time.
+        shared_ssh: The same with a shared connection.
+    """
+
+    folder: Path
+    run: list[str]
+    new_ssh: list[str]
+    shared_ssh: list[str]
+
+
+@contextlib.contextmanager
+def open_machines() -> Iterator[Machines]:
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         folder = Path(text)
         one, other = folder / "one", folder / "other"
-        with node(one), node(other, "--runs", "mine"):
-            link = ask(one, "invite")
-            assert isinstance(link, dict)
-            ask(other, "join", str(link["link"]))
+        with node(one), node(other, "--runs", "mine"), ssh(folder) as clients:
+            if clients is None or shutil.which("rsync") is None:
+                raise SystemExit("this benchmark needs sshd and rsync")
+            ask(other, "join", str(ask(one, "invite")["link"]))  # type: ignore[index]
             while not (peers := ask(one, "peers")) or not peers[0]["link"]:  # type: ignore[index]
                 time.sleep(0.05)
-            name = peers[0]["node"]  # type: ignore[index]
-            status = [*binary(), "--home", str(one), "status"]
-            a, b, ratio = pair(status, [sys.executable, "-c", BARE])
-            print(f"  status {a:7.1f}   bare imports {b:7.1f}   ratio {ratio:.2f}  (goal <= 1.5)")
-            run = [*binary(), "--home", str(one), "run", str(name), "--", "true"]
-            with ssh(folder) as commands:
-                if commands is None:
-                    print("  no sshd here: `run` has nothing to be compared with")
-                    return
-                for kind, command in zip(("cold ssh", "shared ssh"), commands, strict=True):
-                    a, b, ratio = pair(run, command, cwd="/")
-                    print(
-                        f"  run -- true {a:7.1f}   {kind} {b:7.1f}   ratio {ratio:.2f}"
-                        + ("  (goal <= 0.4)" if "cold" in kind else "")
-                    )
+            yield Machines(folder, [*binary(), "--home", str(one), "run", str(peers[0]["node"])], *clients)  # type: ignore[index]
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text, node(home := Path(text) / "one"):
+        ours, bare, ratio = pair([*binary(), "--home", str(home), "status"], [sys.executable, "-c", BARE])
+        print(f"status {ours:.1f} ms, bare imports {bare:.1f} ms, ratio {ratio:.2f}")
 
 
 if __name__ == "__main__":

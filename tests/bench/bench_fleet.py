@@ -2,7 +2,7 @@
 silent.
 
 ``python -m tests.bench.bench_fleet [--part records|join|members]``. Nodes start one after another and are measured once
-settled; what is printed beside the goals is of one run on one machine, whose load is printed too. Where Debian's
+settled; the figures are those of one run on one machine, whose load is printed too. Where Debian's
 ``serf`` is installed, 17 agents of it do the same in the same run.
 """
 
@@ -49,15 +49,8 @@ CALM_S = 30.0
 """So long after the last change an idle node is idle: it said its presence thrice and compared with everybody."""
 
 
-class Table:
-    """Goals and what was measured."""
-
-    def __init__(self) -> None:
-        self.rows: list[tuple[str, str, str, str]] = []
-
-    def row(self, what: str, goal: str, measured: str, met: bool | None) -> None:
-        self.rows.append((what, goal, measured, "" if met is None else "yes" if met else "no"))
-        print(f"  {what:52}  {goal:>16}  {measured:>34}  {self.rows[-1][3]}", flush=True)
+def show(what: str, measured: str) -> None:
+    print(f"  {what:58}  {measured}", flush=True)
 
 
 # A record to fifteen others --------------------------------------------------------------------------------------
@@ -143,15 +136,13 @@ async def _until(true: Callable[[], bool], time_s: float = 60) -> None:
             await trio.sleep(0.02)
 
 
-def bench_records(table: Table) -> None:
+def bench_records() -> None:
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         came = trio.run(spread_records, Path(text))
     p99 = came[int(len(came) * 0.99)]
-    table.row(
+    show(
         f"a record reaches 15 processes, {len(came)} arrivals",
-        "p99 < 150 ms",
         f"p50 {statistics.median(came):.0f} ms, p99 {p99:.0f} ms",
-        p99 < 150,
     )
 
 
@@ -206,7 +197,7 @@ def all_know(nodes: list[Node], name: str, *, live: bool, time_s: float = 60) ->
     return time.monotonic() - began_s if not waiting else float("inf")
 
 
-def bench_members(table: Table, folder: Path, lab: Lab, hosts: list[str]) -> dict[str, float]:
+def bench_members(folder: Path, lab: Lab, hosts: list[str]) -> dict[str, float]:
     network = Network(folder)
     found: dict[str, float] = {}
     try:
@@ -223,16 +214,9 @@ def bench_members(table: Table, folder: Path, lab: Lab, hosts: list[str]) -> dic
                 time.sleep(CALM_S)
                 byte_s, percent = idle([pid_of(nodes[3])])
                 links = sum(peer["link"] == "direct" for peer in nodes[3].peers())
-                table.row(
-                    f"idle node with {links} links: memory",
-                    "< 80 MB",
-                    f"{resident_mb(pid_of(nodes[3])):.0f} MB",
-                    resident_mb(pid_of(nodes[3])) < 80,
-                )
-                table.row(
-                    f"idle node with {links} links: processor", "< 0.5 %", f"{percent:.2f} % of a core", percent < 0.5
-                )
-                table.row(f"idle node with {links} links: both ways, with headers", "", f"{byte_s:.0f} B/s", None)
+                show(f"idle node with {links} links: memory", f"{resident_mb(pid_of(nodes[3])):.0f} MB")
+                show(f"idle node with {links} links: processor", f"{percent:.2f} % of a core")
+                show(f"idle node with {links} links: both ways, with headers", f"{byte_s:.0f} B/s")
         *others, last = nodes
         until(
             "everybody is live",
@@ -344,27 +328,27 @@ def bench_serf(lab: Lab, hosts: list[str]) -> dict[str, float]:
     return found
 
 
-def bench_fleet(table: Table) -> None:
+def bench_fleet() -> None:
     reason = missing()
     if reason is not None:
-        table.row("17 nodes", "", f"not measured: {reason}", None)
+        show("17 nodes", f"not measured: {reason}")
         return
     hosts = [f"h{number}" for number in range(FLEET)]
     with open_lab(*hosts) as lab, tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
-        found = bench_members(table, Path(text), lab, hosts)
+        found = bench_members(Path(text), lab, hosts)
     serf: dict[str, float] = {}
     if shutil.which("serf"):
         with open_lab(*hosts) as lab:
             serf = bench_serf(lab, hosts)
-    for what, key, goal, bound, unit in (
-        ("a joined member known to all", "joined", "< 1 s", 1.0, "s"),
-        ("a killed one known to all", "killed", "< 1 s", 1.0, "s"),
-        ("one whose packets are dropped known to all", "silent", "< 8 s", 8.0, "s"),
-        ("an idle node, both ways, with headers", "idle", "<= 600 B/s", 600.0, "B/s"),
-        ("an idle node", "percent", "", 0.0, "% of a core"),
+    for what, key, unit in (
+        ("a joined member known to all", "joined", "s"),
+        ("a killed one known to all", "killed", "s"),
+        ("one whose packets are dropped known to all", "silent", "s"),
+        ("an idle node, both ways, with headers", "idle", "B/s"),
+        ("an idle node", "percent", "% of a core"),
     ):
         beside = f"serf {serf[key]:.2f}" if serf else "serf is not installed"
-        table.row(f"{FLEET}: {what}", goal, f"{found[key]:.2f} {unit}, {beside}", found[key] <= bound if goal else None)
+        show(f"{FLEET}: {what}", f"{found[key]:.2f} {unit}, {beside}")
     print(f"    (of the join, the exchange with the issuer and the move took {found['join itself']:.2f} s)")
 
 
@@ -441,28 +425,23 @@ def count_of(path: Path) -> int:
         connection.close()
 
 
-def bench_join(table: Table) -> None:
+def bench_join() -> None:
     # Not at the top: the joining process would spend measured time on loading the test libraries.
     from tests.unit.mesh.replica.test_reconcile import item, level, pair
 
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         took_s = trio.run(join_with_many, Path(text))
-    table.row(f"joining with {STORED} records, start of the process included", "< 4 s", f"{took_s:.1f} s", took_s < 4)
+    show(f"joining with {STORED} records, start of the process included", f"{took_s:.1f} s")
     everything = {item(n) for n in range(STORED)}
     one, two = pair(
         {Category.HIVE: everything}, {Category.HIVE: everything - {item(n) for n in range(STORED - MISSED, STORED)}}
     )
     tally = level(one, two)
     trips = (tally.turns + 1) // 2
-    table.row(
-        f"rejoin after missing {MISSED} of {STORED}, by the core",
-        "<= 5 KB, 6 trips",
-        f"{tally.bytes / 1000:.1f} KB, {trips} round trips",
-        tally.bytes <= 5000 and trips <= 6,
-    )
+    show(f"rejoin after missing {MISSED} of {STORED}, by the core", f"{tally.bytes / 1000:.1f} KB, {trips} round trips")
 
 
-PARTS: dict[str, Callable[[Table], None]] = {"records": bench_records, "join": bench_join, "members": bench_fleet}
+PARTS: dict[str, Callable[[], None]] = {"records": bench_records, "join": bench_join, "members": bench_fleet}
 
 
 def main(words: list[str] | None = None) -> None:
@@ -477,11 +456,9 @@ def main(words: list[str] | None = None) -> None:
     print(
         f"\na fleet of real processes; load of this machine before {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores"
     )
-    print(f"  {'what':52}  {'goal':>16}  {'measured':>34}  met")
-    table = Table()
     for name, part in PARTS.items():
         if options.part in (None, name):
-            part(table)
+            part()
     print(f"  load at the end {os.getloadavg()[0]:.1f}")
 
 

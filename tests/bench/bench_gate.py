@@ -79,16 +79,14 @@ def spread(here: Session, there: Session, way: str, number: int) -> float:
 
 
 def main() -> None:
-    """Print the times beside the goals."""
+    """Print the times."""
     with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network:
         laptop, tower = network.mesh("laptop", "tower")
         here, there = Session(laptop, repository(laptop)), Session(tower, repository(tower), "codex")
         write_denials(here, [f"make old-{number}" for number in range(LESSONS)])
         verb(laptop, "hive.learn")
         tower.run("allow", tower.ask("gate", "starter")["id"])
-        print(
-            f"gate: median and slowest; goals 2000 ms to another node, 50 ms at the hook; load {os.getloadavg()[0]:.1f}"
-        )
+        print(f"gate: median and slowest; load {os.getloadavg()[0]:.1f}")
         for way in ("inbox", "transcript"):
             report(f"a deny by {way} until advice on the other", partial(spread, here, there, way), 10)
         report("import json, socket", bare)

@@ -1,7 +1,5 @@
 """The hook as a whole process with 500 rules, against ``python -I -S -c 'import json, socket'``: 200 calls of each in
-turn.
-
-The targets are 1.5 times at the median and 3 times at the 99th percentile, with the node up and down.
+turn, with the node up and down.
 """
 
 from __future__ import annotations

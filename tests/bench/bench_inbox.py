@@ -19,7 +19,6 @@ from tests.process.nodes import Node, open_network, repository
 from tests.process.prompts import Session, answer, name_answerers, relayed, reply
 
 ROUNDS = 40
-GOAL_MS = 300
 
 
 def measure(session: Session, at: Node, padding: int) -> tuple[list[float], list[float]]:
@@ -41,12 +40,12 @@ def measure(session: Session, at: Node, padding: int) -> tuple[list[float], list
 
 
 def main() -> None:
-    """Print the times beside the goal."""
+    """Print the times."""
     with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network:
         laptop, between, tower = relayed(network)
         name_answerers(laptop, between, tower)
         session = Session(laptop, repository(laptop))
-        print(f"inbox: {ROUNDS} prompts each, median and slowest; goal {GOAL_MS} ms; load {os.getloadavg()[0]:.1f}")
+        print(f"inbox: {ROUNDS} prompts each, median and slowest; load {os.getloadavg()[0]:.1f}")
         for where, at, padding in (
             ("same machine", laptop, 0),
             ("linked", between, 0),

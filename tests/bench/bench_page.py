@@ -66,7 +66,7 @@ def request_delay(page: Page, agent: Agent, node: Node, number: int) -> float:
 
 
 def main() -> None:
-    """Print the figures beside their goals."""
+    """Print the figures."""
     if not shutil.which("chromedriver"):
         print("page: needs chromium and chromedriver")
         return
@@ -86,12 +86,12 @@ def main() -> None:
         times, sizes = zip(*(first_view(page, laptop) for _ in range(ROUNDS)), strict=True)
         print(f"page: {SESSIONS} sessions, {ROUNDS} rounds; load {os.getloadavg()[0]:.1f}")
         print(
-            f"  first view        median {statistics.median(times):.0f} ms, the node's first {times[0]:.0f} ms (goal "
-            f"500); {max(sizes):.0f} kB (goal 100)"
+            f"  first view        median {statistics.median(times):.0f} ms, the node's first {times[0]:.0f} ms; "
+            f"{max(sizes):.0f} kB"
         )
         page.go("inbox")
         delays = [request_delay(page, agent, laptop, number) for number, agent in enumerate(agents[:ROUNDS])]
-        print(f"  hook to page      median {statistics.median(delays):.0f} ms, slowest {max(delays):.0f} ms (goal 300)")
+        print(f"  hook to page      median {statistics.median(delays):.0f} ms, slowest {max(delays):.0f} ms")
         for item in verb(laptop, "inbox"):
             answer(laptop, item, "deny")
         for number in range(500):

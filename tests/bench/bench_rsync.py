@@ -7,20 +7,55 @@ sshd and rsync.
 
 from __future__ import annotations
 
+import random
 import shlex
-import shutil
 import statistics
-import tempfile
+import subprocess
 import time
 from pathlib import Path
 
-from tests.bench.bench_commands import ask, binary, node, ssh, timed
-from tests.bench.bench_trees import COMMITS, FILES, repository
+from tests.bench.bench_commands import open_machines, timed
 
-ROUNDS = 9
-FIRST_ROUNDS = 3
-PAUSE_S = 2.0
+FILES, COMMITS = 3_400, 1_500
+FILE_BYTES = 6_000
+ROUNDS = 8
+FIRST_ROUNDS = 4
+PAUSE_S = 1.5
 COMMAND = "date +%N >made.txt"
+
+
+def repository(folder: Path, files: int, commits: int) -> Path:
+    """Make a repository: so many files in folders of fifty, and commits that each change a line of one of them."""
+    folder.mkdir()
+    subprocess.run(["git", "init", "-q", "-b", "main"], cwd=folder, check=True)
+    words = random.Random(7)
+    texts = [[f"{words.getrandbits(200):x}" for _ in range(FILE_BYTES // 50)] for _ in range(files)]
+    script = [f"blob\nmark :{n + 1}\n{_data(lines)}" for n, lines in enumerate(texts)]
+    author = "committer t <t@example.invalid> %d +0000\n"
+    everything = "".join(f"M 100644 :{n + 1} {_name(n)}\n" for n in range(files))
+    script.append(f"commit refs/heads/main\n{author % 1_700_000_000}{_data(['one'])}{everything}\n")
+    for commit in range(1, commits):
+        n = words.randrange(files)
+        texts[n][words.randrange(len(texts[n]))] = f"changed {commit}"
+        script.append(
+            f"commit refs/heads/main\n{author % (1_700_000_000 + commit)}{_data([f'change {commit}'])}M 100644 inline "
+            f"{_name(n)}\n{_data(texts[n])}\n"
+        )
+    subprocess.run(["git", "fast-import", "--quiet"], cwd=folder, input="".join(script).encode(), check=True)
+    subprocess.run(["git", "reset", "-q", "--hard"], cwd=folder, check=True)
+    # As in a tree somebody works in: git reads again whatever was written in the second of its index.
+    time.sleep(1.1)
+    subprocess.run(["git", "update-index", "--really-refresh", "-q"], cwd=folder, check=True)
+    return folder
+
+
+def _name(n: int) -> str:
+    return f"src/part{n // 50}/module{n}.txt"
+
+
+def _data(lines: list[str]) -> str:
+    text = "\n".join(lines) + "\n"
+    return f"data {len(text)}\n{text}"
 
 
 def by_hand(ssh_true: list[str], there: Path, back: Path) -> list[str]:
@@ -35,52 +70,41 @@ def by_hand(ssh_true: list[str], there: Path, back: Path) -> list[str]:
     return ["sh", "-c", " && ".join(map(shlex.join, steps))]
 
 
-def in_turn(commands: list[list[str]], tree: Path) -> list[float]:
-    spent = []
-    for command in commands:
+def in_turn(commands: list[list[str]], tree: Path, number: int) -> list[float]:
+    """Time one round of two commands; in odd rounds the second one begins."""
+    spent = [0.0, 0.0]
+    for at in (1, 0) if number % 2 else (0, 1):
         time.sleep(PAUSE_S)
-        spent.append(timed(command, cwd=tree))
+        spent[at] = timed(commands[at], cwd=tree, stdin=subprocess.DEVNULL)
     return spent
 
 
-def show(what: str, rounds: list[list[float]], peer: int, goal: float) -> None:
-    ours, theirs = (statistics.median(spent[at] for spent in rounds) * 1000 for at in (0, peer))
-    ratio = statistics.median(spent[0] / spent[peer] for spent in rounds)
-    print(f"  {what}: run {ours:.0f} ms, rsync and ssh {theirs:.0f} ms, ratio {ratio:.2f} (goal <= {goal})")
+def show(what: str, rounds: list[list[float]]) -> None:
+    ours, theirs = (statistics.median(spent) * 1000 for spent in zip(*rounds, strict=True))
+    ratios = [one / other for one, other in rounds]
+    print(
+        f"  {what}: run {ours:.0f} ms, rsync and ssh {theirs:.0f} ms, "
+        f"ratio {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
+        flush=True,
+    )
 
 
 def main() -> None:
-    print(f"\n{FILES} files there, a command, and its file back; medians, and the median of the ratios round by round")
-    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
-        folder = Path(text)
-        one, other = folder / "one", folder / "other"
-        with node(one), node(other, "--runs", "mine"), ssh(folder) as clients:
-            if clients is None or shutil.which("rsync") is None:
-                print("  not measured: sshd or rsync is missing")
-                return
-            ask(other, "join", str(ask(one, "invite")["link"]))  # type: ignore[index]
-            while not (peers := ask(one, "peers")) or not peers[0]["link"]:  # type: ignore[index]
-                time.sleep(0.05)
-            run = [*binary(), "--home", str(one), "run", str(peers[0]["node"]), "--", "sh", "-c", COMMAND]  # type: ignore[index]
-            first, later = [], []
-            for number in range(FIRST_ROUNDS):
-                # One more file makes it another repository, of which the worker has nothing.
-                tree = repository(folder / f"tree{number}", FILES + number, COMMITS)
-                commands = [
-                    run,
-                    *(
-                        by_hand(client, folder / f"there{number}-{at}", folder / "back")
-                        for at, client in enumerate(clients)
-                    ),
-                ]
-                first.append(in_turn(commands, tree))
-            changed = next(tree.rglob("module0.txt"))
-            for number in range(ROUNDS):
-                changed.write_text(f"round {number}\n" + changed.read_text())
-                later.append(in_turn(commands, tree))
-            show("the first time, new connections", first, 1, 1)
-            show("one file changed, new connections", later, 1, 0.4)
-            show("one file changed, a shared connection", later, 2, 1)
+    with open_machines() as machines:
+        run, back = [*machines.run, "--warm", "--", "sh", "-c", COMMAND], machines.folder / "back"
+        first, later = [], []
+        for number in range(FIRST_ROUNDS):
+            # One more file makes it another repository, of which the worker has nothing.
+            tree = repository(machines.folder / f"tree{number}", FILES + number, COMMITS)
+            there = machines.folder / f"there{number}"
+            first.append(in_turn([run, by_hand(machines.new_ssh, there, back)], tree, number))
+        timed(machines.shared_ssh)  # Opens the connection.
+        changed = tree / _name(0)
+        for number in range(ROUNDS):
+            changed.write_text(f"round {number}\n" + changed.read_text())
+            later.append(in_turn([run, by_hand(machines.shared_ssh, there, back)], tree, number))
+        show(f"{FILES} files, one changed (shared connection)", later)
+        show(f"{FILES} files, the first time (new connections)", first)
 
 
 if __name__ == "__main__":

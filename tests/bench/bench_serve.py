@@ -85,10 +85,7 @@ def asking(server: Server, grants: int) -> str:
 
 def measure(server: Server) -> None:
     spans = json.loads(server.get(server.grant()[1], "/v1/projects/kettle/status")[2])["spans"]
-    print(
-        f"query serve, {spans} spans, {CONNECTIONS} connections, medians of {ROUNDS} rounds; goals: "
-        "45 % of bare, p99 < 150 ms, < 90 MB"
-    )
+    print(f"query serve, {spans} spans, {CONNECTIONS} connections, medians of {ROUNDS} rounds")
     rounds = [
         (load(server, "/bare", ""), load(server, PATH, asking(server, 1)), load(server, PATH, asking(server, 16)))
         for _ in range(ROUNDS)

@@ -185,12 +185,12 @@ def idle(seed: int = 1) -> None:
         f"  {statistics.fmean(degrees):.1f} links a machine, {max(degrees)} at the most; "
         f"sent by an idle machine, each second: presences {presences:.0f} B, digests {digests:.0f} B,"
     )
-    print(f"  pings at most {pings:.0f} B: together {(presences + digests + pings) / 1000:.1f} kB (goal: under 15 kB)")
+    print(f"  pings at most {pings:.0f} B: together {(presences + digests + pings) / 1000:.1f} kB")
 
 
 def main() -> None:
     """Print every figure."""
-    print(f"{MACHINES} machines by counts (goal: at most 1.2 copies of what is larger than 512 B)")
+    print(f"{MACHINES} machines by counts")
     for body_bytes in (200, 2000):
         spread_of(body_bytes)
     idle()

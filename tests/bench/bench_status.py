@@ -41,7 +41,7 @@ def unguarded_s(agents: Agents, folder: Path, at: Node) -> float:
 
 
 def main() -> None:
-    """Print the times beside the goals."""
+    """Print the times."""
     with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network:
         here, there = network.node("desk"), network.node("laptop")
         with open_agents(here) as agents:
@@ -52,11 +52,11 @@ def main() -> None:
                 for step in [("UserPromptSubmit", "working"), ("Stop", "your_turn")] * ROUNDS
             ]
             print(
-                f"status: median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms; goal 300 ms; "
+                f"status: median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms; "
                 f"load {os.getloadavg()[0]:.1f}"
             )
             here.run("init", "--yes")
-            print(f"unguarded: {unguarded_s(agents, session.cwd, there):.1f} s; goal 5 s")
+            print(f"unguarded: {unguarded_s(agents, session.cwd, there):.1f} s")
 
 
 if __name__ == "__main__":

@@ -173,7 +173,7 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
         our_s, their_s = sorted(rounds, key=lambda times: times[0] / times[1])[2]
         print(
             f"cat of {CAT_BYTES // 10**6} MB, {title}: {our_s:.1f} s, plain tmux {their_s:.1f} s: "
-            f"{their_s / our_s:.2f}x its speed (goal 0.9x)"
+            f"{their_s / our_s:.2f}x its speed"
         )
     times = []
     for _ in range(9):
@@ -182,8 +182,7 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
             Screen(stack, near.words("attach", terminal), near.environ).wait("over2")
             times.append((time.perf_counter() - began) * 1000)
     print(
-        "attach from another node after that, whole process until the picture: "
-        f"p50 {statistics.median(times):.0f} ms (goal 200 ms)"
+        f"attach from another node after that, whole process until the picture: p50 {statistics.median(times):.0f} ms"
     )
 
 
@@ -209,14 +208,12 @@ def main() -> None:
     if SSHD is None or shutil.which("tmux") is None:
         print("terminals: not measured, sshd or tmux is not installed")
         return
-    measure("loopback (goal +15 ms)", [[], []], ["127.0.0.1"] * 2)
+    measure("loopback", [[], []], ["127.0.0.1"] * 2)
     if reason := missing():
         print(f"key to screen over a link of 100 ms: not measured, {reason}")
         return
     with open_slow_lab("near", "far", delay_s=0.05) as lab:
-        measure(
-            "link of 100 ms (goal 1.2x)", [lab.command(host) for host in ("near", "far")], ["10.98.0.1", "10.98.0.2"]
-        )
+        measure("link of 100 ms", [lab.command(host) for host in ("near", "far")], ["10.98.0.1", "10.98.0.2"])
 
 
 if __name__ == "__main__":

@@ -81,7 +81,7 @@ def load(terminal: int, pids: list[int], sessions: list[Session], every_s: float
 
 
 def main() -> None:
-    """Print the figures beside the goals."""
+    """Print the figures."""
     with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network:
         node = network.node("desk").up()
         node.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -101,16 +101,16 @@ def main() -> None:
         )
         print(
             f"first picture: {1000 * ours_s:.0f} ms, {ours_s / empty_s:.2f}x an empty app "
-            f"({ours_cpu_s / empty_cpu_s:.2f}x by processor time); goal 1.3x"
+            f"({ours_cpu_s / empty_cpu_s:.2f}x by processor time)"
         )
         with painted(node, *subjects["tui"]) as (terminal, pid, _):
             pids = [pid, pid_of(node)]
-            print(f"each session changes every 5 s: {load(terminal, pids, sessions, 5 / SESSIONS)}; goal 10 %")
+            print(f"each session changes every 5 s: {load(terminal, pids, sessions, 5 / SESSIONS)}")
             print(f"20 changes a second: {load(terminal, pids, sessions, 0.05)}")
             print(f"nothing changes but 50 times in seconds: {load(terminal, pids, sessions, None)}")
             for _ in range(5):  # After a minute the times are shown in minutes.
                 idle = load(terminal, pids, sessions, None)
-            print(f"nothing changes: {idle}; goal 1 %; load {os.getloadavg()[0]:.1f}")
+            print(f"nothing changes: {idle}; load {os.getloadavg()[0]:.1f}")
 
 
 if __name__ == "__main__":

@@ -64,7 +64,7 @@ def drain(events: Events) -> None:
 
 
 def main() -> None:
-    """Print the figures beside their goals."""
+    """Print the figures."""
     with tempfile.TemporaryDirectory() as folder, ExitStack() as pages, open_network(Path(folder)) as network:
         laptop, _ = nodes = start_machines(network, ("laptop", "mini"))
         agents = [
@@ -87,14 +87,11 @@ def main() -> None:
             events.until("ready")
             for name, agent in (("status, same machine", agents[0]), ("status, other machine", agents[1])):
                 times = change_ms(events, agent)
-                print(
-                    f"  {name:28} {statistics.median(times):5.0f} ms   slowest {max(times):.0f} ms; goal 300 ms",
-                    flush=True,
-                )
+                print(f"  {name:28} {statistics.median(times):5.0f} ms   slowest {max(times):.0f} ms", flush=True)
         for _ in range(PAGES):
             threading.Thread(target=drain, args=[pages.enter_context(client.events())], daemon=True).start()
         time.sleep(1)
-        print(f"  {f'{PAGES} pages, at rest':28} {share(pid, None):5.1f} %    of a core; goal 5 %")
+        print(f"  {f'{PAGES} pages, at rest':28} {share(pid, None):5.1f} %    of a core")
         print(
             f"  {f'{PAGES} pages, a change a second':28} {share(pid, agents[0]):5.1f} %    without pages {alone:.1f} "
             f"%; node {used(pid)[1]:.0f} MB"

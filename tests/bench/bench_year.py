@@ -96,12 +96,7 @@ def main(words: list[str] | None = None) -> None:
         )
         print(f"a year: {EVENTS} events, {TASKS} tasks, {ENTRIES} entries of spending, {SESSIONS} sessions; {sizes}")
         print(f"  {'ms, whole process':<22}{'empty':>8}{'year':>8}{'more':>8}")
-        compare(
-            "up -d (goal +500)",
-            nodes,
-            lambda node: node.run(*UP),
-            lambda _: [node.run("down", code=None) for node in nodes],
-        )
+        compare("up -d", nodes, lambda node: node.run(*UP), lambda _: [node.run("down", code=None) for node in nodes])
         empty.run(*UP)
         for command in COMMANDS:
             compare(command, nodes, lambda node: node.run(*command.split()))

@@ -1,6 +1,6 @@
 """A control message beside saturated bulk on a line of 10 Mb/s and 40 ms: how late it comes, one way.
 
-``python -m tests.bench.bench_job_branch``. Two processes in two namespaces, joined by a switch in user space; both read
+``python -m tests.bench.bench_line``. Two processes in two namespaces, joined by a switch in user space; both read
 one machine's clock. The line itself takes 20 ms each way. Needs root.
 """
 
@@ -75,10 +75,7 @@ def main() -> None:
     if reason is not None:
         print(f"control beside bulk on a slow line: not measured, {reason}")
         return
-    print(
-        f"control message beside saturated bulk, 10 Mb/s, one way, of which the line takes {DELAY_S * 1000:.0f} ms; "
-        "goal p99 < 50 ms"
-    )
+    print(f"control message beside saturated bulk, 10 Mb/s, one way, of which the line takes {DELAY_S * 1000:.0f} ms")
     for algorithm in Path("/proc/sys/net/ipv4/tcp_available_congestion_control").read_text().split():
         if algorithm in ("cubic", "bbr"):
             measure(algorithm)
@@ -88,7 +85,7 @@ def measure(algorithm: str) -> None:
     """Measure with one congestion control of the system. Most use cubic; bbr almost stops for 0.2 s in every 10 s to
     measure the line.
     """
-    module = [sys.executable, "-m", "tests.bench.bench_job_branch"]
+    module = [sys.executable, "-m", "tests.bench.bench_line"]
     with open_slow_lab("near", "far", delay_s=DELAY_S, bits_per_s=BITS_PER_S) as lab:
         lab.run("far", "ip", "route", "add", "10.98.0.1/32", "dev", "eth0", "congctl", algorithm)
         server = lab.start("near", *module, "serve")
