@@ -20,6 +20,7 @@ import trio
 from mesh.base.errors import OurFault, Refused
 from mesh.base.git_environment import git_environment
 from node.base.git.tree_check import TreeTotals
+from node.base.messages.transfer import TreeRef
 
 OLDEST = (2, 31)
 STDERR_BYTES_MAX = 64 * 1024
@@ -72,6 +73,7 @@ class Git:
 
     Attributes:
         roots: Cache of ``repository``: for each folder, a commit and its root commits.
+        refs: Cache of ``tree_refs``: for each work tree, a hash of its commit and refs, and the refs to send.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
     """
 
@@ -83,6 +85,7 @@ class Git:
         # Files in the user's repository get the usual permissions, although the daemon's own files are private.
         self._umask = 0o022 if trusted_home or user_files else -1
         self.roots: dict[Path, tuple[str, bytes]] = {}
+        self.refs: dict[Path, tuple[bytes, list[TreeRef]]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home
@@ -169,7 +172,7 @@ class Git:
             cwd: Working folder.
             env: Additional variables.
             config: Additional configuration.
-            stdout: DEVNULL or a descriptor.
+            stdout: DEVNULL, a descriptor, or PIPE if the caller reads it.
             wrap: Command that sets limits and then executes git.
             time_limit_s: Time limit, if the input may take longer than a usual command.
 

@@ -7,15 +7,21 @@ import pwd
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from mesh.base.crypto import content_id
 from mesh.base.errors import Refused
 from mesh.base.names import project_from
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.parallel import run_both
+
+T = TypeVar("T")
 
 REMEMBERED_MAX = 64
-"""Repositories whose root commits are cached; with more, the oldest entry is dropped and that history is walked again.
+"""Repositories for which facts about the history are cached; with more, the oldest entry is dropped and that history is
+walked again.
 """
 _READ = (
     r"^(remote\..*\.promisor|extensions\.partialclone|hivemesh\.project|user\.(name|email)|filter\..*\.(clean|smudge|"
@@ -77,21 +83,12 @@ async def find_repository(git: Git, cwd: Path) -> Repository | None:
     if not _may_be_inside(cwd):
         return None
     await git.check_version()
-    paths = [
-        "--show-toplevel",
-        "--absolute-git-dir",
-        "--git-common-dir",
-        "--git-path",
-        "objects",
-        "--git-path",
-        "index",
-    ]
     try:
-        text = await git.run(["rev-parse", "--is-shallow-repository", "--show-object-format", *paths], cwd=cwd)
+        (lines, head), stated = await run_both(partial(_locate, git, cwd), partial(read_config, git, cwd, _READ))
     except GitFailed as failed:
         _refuse_unless_absent(failed, cwd)
         return None
-    shallow, kind, *found = os.fsdecode(text).rstrip("\n").split("\n")
+    shallow, kind, *found = lines
     if len(found) != 5:
         raise Refused("this repository's path contains a line break", reason="path", hint="move it, " + NO_TREE)
     top, git_dir, common, objects, index = (_path(cwd, line) for line in found)
@@ -101,8 +98,6 @@ async def find_repository(git: Git, cwd: Path) -> Repository | None:
             reason="work_tree",
             hint="change to that folder, " + NO_TREE,
         )
-    head = await _head(git, top)
-    stated = await read_config(git, top, _READ)
     last = dict(stated)
     filters = {name: "false" if name.endswith(".required") else "" for name, _ in stated if name.startswith("filter.")}
     cut = shallow == "true" or any(name.startswith(("remote.", "extensions.")) for name, _ in stated)
@@ -145,11 +140,16 @@ async def _roots(git: Git, top: Path, common: Path, head: str) -> bytes:
         # If the known history has one root and the new commits add none, the root is the same.
         if roots.count(b"\n") != 1 or not await _joins(git, top, [*listing, f"^{known}"]):
             roots = await git.run(listing, cwd=top)
-        git.roots.pop(common, None)
-        git.roots[common] = head, roots
-        if len(git.roots) > REMEMBERED_MAX:
-            del git.roots[next(iter(git.roots))]
+        remember(git.roots, common, (head, roots))
     return roots
+
+
+def remember(cache: dict[Path, T], repository: Path, value: T) -> None:
+    """Cache a value for a repository, and drop the oldest entry if there are too many."""
+    cache.pop(repository, None)
+    cache[repository] = value
+    if len(cache) > REMEMBERED_MAX:
+        del cache[next(iter(cache))]
 
 
 async def _joins(git: Git, top: Path, listing: list[str]) -> bool:
@@ -231,13 +231,18 @@ def _user_name(uid: int) -> str:
         return f"user {uid}"
 
 
-async def _head(git: Git, top: Path) -> str | None:
+async def _locate(git: Git, cwd: Path) -> tuple[list[str], str | None]:
+    """Return a repository's kind and paths, one a line, and the commit of its HEAD if there is one."""
+    kind = ["--is-shallow-repository", "--show-object-format"]
+    folders = ["--show-toplevel", "--absolute-git-dir", "--git-common-dir", "--git-path", "objects"]
+    args = ["rev-parse", *kind, *folders, "--git-path", "index", "--verify", "--quiet", "HEAD^{commit}"]
     try:
-        return (await git.run(["rev-parse", "--verify", "--quiet", "HEAD^{commit}"], cwd=top)).decode().strip()
+        *lines, head = os.fsdecode(await git.run(args, cwd=cwd)).split("\n")[:-1]
     except GitFailed as failed:
         if failed.code == 1:
-            return None
+            return os.fsdecode(failed.output).split("\n")[:-1], None
         raise
+    return lines, head
 
 
 async def read_config(git: Git, top: Path, pattern: str) -> list[tuple[str, str]]:

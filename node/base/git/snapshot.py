@@ -14,8 +14,10 @@ import os
 import re
 import shutil
 import tempfile
+import zlib
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from mesh.base.errors import OurFault, Refused
@@ -23,6 +25,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.bare import add_alternate, link_large_objects, make_bare
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.lfs import replace_lfs_pointers
+from node.base.git.parallel import run_both
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import storing_tree_refs
@@ -38,6 +41,7 @@ SUBMODULES_MAX = 200
 SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
 _GITLINK = b"160000"
+_OTHERS = ("-o", "--exclude-standard")
 _COMMITTED = re.compile(rb"^committer .* ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
 
 _MISSING = re.compile(
@@ -99,7 +103,7 @@ async def take_snapshot(
             stage = _Stage(git, repository, sent, Path(folder), commit)
             async with storing_tree_refs(git, repository, commit or repository.head, sent):
                 await stage.prepare()
-                untracked = () if commit else await stage.list_untracked()
+                untracked = () if commit else stage.list_untracked()
                 if not yes:
                     check_untracked(untracked, stage.list_local())
                 await stage.add()
@@ -153,6 +157,18 @@ async def setup_in(git: Git, repository: Path, commit: str) -> bytes:
     return bytes.fromhex(rest.partition(b"\t")[0].decode()) if mode.startswith(b"100") else b""
 
 
+def parent_of(sent: Path, commit: str) -> bytes | None:
+    """Return the id of a snapshot's parent without running git: empty if it has none, and None if the commit was not
+    written for this snapshot.
+    """
+    try:
+        text = zlib.decompress((sent / "objects" / commit[:2] / commit[2:]).read_bytes())
+    except (OSError, zlib.error):
+        return None
+    found = re.search(rb"\nparent ([0-9a-f]+)\n", text)
+    return bytes.fromhex(found[1].decode()) if found else b""
+
+
 def explain(failed: GitFailed) -> Refused:
     """Convert a git error into a refusal that tells the user how to fix the repository."""
     if _MISSING.search(failed.text):
@@ -195,6 +211,7 @@ class _Stage:
         self._below: dict[bytes, _Stage] = {}
         self._absent: list[bytes] = []
         self._nested: list[bytes] = []
+        self._others: list[bytes] = []
         self._untracked: list[bytes] = []
         self._local: list[bytes] = []
         self._unfetched: list[bytes] = []
@@ -214,19 +231,13 @@ class _Stage:
         repository, index = self._repository, self._env["GIT_INDEX_FILE"]
         if self._commit:
             await self._run("read-tree", self._commit)
-        elif repository.index.exists():
-            shutil.copyfile(repository.index, index)
-            shutil.copystat(repository.index, index)
-        staged = [
-            (*entry[2:].partition(b"\t")[::2], entry[:1])
-            for entry in (await self._run("ls-files", "-s", "-v", "-z")).split(b"\0")
-            if entry
-        ]
-        links = {path: head.split(b" ")[1].decode() for head, path, _ in staged if head.startswith(_GITLINK)}
-        # During a merge conflict the index lists every side of a file.
-        self._paths = list(dict.fromkeys(path for _, path, _ in staged if path not in links))
-        if not self._commit:
-            await self._stage_changes({path: (head, tag) for head, path, tag in staged if path not in links})
+            _, links = await self._list_files()
+        else:
+            if repository.index.exists():
+                shutil.copyfile(repository.index, index)
+                shutil.copystat(repository.index, index)
+            (staged, links), changed = await run_both(partial(self._list_files, *_OTHERS), self._list_changes)
+            await self._stage_changes(staged, changed)
         if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
             raise Refused(
                 f"the repository has too many submodules: {len(links)} at depth {self._depth + 1}",
@@ -236,27 +247,52 @@ class _Stage:
         for path, recorded in links.items():
             await self._add_submodule(path, recorded)
 
-    async def _stage_changes(self, staged: dict[bytes, tuple[bytes, bytes]]) -> None:
+    async def _list_files(self, *options: str) -> tuple[dict[bytes, tuple[bytes, bytes]], dict[bytes, str]]:
+        """Read the index; returns the entry and tag of each file, and the commit of each submodule."""
+        staged, links = {}, {}
+        for entry in (await self._run("ls-files", "-s", "-v", "-z", *options)).split(b"\0")[:-1]:
+            tag, rest = entry[:1], entry[2:]
+            head, _, path = rest.partition(b"\t")
+            if tag == b"?":
+                self._others.append(rest)
+            elif head.startswith(_GITLINK):
+                links[path] = head.split(b" ")[1].decode()
+            else:
+                staged[path] = head, tag
+        # During a merge conflict the index lists every side of a path.
+        for path in links:
+            staged.pop(path, None)
+        self._paths = list(staged)
+        return staged, links
+
+    async def _list_changes(self) -> dict[bytes, bytes]:
+        """List the files that differ from the index, each with git's letter for the kind of change."""
+        options = ("--name-status", "-z", "--no-renames", "--ignore-submodules=all", "--no-ext-diff")
+        fields = (await self._run("diff-files", *options)).split(b"\0")
+        return dict(zip(fields[1::2], fields[0::2], strict=False))
+
+    async def _stage_changes(self, staged: dict[bytes, tuple[bytes, bytes]], changed: dict[bytes, bytes]) -> None:
         """Stage tracked files as they are on disk, also those that git does not compare with the disk or would store
         converted by a filter.
 
         Args:
             staged: Index entry of each file as ``ls-files -s -v`` lists it, and its tag: ``S`` for skip-worktree, lower
                 case for assume-unchanged.
+            changed: The changes that git sees by itself.
         """
         await self._leave_out_unfetched(
             {
                 path: head.split(b" ")[1]
                 for path, (head, tag) in staged.items()
-                if tag in b"Ss" and not self._on_disk(path)
+                if tag in (b"S", b"s") and not self._on_disk(path)
             }
         )
         filtered = await self._filtered(staged)
         unread = {
             path: head
             for path, (head, tag) in staged.items()
-            if head.endswith(b" 0")
-            and (tag.islower() or path in filtered or tag == b"S")
+            if (tag.islower() or path in filtered or tag == b"S")
+            and head.endswith(b" 0")
             and (tag not in b"Ss" or self._on_disk(path))
         }
         if unread:
@@ -267,12 +303,7 @@ class _Stage:
                 "--index-info",
                 feed=b"".join(head + b"\t" + path + b"\0" for path, head in unread.items()),
             )
-        fields = (
-            await self._run(
-                "diff-files", "--name-status", "-z", "--no-renames", "--ignore-submodules=all", "--no-ext-diff"
-            )
-        ).split(b"\0")
-        changed = dict(zip(fields[1::2], fields[0::2], strict=False))
+            changed = await self._list_changes()
         # Deletions first: git refuses a file in place of a directory, and the reverse, while the index lists the
         # earlier one.
         for option, paths in (
@@ -281,6 +312,9 @@ class _Stage:
         ):
             if paths:
                 await self._run("update-index", "-z", "--add", option, "--stdin", feed=b"\0".join(paths) + b"\0")
+        if self._unfetched or set(changed.values()) - {b"M"}:
+            # An entry that is gone now may have hidden what is in its place.
+            self._others = (await self._run("ls-files", "-z", *_OTHERS)).split(b"\0")[:-1]
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
@@ -342,13 +376,12 @@ class _Stage:
             ) from failed
         self._below[path] = stage
 
-    async def list_untracked(self) -> tuple[UntrackedFile, ...]:
+    def list_untracked(self) -> tuple[UntrackedFile, ...]:
         """List files that are neither tracked nor ignored, with sizes. Repositories inside this one are listed as
         directories and not sent.
         """
-        listed = [path for path in (await self._run("ls-files", "-o", "-z", "--exclude-standard")).split(b"\0") if path]
-        self._nested = [path for path in listed if path.endswith(b"/")]
-        self._untracked = [path for path in listed if not path.endswith(b"/")]
+        self._nested = [path for path in self._others if path.endswith(b"/")]
+        self._untracked = [path for path in self._others if not path.endswith(b"/")]
         if len(self._untracked) > UNTRACKED_LIMIT:
             raise Refused(
                 f"the work tree has too many untracked files: {len(self._untracked)}",
@@ -358,7 +391,7 @@ class _Stage:
         found = [UntrackedFile(os.fsdecode(path), _size(self._repository.top, path)) for path in self._untracked]
         for path, stage in self._below.items():
             found += [
-                UntrackedFile(f"{os.fsdecode(path)}/{one.path}", one.size_bytes) for one in await stage.list_untracked()
+                UntrackedFile(f"{os.fsdecode(path)}/{one.path}", one.size_bytes) for one in stage.list_untracked()
             ]
         return tuple(found)
 
@@ -394,8 +427,11 @@ class _Stage:
 
         The commit gets the date of its parent, so that equal trees give equal commits and are not sent twice.
         """
-        base, tree = self._commit or self._repository.head, await self.tree()
-        known = await self._run("cat-file", "commit", base) if base else b""
+        base = self._commit or self._repository.head
+        if base is None:
+            tree, known = await self.tree(), b""
+        else:
+            tree, known = await run_both(self.tree, partial(self._run, "cat-file", "commit", base))
         whole = base is not None and not self._repository.shallow
         if base is not None and whole and known.startswith(b"tree " + tree.encode() + b"\n"):
             return base

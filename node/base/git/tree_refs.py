@@ -16,9 +16,10 @@ from pathlib import Path
 import trio
 
 from mesh.base.codec import decode_untrusted, encode
+from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
 from node.base.git.command import Git, GitFailed
-from node.base.git.repository import Repository
+from node.base.git.repository import Repository, remember
 from node.base.messages.transfer import REF_BYTES_MAX, REFS_MAX, PackEnd, TreeRef
 
 STORED = "tree-refs"
@@ -61,11 +62,7 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
 
 async def _store(git: Git, repository: Repository, commit: str | None, sent: Path) -> None:
     try:
-        refs = (
-            []
-            if commit is None or repository.shallow
-            else [*await _tags(git, repository.top, commit), *await _bases(git, repository, commit)]
-        )
+        refs = [] if commit is None or repository.shallow else await _find(git, repository, commit)
         end = PackEnd(_short(repository.user_name), _short(repository.user_email), tuple(refs[-REFS_MAX:]))
         (sent / STORED).write_bytes(encode(end))
     except (MeshError, OSError, ValueError) as fault:
@@ -84,6 +81,25 @@ def copy_tree_refs(sent: Path, into: Path) -> None:
     (into / STORED).write_bytes(encode(stored_tree_refs(sent)))
 
 
+async def _find(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
+    """List the tags and base branches of a commit. That walks the history, so it is done again only if the commit or a
+    ref has changed.
+    """
+    top = repository.top
+    head = (repository.git_dir / "HEAD").read_text(errors="replace").removeprefix("ref: ").strip()
+    branch = [head] if head.startswith("refs/heads/") else []
+    form = f"--format=%(refname) %(objectname) {_REMOTE}"
+    listed = await git.run(["for-each-ref", form, "refs/tags", "refs/remotes", *branch], cwd=top)
+    state = content_id(commit.encode() + listed, size=16)
+    known, refs = git.refs.get(top, (b"", []))
+    if known != state:
+        rows = [line.decode("utf-8", "replace").split(" ") for line in listed.splitlines()]
+        bases = [remote for name, _, remote in rows if name in _BASES or name == head]
+        refs = [*await _tags(git, top, commit), *await _bases(git, top, commit, bases)]
+        remember(git.refs, top, (state, refs))
+    return refs
+
+
 async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
     """List the newest tags in the history of a commit, oldest first."""
     count = f"--count={REFS_MAX - len(_BASES) - 1}"
@@ -94,20 +110,15 @@ async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
     return [TreeRef(name, bytes.fromhex(one), int(tagged_s)) for name, one, tagged_s in reversed(rows) if _short(name)]
 
 
-async def _bases(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
+async def _bases(git: Git, top: Path, commit: str, names: list[str]) -> list[TreeRef]:
     """List the remote branches that a commit may be compared with, each at the newest commit that both have: only that
     history is sent.
     """
-    head = (repository.git_dir / "HEAD").read_text(errors="replace").removeprefix("ref: ").strip()
-    listed = await git.run(
-        ["for-each-ref", f"--format={_REMOTE}", *_BASES, *([head] if head.startswith("refs/heads/") else [])],
-        cwd=repository.top,
-    )
     found = []
-    for name in dict.fromkeys(listed.decode("utf-8", "replace").split()):
+    for name in dict.fromkeys(names):
         if name.startswith("refs/remotes/") and _short(name):
             with suppress(GitFailed):
-                common = await git.run(["merge-base", name, commit], cwd=repository.top)
+                common = await git.run(["merge-base", name, commit], cwd=top)
                 found.append(TreeRef(name, bytes.fromhex(common.decode().strip())))
     return found
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -15,7 +16,8 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Channel
 from node.base.git.bare import quoted
 from node.base.git.command import Git, GitFailed, feed_all
-from node.base.git.snapshot import LISTED_BYTES_MAX, explain
+from node.base.git.parallel import run_both
+from node.base.git.snapshot import explain, parent_of
 from node.base.messages.tasks import TASK_MESSAGES
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk
 from node.base.system.remove import remove_parts
@@ -25,11 +27,14 @@ from node.tasks.state.task import Key, Task
 EARLIER_MAX = 64
 """Number of sent trees remembered until the node restarts. Uncommitted files that are part of one are not sent again.
 """
+RECENT_MAX = 3
+"""Number of those trees that a pack builds on while HEAD stays the same; git reads the folders of each."""
 KEPT_BYTES_MAX = 64 << 20
 """Size above which the full copy of an ended task's tree is deleted; its objects are then read from the user's
 repository again.
 """
 _READ_BYTES = 16 * PACK_CHUNK_BYTES_MAX
+_POLL_S = 0.02
 
 _log = logging.getLogger(__name__)
 
@@ -67,19 +72,35 @@ class PackSender:
         context, commit = self._context, task.spec.tree
         assert commit is not None, "only a tree is sent"
         sent = sent_tree(context, task)
-        with tempfile.TemporaryFile(dir=sent) as pack, self._watched(task.key):
-            if bytes.fromhex(commit) not in known:
-                earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
-                await write_pack(context.isolated_git, sent, commit, pack.fileno(), known, earlier.values())
-            total = pack.seek(0, os.SEEK_END)
-            pack.seek(0)
-            while piece := await trio.to_thread.run_sync(pack.read, _READ_BYTES):
-                for at in range(0, len(piece), PACK_CHUNK_BYTES_MAX):
-                    await channel.send(TASK_MESSAGES.encode(PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX])))
-                self._progress[task.key] = self._progress[task.key][0] + len(piece), total
-        self._earlier[bytes.fromhex(commit)] = sent / "objects"
+        earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
+        written = trio.Event()
+
+        async def write(pack: int) -> None:
+            await write_pack(context.isolated_git, sent, commit, pack, known, earlier)
+            written.set()
+
+        if bytes.fromhex(commit) not in known:
+            with tempfile.TemporaryFile(dir=sent) as file, self._watched(task.key):
+                pack = file.fileno()
+                await run_both(partial(write, pack), partial(self._forward, channel, task.key, pack, written))
+        self._earlier.pop(bytes.fromhex(commit), None)
+        self._earlier[bytes.fromhex(commit)] = sent
         if len(self._earlier) > EARLIER_MAX:
             del self._earlier[next(iter(self._earlier))]
+
+    async def _forward(self, channel: Channel, key: Key, pack: int, written: trio.Event) -> None:
+        """Send a pack while git writes it, so that the worker checks its start meanwhile."""
+        sent_bytes = 0
+        while (size := os.fstat(pack).st_size) > sent_bytes or not written.is_set():
+            self._progress[key] = sent_bytes, size if written.is_set() else 0
+            if size == sent_bytes:
+                with trio.move_on_after(_POLL_S):
+                    await written.wait()
+                continue
+            piece = await trio.to_thread.run_sync(os.pread, pack, _READ_BYTES, sent_bytes)
+            for at in range(0, len(piece), PACK_CHUNK_BYTES_MAX):
+                await channel.send(TASK_MESSAGES.encode(PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX])))
+            sent_bytes += len(piece)
 
     @contextmanager
     def _watched(self, key: Key) -> Iterator[None]:
@@ -130,7 +151,7 @@ def sent_tree(context: TaskContext, task: Task) -> Path:
 
 
 async def write_pack(
-    git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Iterable[Path] = ()
+    git: Git, sent: Path, commit: str, pack: int, known: Iterable[bytes] = (), earlier: Mapping[bytes, Path] = {}
 ) -> None:
     """Write a pack with everything that a commit reaches and the receiver does not have.
 
@@ -140,22 +161,50 @@ async def write_pack(
         commit: Commit of the snapshot.
         pack: Descriptor of an empty file.
         known: Commits that the receiver has; unknown ones are ignored.
-        earlier: Further object directories that may contain some of those commits.
+        earlier: Those of them that are earlier snapshots, each with its repository; the oldest first.
 
     Raises:
         Refused: Objects are missing, or the pack is larger than PACK_BYTES_MAX.
     """
-    env = {"GIT_DIR": str(sent), "GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(b":".join(map(quoted, earlier)))}
-    args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
+    recent = _recent_on_same_parent(sent, commit, earlier)
+    borrowed = b":".join(quoted(earlier[one] / "objects") for one in recent or earlier)
+    env = {"GIT_DIR": str(sent), "GIT_ALTERNATE_OBJECT_DIRECTORIES": os.fsdecode(borrowed)}
     try:
-        feed = await _list_new(git, sent, env, commit, known)
-        if feed is None:
-            feed = commit.encode() + b"\n"
-            args.append("--revs")
-        async with git.open(args, cwd=sent, env=env, stdout=pack) as process:
-            await feed_all(process, feed)
+        common = recent or await _find_common(git, sent, env, known)
+        try:
+            await _pack(git, sent, env, commit, common, pack)
+        except GitFailed:
+            # If one of those commits is incomplete here, git fails before it writes.
+            if not common or os.fstat(pack).st_size:
+                raise
+            await _pack(git, sent, env, commit, [], pack)
     except GitFailed as failed:
         raise explain(failed) from failed
+
+
+def _recent_on_same_parent(sent: Path, commit: str, earlier: Mapping[bytes, Path]) -> list[bytes]:
+    """Return the last few snapshots if one of them brought the receiver all of a commit's history, else none."""
+    parent, recent = parent_of(sent, commit), list(earlier)[::-1][:RECENT_MAX]
+    has_history = parent is not None and any(parent in (one, parent_of(earlier[one], one.hex())) for one in recent)
+    return recent if has_history else []
+
+
+async def _find_common(git: Git, sent: Path, env: dict[str, str], known: Iterable[bytes]) -> list[bytes]:
+    """List those of the receiver's commits that are here too."""
+    if not (feed := "".join(f"{one.hex()}\n" for one in known).encode()):
+        return []
+    found = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=sent, env=env, feed=feed)
+    return [bytes.fromhex(line.split(" ")[0]) for line in found.decode().splitlines() if " commit " in line]
+
+
+async def _pack(git: Git, sent: Path, env: dict[str, str], commit: str, common: list[bytes], pack: int) -> None:
+    args = ["pack-objects", "--revs", "--stdout", "--delta-base-offset", "-q"]
+    if common:
+        # With --shallow the files of every given commit count as known, even if the new one does not descend from it.
+        args += ["--thin", "--shallow", "--no-sparse", "--no-use-bitmap-index"]
+    revisions = [commit, *(f"^{one.hex()}" for one in common)]
+    async with git.open(args, cwd=sent, env=env, stdout=pack) as process:
+        await feed_all(process, "".join(f"{one}\n" for one in revisions).encode())
     _check_size(os.fstat(pack).st_size)
 
 
@@ -170,30 +219,6 @@ def _check_size(pack_bytes: int) -> None:
 
 def _packed_bytes(sent: Path) -> int:
     return sum(path.stat().st_size for path in (sent / "objects" / "pack").glob("*.pack"))
-
-
-async def _list_new(git: Git, sent: Path, env: dict[str, str], commit: str, known: Iterable[bytes]) -> bytes | None:
-    """List the objects that the given commits do not reach, as input of pack-objects; None if none of them is complete
-    here.
-    """
-    if not (feed := b"".join(one.hex().encode() + b"\n" for one in known)):
-        return None
-    found = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=sent, env=env, feed=feed)
-    common = [line.split(b" ")[0] for line in found.splitlines() if b" commit " in line]
-    if not common:
-        return None
-    wanted = b"".join([commit.encode() + b"\n", *(b"^" + one + b"\n" for one in common)])
-    try:
-        # The aggressive form treats every given commit as known, even if the new commit does not descend from it.
-        return await git.run(
-            ["rev-list", "--objects-edge-aggressive", "--stdin"],
-            cwd=sent,
-            env=env,
-            feed=wanted,
-            stdout_bytes_max=LISTED_BYTES_MAX,
-        )
-    except GitFailed:
-        return None
 
 
 async def copy_all_objects(git: Git, sent: Path, commit: str) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.base.git.tree_refs import stored_tree_refs
+from node.base.git.tree_refs import _find, stored_tree_refs
 from node.tasks.requester.resume import _prepare_tree
 from tests.fakes.trees import git, write
+from tests.integration.node.base.git.test_repository import find, make, own_git
 from tests.integration.node.tasks.requester.test_import_result import pair
 
 
@@ -58,3 +59,26 @@ async def test_the_next_turn_of_a_conversation_has_them_too(tmp_path: Path):
         sent = stored_tree_refs(tmp_path / "next" / "sent")
         assert sent == stored_tree_refs(p.asks._context.folder_of(first.key) / "sent")
         assert [ref.name for ref in sent.refs] == ["refs/tags/v1"]
+
+
+async def test_remembered_refs_follow_every_change_of_tags_remotes_and_branch(tmp_path: Path):
+    shop, own = make(tmp_path / "shop", {"a": "1"}), own_git(tmp_path)
+    git(shop, "commit", "-q", "--allow-empty", "-m", "two")
+    git(shop, "remote", "add", "origin", str(tmp_path / "none"))
+    two, one = git(shop, "rev-list", "HEAD").split()
+    steps = {
+        "status": {},
+        "tag v1": {"v1": two},
+        "tag -f v1 HEAD^": {"v1": one},
+        "update-ref refs/remotes/origin/dev HEAD^": {"v1": one},
+        "branch -u origin/dev": {"v1": one, "dev": one},
+        "update-ref refs/remotes/origin/dev HEAD": {"v1": one, "dev": two},
+        "tag -f v1": {"v1": two, "dev": two},
+        "checkout -q --detach": {"v1": two},
+        "checkout -q HEAD^": {},
+    }
+    for command, expected in steps.items():
+        git(shop, *command.split())
+        repository = await find(shop)
+        refs = await _find(own, repository, str(repository.head))
+        assert {ref.name.rpartition("/")[2]: ref.commit.hex() for ref in refs} == expected, command

@@ -4,17 +4,21 @@ disk space.
 
 from __future__ import annotations
 
+import random
 import shutil
 from pathlib import Path
 
 import pytest
 import trio
 
+from node.base.git.snapshot import take_snapshot
 from node.tasks.requester import send_pack as sending
+from node.tasks.requester.send_pack import write_pack
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import folder_name
 from tests.fakes.machines import Fleet
-from tests.integration.node.base.git.test_repository import make, sh
+from tests.integration.node.base.git.test_repository import find, make, own_git, sh
+from tests.integration.node.base.git.test_unpack import GIT
 
 
 async def test_a_waiting_task_does_not_need_its_repository(tmp_path: Path):
@@ -54,3 +58,24 @@ async def test_the_copy_of_a_large_tree_is_deleted_after_the_task(tmp_path: Path
                 assert sh(sent, "cat-file", "-t", str(task.spec.tree)) == "commit"
                 again = await asks.retry(task.key)
                 assert (await asks.wait_final(again.key)).reason == "exit", "it can be tried again"
+
+
+async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_path: Path):
+    shop, content = make(tmp_path / "shop", {"a": "1"}), random.Random(1).randbytes(100_000)
+    earlier: dict[bytes, Path] = {}
+
+    async def edit_and_pack() -> int:
+        sent = tmp_path / f"sent{len(earlier)}"
+        (shop / "large").write_bytes(content + b"%d" % len(earlier))
+        commit = (await take_snapshot(own_git(tmp_path), await find(shop), sent, yes=True)).commit
+        with (tmp_path / "pack").open("wb") as pack:
+            await write_pack(GIT, sent, commit, pack.fileno(), earlier, earlier)
+        earlier[bytes.fromhex(commit)] = sent
+        return (tmp_path / "pack").stat().st_size
+
+    assert await edit_and_pack() > len(content)
+    assert await edit_and_pack() < 1_000
+    sh(shop, "commit", "-q", "--allow-empty", "-m", "two")
+    assert await edit_and_pack() < 1_000
+    shutil.rmtree(tmp_path / "sent1")
+    assert await edit_and_pack() > len(content), "a snapshot that is deleted meanwhile costs only bytes"
