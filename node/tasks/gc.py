@@ -30,6 +30,7 @@ from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKE
 from node.tasks.worker.left_work import has_files, has_work
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, sweep_uncollected
+from node.tasks.worker.workspace.tree import WORKSPACE
 
 SWEEP_S = 3_600.0
 """Interval at which old tasks and unused caches are deleted."""
@@ -41,6 +42,8 @@ ORPHAN_S = 10.0
 MANY, START_S = 10_000, 2.0
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""
+WORKSPACE_UNUSED_D = 7
+"""Days after which an unused workspace is deleted."""
 OUTPUT_BYTES_MAX = 20 << 30
 """Stored output of the owner's tasks together; above it, old tasks are deleted before ``tasks.keep_d``."""
 LARGE_BYTES = 1 << 20
@@ -179,17 +182,21 @@ async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
 
 
 async def sweep_caches(context: TaskContext) -> None:
-    """Delete repositories and dependency caches that were not used for long or exceed the size limit, but none that a
-    task is using.
+    """Delete workspaces, then repositories and dependency caches, that were not used for long or exceed the size limit,
+    but none that a task is using.
     """
     mirrors = context.mirrors
     await mirrors.clean_up(context.isolated_git, context.trees_in_use)
     in_use = context.trees_in_use()
     idle = [folder for folder in mirrors.folders() if folder not in in_use]
     sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, idle)))
-    before_s = context.now_ms() / 1000 - UNUSED_D * DAY_MS / 1000
-    for one in superfluous(sizes, bytes_max=context.settings.kept_bytes_max, before_s=before_s):
-        mirrors.drop(one.folder, context.trees_in_use())
+    room_bytes = context.settings.kept_bytes_max
+    for is_workspace, unused_d in ((False, UNUSED_D), (True, WORKSPACE_UNUSED_D)):
+        kept = {one for one in sizes if (one.folder.suffix == ".ws") == is_workspace}
+        for one in superfluous(kept, bytes_max=room_bytes, before_s=(context.now_ms() - unused_d * DAY_MS) / 1000):
+            mirrors.drop(one.folder, context.trees_in_use())
+            kept.remove(one)
+        room_bytes -= sum(one.size_bytes for one in kept)
     for folder in mirrors.folders():
         # Incomplete copies that a crash left behind. Another task's end may have deleted the folder meanwhile.
         with suppress(FileNotFoundError):
@@ -208,6 +215,7 @@ async def remove_orphans(
     """
     live = {folder_name(task.key) for side in (REQUESTED, WORKED) for task in context.store.live(side)}
     live |= {folder_name(task.key) for task in context.store.terminals(WORKED)}
+    live |= {folder.name for folder in context.renamed.values()}
     names = [name for name in os.listdir(context.folder) if name not in live]
     context.orphans.update(names)
     placed = [name for name in context.clusters.placed if name not in live]
@@ -256,7 +264,7 @@ async def _remove_placed_orphan(context: TaskContext, name: str) -> None:
 
 async def _untidy(context: TaskContext, names: list[str]) -> list[str]:
     """Leave out the directories of recorded tasks without working files, which are nearly all; after an error, none."""
-    working = {"repo", *OWN_FOLDERS}
+    working = {"repo", WORKSPACE, *OWN_FOLDERS}
 
     def is_tidy(name: str) -> bool:
         return working.isdisjoint(os.listdir(f"{context.folder}/{name}"))
@@ -304,5 +312,5 @@ def _leftovers(folder: Path) -> list[str] | None:
     """List the working files in a task's directory; None if it is gone or no directory, or its executor runs."""
     if folder.is_symlink() or not folder.is_dir() or has_executor(folder):
         return None
-    found = {name for name in ("repo", *OWN_FOLDERS) if os.path.lexists(folder / name)}
+    found = {name for name in ("repo", WORKSPACE, *OWN_FOLDERS) if os.path.lexists(folder / name)}
     return sorted(found.difference(WORK) if is_kept(folder) else found)

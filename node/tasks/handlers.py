@@ -126,7 +126,8 @@ class TaskHandlers:
         self._check_member()
         rules = call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
         task = await self.tasks.say(
-            self._task(call), FollowUp(call.text("text", bytes_max=ARGV_BYTES_MAX), _lent(call), rules, call.agent)
+            self._task(call),
+            FollowUp(call.text("text", bytes_max=ARGV_BYTES_MAX), _lent(call), rules, call.agent, _workspace(call)),
         )
         await call.event({"kind": "task", "task": self.tasks.json(task)})
         return self.tasks.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
@@ -169,6 +170,7 @@ class TaskHandlers:
             tty=tty,
             cluster=name if gateway else "",
             auto_setup=auto_setup_choice(call),
+            workspace=_workspace(call),
         )
         begun = await self.tasks.start(wanted)
         if begun.untracked:
@@ -462,6 +464,10 @@ def busy(tasks: Tasks) -> Callable[[], int]:
     unfinished jobs.
     """
     return lambda: sum(not task.final for task in tasks.listed()) + tasks.context.store.count_jobs()
+
+
+def _workspace(call: Call) -> str:
+    return next((option for option in ("fresh", "warm") if call.flag(option)), "")
 
 
 def auto_setup_choice(call: Call) -> AutoSetupChoice:

@@ -78,6 +78,7 @@ from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
 from node.tasks.worker.receive_input import InputReceiver
 from node.tasks.worker.runner import LessonSource
 from node.tasks.worker.server import TaskServer
+from node.tasks.worker.workspace.stable_folder import find_renamed
 
 LISTED_MS = 24 * 3_600_000
 """Age up to which `tasks` lists ended tasks; with `--all` it lists older ones too."""
@@ -580,6 +581,7 @@ async def _run_services(
     }
     for purpose in handlers:
         listen(loopback, purpose)
+    find_renamed(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)

@@ -222,6 +222,7 @@ class Stage:
     requester: Node = field(init=False)
     worker: Node = field(init=False)
     folder: Path = field(init=False)
+    before_restart: Callable[[], None] = lambda: None
     _rounds: int = 0
     _set: dict[str, str] = field(default_factory=dict)
 
@@ -267,6 +268,8 @@ class Stage:
             for proxy in self._proxies.values():
                 proxy.cut()
             return True
+        if victim == "machine":
+            return self._kill("worker", supervisor) | self._kill("supervisor", supervisor)
         if victim == "supervisor":
             return supervisor > 0 and _kill_pid(supervisor)
         process = getattr(self, victim).process
@@ -279,6 +282,7 @@ class Stage:
             if node.process is not None and node.process.poll() is not None:
                 assert node.process.stdout is not None
                 node.process.stdout.close()
+                self.before_restart()
                 self.up(node)
 
     def ask(self, node: Node, verb: str, args: dict[str, Any]) -> Any:

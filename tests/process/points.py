@@ -14,7 +14,7 @@ import socket
 import sys
 import threading
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -197,6 +197,32 @@ def _watch_messages(line: Line) -> None:
     Registry.encode = say  # type: ignore[method-assign]
 
 
+def _watch_workspaces(line: Line) -> None:
+    """Tell of each step of taking and putting back a workspace: every rename, and every change of its files."""
+    from pathlib import Path
+
+    from node.tasks.worker.workspace import files, lifecycle, tree
+
+    rename, check_out = Path.rename, tree.check_out
+
+    def renamed(self: Path, target: Path) -> Any:
+        caller = sys._getframe(1).f_code
+        if os.path.dirname(caller.co_filename) != os.path.dirname(files.__file__):
+            return rename(self, target)
+        return line.around(f"workspace rename in {caller.co_name}", partial(rename, self, target))
+
+    async def checked_out(*words: Any) -> None:
+        await check_out(*words)
+        line.reach("after workspace check_out")
+
+    def watched(act: Callable[..., Any], *words: Any) -> Any:
+        return line.around(f"workspace {act.__name__}", partial(act, *words))
+
+    Path.rename, tree.check_out = renamed, checked_out  # type: ignore[method-assign,assignment]
+    for act in (files.delete_altered, files.delete_or_list, files.move_folders, lifecycle._save_state):
+        setattr(sys.modules[act.__module__], act.__name__, partial(watched, act))
+
+
 def _allow_haste() -> None:
     """Lift what keeps machines from linking again every second: here they must."""
     from mesh.overlay import dial_policy as topology
@@ -217,6 +243,7 @@ def main() -> int:
     _watch_spawns(line, address)
     _watch_ledger(line)
     _watch_messages(line)
+    _watch_workspaces(line)
     _allow_haste()
     return run()
 

@@ -232,9 +232,9 @@ class Mirrors:
         return folder in self._held
 
     def folders(self, ending: str = "") -> list[Path]:
-        """List the folders of mirrors (``.git``) and of setup caches (``.env``)."""
+        """List the folders of mirrors (``.git``), setup caches (``.env``) and workspaces (``.ws``)."""
         found = [Path(entry.path) for owner in _folders(self.folder) for entry in _folders(owner.path)]
-        return [folder for folder in found if folder.suffix in (ending or ".git", ending or ".env")]
+        return [folder for folder in found if folder.suffix in ((ending,) if ending else (".git", ".env", ".ws"))]
 
     def drop(self, folder: Path, in_use: InUse) -> None:
         """Delete a folder, unless it is in use."""

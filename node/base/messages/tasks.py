@@ -16,6 +16,7 @@ from node.base.messages.spend import FleetUse
 from node.base.messages.steps import StepFileChunk, StepSpec, WantStepFiles
 from node.base.messages.terminals import Cells, TerminalSpec
 from node.base.messages.transfer import PackChunk, PackEnd, Patterns, ResultChunk, ResultOffset, ResultTaken, WantPack
+from node.base.messages.workspace import WorkspaceSpec
 
 ARGUMENTS_MAX = 1024
 """Arguments of a command; one with more is a usage error."""
@@ -142,6 +143,7 @@ class TaskSpec:
         auto_setup: Installs to run first, with the worker's toolchains and mirrors for its owner; or None.
         fleet_use: For the limits of a worker that may not read the ledger; else None.
         lessons: For the agent of a worker that may not read lessons; else empty.
+        workspace: The workspace to use and keep; None for a new checkout that is deleted afterwards.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -163,6 +165,7 @@ class TaskSpec:
     auto_setup: AutoSetup | None = field(default=None, metadata=LATER)
     fleet_use: FleetUse | None = field(default=None, metadata=LATER)
     lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = field(default="", metadata=LATER)
+    workspace: WorkspaceSpec | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,6 +295,7 @@ class TaskReport:
         result_bytes: Size of the result of a finished task; the requester considers the task finished only when it has
             received all of it.
         answers: The latest answers to requests of the task, oldest first.
+        is_warm: The finished task ran in the workspace of an earlier one.
     """
 
     task: Id
@@ -308,6 +312,7 @@ class TaskReport:
     agent: AgentReport | None = None
     result_bytes: ResultOffset = 0
     answers: AnswerRecords = field(default=(), metadata=LATER)
+    is_warm: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

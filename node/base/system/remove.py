@@ -67,7 +67,7 @@ def _remove_now(folder: Path, inode: int, names: tuple[str, ...] | None) -> None
         at = _open(above, folder.name, inode)
         try:
             for name in names if names is not None else os.listdir(at):
-                _remove_name(at, name)
+                remove_name(at, name)
         finally:
             os.close(at)
         if names is None:
@@ -77,8 +77,8 @@ def _remove_now(folder: Path, inode: int, names: tuple[str, ...] | None) -> None
         os.close(above)
 
 
-def _remove_name(at: int, name: str) -> None:
-    """Delete a file, a link or a directory with its content.
+def remove_name(at: int, name: str) -> None:
+    """Delete a file, a link or a directory with its content, in a thread that trio started.
 
     Raises:
         OSError: A part cannot be deleted.

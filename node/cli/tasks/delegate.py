@@ -11,7 +11,7 @@ from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
 from node.cli.sessions.say import drop_message, list_messages, say_to_session
-from node.cli.tasks.run import add_options, begin, start, variables_of
+from node.cli.tasks.run import add_options, add_workspace_options, begin, start, variables_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,6 +31,7 @@ def register(name: str, parser: ArgumentParser) -> None:
         text.required = False  # For `say list`. With nargs="?", no option could stand between NAME and TEXT.
         parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
         _add_allow(parser)
+        add_workspace_options(parser)
         parser.add_argument("-d", "--detach", action="store_true", help="print the id of the new task and return")
         parser.set_defaults(act=_say)
         return
@@ -76,7 +77,7 @@ def _delegate(arguments: argparse.Namespace, console: Console) -> int:
 
 def _say(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.id in ("list", "drop"):
-        if arguments.more or arguments.allow or arguments.detach:
+        if arguments.more or _task_options(arguments) or arguments.detach:
             raise Usage(f"say {arguments.id} takes one id and no options", hint="hivemesh say --help")
         return (list_messages if arguments.id == "list" else drop_message)(console, arguments.prompt)
     if arguments.prompt is None:
@@ -93,7 +94,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         )
     if target.kind != "task":
         return _say_to_other(arguments, console, target, text)
-    wants_task = arguments.allow or arguments.detach
+    wants_task = _task_options(arguments) or arguments.detach
     if target.facts.get("step") and target.facts["state"] == "running" and not wants_task:
         return _say_to_other(arguments, console, Target("job", target.facts["job"], step=target.facts["step"]), text)
     if _reads_mail(target) and not wants_task:
@@ -101,10 +102,13 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
     if target.facts.get("kind") == "terminal":
         raise Usage("that terminal was removed", hint="hivemesh fleet")
     check_known_here(target, "say")
-    args = {"task": target.id, "text": text, "detach": arguments.detach} | (
-        {"allow": arguments.allow} if arguments.allow else {}
-    )
+    args = {"task": target.id, "text": text, "detach": arguments.detach} | _task_options(arguments)
     return begin(console, "say", args | variables_of(target.id, console))
+
+
+def _task_options(arguments: argparse.Namespace) -> dict[str, object]:
+    """Return the given options of ``say`` that only a new task can have."""
+    return {name: value for name in ("allow", "warm", "fresh") if (value := getattr(arguments, name))}
 
 
 def _reads_mail(task: Target) -> bool:
@@ -115,8 +119,9 @@ def _reads_mail(task: Target) -> bool:
 
 
 def _say_to_other(arguments: argparse.Namespace, console: Console, target: Target, text: str) -> int:
-    if arguments.allow:
-        raise Usage(f"--allow is for tasks, and this is a {target.kind}", hint="see hivemesh rule --help")
+    for name in _task_options(arguments):
+        hint = "see hivemesh rule --help" if name == "allow" else f"leave out --{name}"
+        raise Usage(f"--{name} is for tasks, and this is a {target.kind}", hint=hint)
     if target.kind == "job":
         return run_instead(arguments, console, ("job", "say"), target.whole_name, text)
     if target.kind == "item":

@@ -56,6 +56,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     )
     tree.add_argument("--no-tree", action="store_true", help="send no files; the task runs in an empty directory")
     add_setup_options(parser)
+    add_workspace_options(parser)
     parser.add_argument(
         "--env",
         metavar="NAME",
@@ -75,6 +76,17 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--detach",
         action="store_true",
         help="print the id of the task and return; the task waits if its machine is away",
+    )
+
+
+def add_workspace_options(parser: argparse.ArgumentParser) -> None:
+    """Declare the options that ``say`` has too."""
+    workspace = parser.add_mutually_exclusive_group()
+    workspace.add_argument(
+        "--warm", action="store_true", help="keep ignored files, such as build output, from one run to the next"
+    )
+    workspace.add_argument(
+        "--fresh", action="store_true", help="start from nothing: replace kept build output and cached dependencies"
     )
 
 
@@ -140,6 +152,7 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")
     options = {"ref": arguments.ref, "artifacts": arguments.artifact, "where": arguments.where}
+    options |= {"warm": arguments.warm, "fresh": arguments.fresh}
     args |= {name: value for name, value in options.items() if value}
     if arguments.env:
         values = {name: value_here(name, console) for name in arguments.env}

@@ -59,6 +59,11 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
                 task.spec, agent=dataclasses.replace(task.spec.agent, caller=agent.address if agent else "")
             ),
         )
+    if (workspace := task.spec.workspace) is not None:
+        # Also at a retry: a person must never run what an agent left in a workspace.
+        session = digest(caller_id(context, agent), ascii(agent.session).encode(), size=16) if agent else b""
+        workspace = dataclasses.replace(workspace, caller=session)
+        task = dataclasses.replace(task, spec=dataclasses.replace(task.spec, workspace=workspace))
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return

@@ -75,7 +75,7 @@ async def decide_auto_setup(
         await context.store.replace_agreed_setups(
             list(answers.values()), [] if choice.answer is None else [answers[choice.answer]]
         )
-    stored = next((answer for answer, id_ in answers.items() if context.store.has_agreed_setup(id_)), None)
+    stored = stored_answer(context, snapshot.repository)
     member = context.directory.member(worker)
     if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
         update = f"hivemesh machine update {member.name}" if member.mine else "update hivemesh there"
@@ -86,22 +86,24 @@ async def decide_auto_setup(
         )
     if choice.is_forced or stored:
         return AutoSetup(() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)), ()
-    if stored is None and choice.may_ask and (installs := await find_installs(context, snapshot.commit, sent, start)):
-        listed = (
-            ""
-            if snapshot.setup
-            else ", ".join(
-                f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}"
-                for one in installs
-            )
+    if stored is None and choice.may_ask:
+        listed = ", ".join(
+            f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}"
+            for one in (() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start))
         )
-        what = f"can first run {listed}, with" if listed else "can use"
+        what = f"can first run {listed}, with" if listed else "can install its dependencies, if any, with"
         raise Refused(
-            f"tasks of this clone {what} that machine's own toolchains and package mirror",
+            f"tasks of this clone {'can use' if snapshot.setup else what} that machine's own toolchains and package "
+            "mirror, and keep their build output there for the next run",
             reason=AUTO_SETUP,
             hint="add --auto-setup or --no-setup",
         )
     return None, ()
+
+
+def stored_answer(context: TaskContext, repository: Repository) -> bool | None:
+    """Return a person's answer for a clone, which covers automatic setup and kept workspaces; None without one."""
+    return next((one for one in (True, False) if context.store.has_agreed_setup(_answer_id(repository, one))), None)
 
 
 def _answer_id(repository: Repository, answer: bool) -> bytes:

@@ -30,6 +30,7 @@ from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -44,12 +45,14 @@ class FollowUp:
         env: Environment variables of the earlier task, with their present values.
         rules: Permissions that the agent has from now on without asking, in addition to those of the earlier task.
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
+        workspace: ``warm``, ``fresh``, or empty to keep a workspace if the earlier task did.
     """
 
     prompt: str
     env: Mapping[str, bytes] = field(default_factory=dict)
     rules: Sequence[str] = ()
     calling_agent: CallingAgent | None = None
+    workspace: str = ""
 
 
 def newest_task(context: TaskContext, task: Task) -> Task:
@@ -148,6 +151,7 @@ async def _continue(
             hops=hops,
             origin=before.origin,
         )
+        new_task, _ = with_workspace(context, new_task, follow_up.workspace, is_agreed=spec.workspace is not None)
         async with limited_task(context, new_task, follow_up.calling_agent) as task:
             await context.store.put(task)
     except BaseException:

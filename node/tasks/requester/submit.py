@@ -37,10 +37,11 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task, limits_note
-from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
+from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup, stored_answer
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import check_variables, checked_command, checked_patterns, checked_seconds
+from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import OfferSending
 from node.tasks.state.state_machine import apply_requester_event
@@ -77,6 +78,7 @@ class RunRequest:
         terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
         cluster: Name of the cluster of ``node`` that runs it, or empty.
         auto_setup: The request's part in the decision on automatic setup.
+        workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
     """
 
     node: NodeId
@@ -98,6 +100,7 @@ class RunRequest:
     terminal: TerminalSpec | None = None
     cluster: str = ""
     auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
+    workspace: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +180,12 @@ class TaskSubmitter:
                 spec = dataclasses.replace(
                     spec, lessons=await self.lessons(spec, snapshot.repository.top if snapshot else folder)
                 )
-            new_task = self._new_task(key, run_request, spec, snapshot)
+            new_task, workspace_notes = with_workspace(
+                context,
+                self._new_task(key, run_request, spec, snapshot),
+                run_request.workspace,
+                is_agreed=bool(snapshot and stored_answer(context, snapshot.repository)),
+            )
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
                 await context.store.put(task)
@@ -187,7 +195,7 @@ class TaskSubmitter:
             raise
         context.env_values.put(key, run_request.env)
         await self._tracker.track(key)
-        notes = (*snapshot.notes, *setup_notes) if snapshot else ()
+        notes = (*snapshot.notes, *setup_notes, *workspace_notes) if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if task.agent_depth:

@@ -40,6 +40,7 @@ from node.base.messages.tasks import (
     TaskUnknown,
 )
 from node.base.messages.transfer import ResultChunk, ResultTaken, WantPack
+from node.base.messages.workspace import WORKSPACE
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import closing, receive_message
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
@@ -521,4 +522,6 @@ def _not_understood(task: Task, first_reply: WantPack) -> OfferRefused | None:
         return OfferRefused("kind", "that machine is too old for jobs; update hivemesh there")
     if task.spec.auto_setup is not None and AUTO_SETUP not in first_reply.understood:
         return OfferRefused("version", f"{too_old('that machine')}; update hivemesh there, or add --no-setup")
+    if task.spec.workspace and task.spec.workspace.is_fresh and WORKSPACE not in first_reply.understood:
+        return OfferRefused("version", "that machine runs a version that does not know --fresh; update hivemesh there")
     return None

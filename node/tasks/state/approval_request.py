@@ -158,6 +158,8 @@ def _where(task: Task) -> str:
     setup = f", after its setup script {spec.setup.hex()[:12]}" if spec.setup else ""
     if spec.auto_setup is not None:
         setup += "".join(f", after `{install}`" for install in spec.auto_setup.installs) + ", with automatic setup"
+    if spec.workspace is not None and not spec.workspace.is_fresh:
+        setup += ", with the ignored files of its last run"
     return f"with the tree {spec.tree[:12]} of {spec.project or 'a repository'}{folder}{setup}"
 
 

@@ -123,6 +123,7 @@ class TaskContext:
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
         orphans: Names of directories from before the start that are still to be cleaned up.
+        renamed: Directories that have the name of their workspace, by their own names.
         set_aside: The latest sentences for ``status`` about work that a clean-up has set aside, with their times in ms.
     """
 
@@ -153,6 +154,7 @@ class TaskContext:
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: StartConditions = field(default_factory=StartConditions)
     orphans: set[str] = field(default_factory=set)
+    renamed: dict[str, Path] = field(default_factory=dict)
     set_aside: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=5))
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
@@ -239,7 +241,8 @@ class TaskContext:
     def folder_of(self, key: Key) -> Path:
         """Return the path of a task's directory."""
         name = folder_name(key)
-        return (self.clusters.placed.get(name) if key.side == WORKED else None) or self.folder / name
+        elsewhere = self.clusters.placed.get(name) or self.renamed.get(name)
+        return elsewhere if elsewhere and key.side == WORKED else self.folder / name
 
     def mirror_of(self, task: Task) -> Mirror | None:
         """Return the mirror that completes a task's tree; None without a tree, in a cluster, or if the requester is

@@ -133,6 +133,7 @@ class Exited:
         final_state: State, reason and detail according to the agent's own report; None to derive them from outcome
             and code.
         result_bytes: Size of the collected result.
+        is_warm: It ran in the workspace of an earlier task.
     """
 
     outcome: str
@@ -145,6 +146,7 @@ class Exited:
     agent: AgentReport | None = None
     final_state: tuple[str, str, str] | None = None
     result_bytes: int = 0
+    is_warm: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -136,6 +136,7 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         result_bytes=report.result_bytes,
         result=imported.result,
         answers=report.answers,
+        is_warm=report.is_warm,
     )
     if task.spec.terminal is not None and report.started_ms is not None and not task.cancel_asked:
         # The request is fulfilled. A terminal lives on its own machine, so no channel or lease is kept for it.
@@ -335,7 +336,7 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
     over = dataclasses.replace(
         over, started_ms=started_ms, output_bytes=event.output_bytes, result_bytes=event.result_bytes
     )
-    return Transition(dataclasses.replace(over, agent=event.agent), (Action.SETTLE,))
+    return Transition(dataclasses.replace(over, agent=event.agent, is_warm=event.is_warm), (Action.SETTLE,))
 
 
 _ENDED_BY_WORKER = {

@@ -9,11 +9,11 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any, TypeVar
 
-from mesh.base.codec import decode_untrusted, encode
+from mesh.base.codec import LATER, decode_untrusted, encode
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
@@ -126,9 +126,12 @@ _EARLY_CANCEL = spec_digest(EARLY_CANCEL_SPEC)
 
 @dataclass(frozen=True, slots=True)
 class _Answers:
-    """The column ``answers``."""
+    """The column ``answers``. It also holds ``is_warm``, since a new column would keep older versions from opening the
+    database.
+    """
 
-    records: AnswerRecords
+    records: AnswerRecords = ()
+    is_warm: bool = field(default=False, metadata=LATER)
 
 
 _COLUMNS = (
@@ -168,7 +171,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
                 task.agent_depth,
                 task.agent_caller,
             ),
-            encode(_Answers(task.answers)) if task.answers else b"",
+            encode(_Answers(task.answers, task.is_warm)) if task.answers or task.is_warm else b"",
             b"" if task.terminal is None else encode(task.terminal),
             *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
         ),
@@ -406,6 +409,7 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
     (side, requester, task, attempt, worker, spec, state, created_ms, cancel_asked, exit_code, *rest) = row
     reason, detail, started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent, *rest = rest
     result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal = rest
+    decoded = decode_untrusted(_Answers, answers, bytes_max=ANSWERS_BYTES_MAX) if answers else _Answers()
     key = Key(side, NodeId(requester), TaskId(task), attempt)
     return Task(
         key=key,
@@ -433,7 +437,8 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         origin=origin,
         agent_depth=agent_depth,
         agent_caller=agent_caller,
-        answers=decode_untrusted(_Answers, answers, bytes_max=ANSWERS_BYTES_MAX).records if answers else (),
+        answers=decoded.records,
+        is_warm=decoded.is_warm,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 

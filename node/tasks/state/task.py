@@ -104,6 +104,7 @@ class Task:
         answers: The latest answers to requests of the task, oldest first.
         terminal: Set from the opening of a terminal until its removal. For that time the task is neither scheduled nor
             deleted.
+        is_warm: The finished task ran in the workspace of an earlier one.
     """
 
     key: Key
@@ -133,6 +134,7 @@ class Task:
     agent_caller: bytes = b""
     answers: tuple[AnswerRecord, ...] = ()
     terminal: TerminalState | None = None
+    is_warm: bool = False
 
     @property
     def final(self) -> bool:
@@ -230,6 +232,7 @@ def report_of(task: Task, ahead: int = 0) -> TaskReport:
         agent=task.agent,
         result_bytes=task.result_bytes,
         answers=task.answers,
+        is_warm=task.is_warm,
     )
 
 
@@ -288,6 +291,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs]
         if (auto_setup := task.spec.auto_setup)
         else None,
+        "workspace": None if task.spec.workspace and task.exit_code is None else "warm" if task.is_warm else "fresh",
         "cancel_requested": task.cancel_asked,
         "side": task.key.side,
         "requester": base32(task.key.requester),

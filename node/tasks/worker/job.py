@@ -320,8 +320,8 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
     )
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
     words = setup_command(
-        project.keep,
-        kept if setup.entry and not setup.ready else "",
+        project.keep if setup.entry else (),
+        "" if setup.ready else kept,
         settings.disk_bytes_max // 4,
         setup.again or project.installs,
     )

@@ -16,6 +16,7 @@ from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.tasks import TASK_MESSAGES
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
+from node.base.messages.workspace import WORKSPACE
 from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
@@ -77,7 +78,8 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
 
 
 async def _ask(context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...]) -> _PackStream:
-    await channel.send(TASK_MESSAGES.encode(WantPack(known, (AUTO_SETUP,) if task.spec.auto_setup else ())))
+    parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace}
+    await channel.send(TASK_MESSAGES.encode(WantPack(known, tuple(name for name, part in parts.items() if part))))
     return _PackStream(context, channel)
 
 

@@ -42,7 +42,7 @@ from node.tasks.launcher.executor_handle import (
 from node.tasks.launcher.fork_server import ForkServer
 from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_modules
 from node.tasks.launcher.temporary import drop_unused_links
-from node.tasks.state.context import TaskContext
+from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
@@ -59,11 +59,14 @@ from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
+from node.tasks.worker.workspace.lifecycle import Workspaces, load_state
+from node.tasks.worker.workspace.stable_folder import move_back
+from node.tasks.worker.workspace.tree import WORKSPACE
 
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway
 
-WORK_FOLDERS = ("repo", WRAPPERS, *OWN_FOLDERS)
+WORK_FOLDERS = ("repo", WRAPPERS, WORKSPACE, *OWN_FOLDERS)
 CLEANUP_WAIT_S = 120.0
 """Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular
 clean-up deletes them.
@@ -122,6 +125,8 @@ class TaskRunner:
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
+        self._workspaces = Workspaces(context)
+        self._cleaning = TaskLocks()
         self._asking: set[Key] = set()
         self._warned: set[NodeId] = set()
         self._gateways: dict[str, Gateway] = {}
@@ -145,6 +150,7 @@ class TaskRunner:
         what = f"task {base32(key.task)}"
         with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
+        self._workspaces.release(key)
         if failure.error is None:
             return
         with contained(what):
@@ -163,6 +169,7 @@ class TaskRunner:
                         f"{failure.error.message}, which ended the task; on its machine, {failure.error.hint}",
                     ),
                 )
+        move_back(self._context, key)
 
     def end_processes(self, key: Key) -> None:
         """Tell a task's executor to end all processes; an executor that is still starting gets the order
@@ -178,16 +185,10 @@ class TaskRunner:
         task = self._context.store.get(key)
         assert task is not None
         context = self._context.in_cluster(task.spec.cluster)
-        folder = context.folder_of(key)
         try:
-            setup, spare = None, False
-            if task.spec.tree is not None:
-                await take_spare_tree(context, task)
-                await check_out(context.isolated_git, folder, task.spec.tree)
-                spare = deserves_spare_tree(context, task)
-                setup = self._setups[key] = await restore_setup(context, task)
-            else:
-                await prepare_environment(context, task)
+            setup = self._setups[key] = await self._check_out(context, task)
+            spare = not self._workspaces.is_wanted(task) and deserves_spare_tree(context, task)
+            folder = context.folder_of(key)
             task = context.store.get(key) or task
             if task.cancel_asked:
                 now_ms = context.now_ms()
@@ -215,6 +216,17 @@ class TaskRunner:
             await prepare_spare(context, setup)
         if spare:
             await prepare_spare_tree(context, task)
+
+    async def _check_out(self, context: TaskContext, task: Task) -> SetupState | None:
+        """Prepare a task's tree and environment, and return the state of its setup if it has one."""
+        if self._workspaces.is_wanted(task):
+            return await self._workspaces.take(task)
+        if task.spec.tree is None:
+            await prepare_environment(context, task)
+            return None
+        await take_spare_tree(context, task)
+        await check_out(context.isolated_git, context.folder_of(task.key), task.spec.tree)
+        return await restore_setup(context, task)
 
     async def _launch(self, task: Task, job: JobSpec) -> ExecutorHandle | None:
         """Start a task's executor; for a cluster, only write the ticket from which one of its jobs will."""
@@ -442,17 +454,22 @@ class TaskRunner:
         self, task: Task, pid: int = 0, *, remark: str = "", is_interrupted: bool = False
     ) -> None:
         folder = self._context.folder_of(task.key)
+        workspace = load_state(folder) if task.spec.workspace else None
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN
+            notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
+            move_back(self._context, task.key)
             note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
-            note += await self._environment_notes(task, exit_)
+            note += notes
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
             exited = dataclasses.replace(
-                exited_event(exit_, note if is_interrupted else remark + note), result_bytes=collected_bytes
+                exited_event(exit_, note if is_interrupted else remark + note),
+                result_bytes=collected_bytes,
+                is_warm=bool(workspace and workspace.is_warm),
             )
             exited = await with_agent_report(self._context, task, exited)
             if is_interrupted:
@@ -464,22 +481,23 @@ class TaskRunner:
         if not task.spec.cluster:  # The process ids in its folder are another machine's.
             killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
             _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
+        move_back(self._context, task.key)
         lost = ExecutorLost(self._log_end(task))
         if (
             task.spec.tree is not None
-            and has_started(folder, task.inode)
+            and has_started(self._context.folder_of(task.key), task.inode)
             and (note := keep_uncollected(self._context, task, collected=False))
         ):
             lost = dataclasses.replace(lost, detail=f"{lost.detail}; {note.rstrip('. ')}")
         await self._settle(task.key, lost)
 
-    async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
+    async def _environment_notes(self, task: Task, exit_: ExitStatus, of_workspace: str) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is
         blocked.
         """
         context = self._context.in_cluster(task.spec.cluster)
         project = load_environment(context.folder_of(task.key))
-        notes = "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ())))
+        notes = "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ()), of_workspace))
         if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):
             self._warned.add(task.key.requester)
             return warning
@@ -489,6 +507,7 @@ class TaskRunner:
         """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait
         for that space.
         """
+        move_back(self._context, key)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clean_up, key)
             await self._advance(key, event)
@@ -533,11 +552,15 @@ class TaskRunner:
             # The executor's last notification may arrive shortly before its lock is released.
             while has_executor(folder, inode):  # noqa: ASYNC110 - a file lock wakes nobody
                 await trio.sleep(LOCK_POLL_S)
-            if (setup := self._setups.pop(key, None)) is not None:
-                save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
-            await remove_parts(
-                folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode
-            )
+            # A task that never started is cleaned up twice, and the second time must not delete from its workspace.
+            async with self._cleaning.hold(key):
+                if task is not None and task.spec.workspace is not None:
+                    await self._workspaces.put_back(task)
+                if (setup := self._setups.pop(key, None)) is not None:
+                    save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
+                await remove_parts(
+                    folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode
+                )
             drop_unused_links()
 
     async def discard(self, key: Key) -> None:

@@ -33,7 +33,8 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.tree_check import is_git_name
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import SETUP_PATH, has_setup
-from node.base.system.files import inner_place, read_inner
+from node.base.system.cache import set_aside
+from node.base.system.files import inner_place, opened_folder, read_inner
 from node.base.system.open_at import open_file, open_folder, open_inner
 from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
@@ -73,14 +74,18 @@ class SetupState:
     """State of a task's setup script.
 
     Attributes:
-        entry: Cache entry for what the script makes; None if the requester is no longer a member.
+        entry: Cache entry for what the script makes; None if nothing is cached.
         ready: The cached files were restored, so the script need not run.
         again: Installs that run on the restored files all the same.
+        key: Hash of everything that decides what the setup makes.
+        folder: Path of the task's folder while the script runs.
     """
 
     entry: Path | None
     ready: bool
     again: tuple[Install, ...] = ()
+    key: str = ""
+    folder: Path | None = None
 
     @property
     def has_step(self) -> bool:
@@ -104,72 +109,100 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
 
     If cancelled: the tree may hold some of the files.
     """
-    folder = context.folder_of(task.key)
-    with ExitStack() as stack:
-        at = stack.enter_context(context.opened(task))
-        tree = open_inner(at, "tree")
-        stack.callback(os.close, tree)
-        carried = _copy_carried_files(context, task, tree)
-        project = await prepare_environment(context, task)
-        made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
-        _exclude(
-            folder,
-            [
-                *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
-                *(f"/{name}" for name in carried),
-            ],
-        )
-        if not (task.spec.setup or project.installs):
-            return None
-        key = await trio.to_thread.run_sync(_cache_key, context, task, tree, project)
-        mirror = context.mirror_of(task)
-        if mirror is None:
-            return SetupState(None, False)
-        entry = mirror.folder.with_name(f"{mirror.folder.stem}-{key}.env")
-        if not await _copy_from_cache(context, entry, folder / "kept"):
-            return SetupState(entry, False)
-        home = open_inner(at, "home")
-        stack.callback(os.close, home)
-        kept = open_inner(at, "kept")
-        stack.callback(os.close, kept)
-        if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
-            has_left_files = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
-            return SetupState(entry, True, _again(one for one in project.installs if has_left_files or one.is_repeated))
-        await remove_parts(folder / "kept", ("files",))
+    folder, project = context.folder_of(task.key), await prepare_tree(context, task)
+    if not (task.spec.setup or project.installs):
+        return None
+    key = await trio.to_thread.run_sync(cache_key, context, task, project)
+    mirror = context.mirror_of(task)
+    if mirror is None:
+        return SetupState(None, False, key=key)
+    entry = mirror.folder.with_name(f"{mirror.folder.stem}-{key}.env")
+    if task.spec.workspace and task.spec.workspace.is_fresh:
+        set_aside(entry)
+    elif await _copy_from_cache(context, entry, folder / "kept"):
+        with ExitStack() as stack:
+            kept, tree, home = (stack.enter_context(opened_folder(folder / one)) for one in ("kept", "tree", "home"))
+            if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
+                has_left_files = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
+                return SetupState(entry, True, repeated_installs(project, every=has_left_files), key)
         context.mirrors.drop(entry, {})
-        return SetupState(entry, False)
+    await remove_parts(folder / "kept", ("files",))
+    return SetupState(entry, False, key=key, folder=folder)
 
 
-def _again(installs: Iterable[Install]) -> tuple[Install, ...]:
+async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
+    """Copy the ``tasks.carry`` files into a task's tree, and work out its environment."""
+    with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
+        carried = _copy_carried_files(context, task, tree)
+    project = await prepare_environment(context, task)
+    made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
+    _exclude(
+        context.folder_of(task.key),
+        [
+            *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
+            *(f"/{name}" for name in carried),
+        ],
+    )
+    return project
+
+
+def repeated_installs(project: ProjectEnvironment, *, every: bool) -> tuple[Install, ...]:
+    """List the installs that run although their dependencies are there: those that build the project, or every one."""
+    installs = (one for one in project.installs if every or one.is_repeated)
     forms = ((one, INSTALLERS[one.tool].again if one.tool in INSTALLERS else "{}") for one in installs)
     return tuple(replace(one, command=form.format(one.command)) for one, form in forms if form)
 
 
-def _cache_key(context: TaskContext, task: Task, tree: int, project: ProjectEnvironment) -> str:
-    content = (
-        read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if task.spec.setup else repr(project.installs).encode()
-    )
-    if content is None or (task.spec.setup and blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup):
-        raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
-    week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
-    around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if task.spec.auto_setup else ""))
-    return setup_key(tree, content, around, project.keep, sandboxed=context.sandbox != "none")
+def read_made(folder: Path) -> tuple[list[str], bool] | None:
+    """Return the folders of the tree that a task's setup made or restored, and whether its installs must be repeated;
+    None if it did neither.
+    """
+    with suppress(OSError), opened_folder(folder / "kept" / "files") as files:
+        paths = (read_inner(files, b"paths", LIST_BYTES_MAX) or b"").splitlines()[:KEPT_MAX]
+        in_tree = {os.fsdecode(path[2:]) for path in paths if path.startswith(b"./")}
+        return sorted(in_tree), read_inner(files, AGAIN.encode(), 1) is not None
+    return None
 
 
-def setup_key(tree: int, content: bytes, project: bytes, keep: Iterable[str], *, sandboxed: bool) -> str:
-    """Hash everything that decides what a setup makes in an open tree."""
+def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, paths: Iterable[str] | None = None) -> str:
+    """Return :func:`setup_key` for a task; raises Refused if its tree has another setup script than its offer."""
+    spec = task.spec
+    with opened_folder(context.folder_of(task.key) / "tree") as tree:
+        content = (
+            read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if spec.setup else repr(project.installs).encode()
+        )
+        if content is None or (spec.setup and blob_id(content, sha256=len(spec.setup) == 32) != spec.setup):
+            raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
+        week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
+        around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if spec.auto_setup else ""))
+        return setup_key(tree, content, around, project.keep, sandboxed=context.sandbox != "none", paths=paths)
+
+
+def setup_key(
+    tree: int,
+    content: bytes,
+    project: bytes,
+    keep: Iterable[str],
+    *,
+    sandboxed: bool,
+    paths: Iterable[str] | None = None,
+) -> str:
+    """Hash everything that decides what a setup makes in an open tree; ``paths`` lists its files if it also has build
+    output.
+    """
+    found = _find_inputs(tree, "") if paths is None else filter(_is_searched, filter(is_input, set(paths)))
     whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup")
-    rest = [project, *(name.encode() for name in keep), _system(), b"walled" if sandboxed else b"bare"]
-    for part in chain([content], _inputs(tree, lock_files(content)), rest):
+    rest = [project, *(name.encode() for name in keep), system_release(), b"walled" if sandboxed else b"bare"]
+    for part in chain([content], _inputs(tree, found, lock_files(content)), rest):
         whole.update(b"%d:" % len(part) + part)
     return base32(whole.digest())
 
 
-def _inputs(tree: int, named: list[bytes]) -> Iterator[bytes]:
+def _inputs(tree: int, inputs: Iterable[str], named: list[bytes]) -> Iterator[bytes]:
     """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may
     exceed this machine's memory.
     """
-    waiting, seen = [*sorted(_find_inputs(tree, "")), *map(os.fsdecode, reversed(named))], set()
+    waiting, seen = [*sorted(inputs), *map(os.fsdecode, reversed(named))], set()
     while waiting:
         if (path := waiting.pop()) in seen:
             continue
@@ -199,13 +232,19 @@ def _find_inputs(at: int, folder: str) -> Iterator[str]:
     for name, is_folder in names:
         if not is_folder:
             yield from filter(is_input, [folder + name])
-        elif name not in (".git", ".venv", "node_modules") and folder.count("/") < INPUT_DEPTH_MAX:
+        elif _is_searched(f"{folder}{name}/"):
             with suppress(OSError), ExitStack() as stack:
                 stack.callback(os.close, inner := open_inner(at, name))
                 yield from _find_inputs(inner, f"{folder}{name}/")
 
 
-def _system() -> bytes:
+def _is_searched(path: str) -> bool:
+    folders = path.split("/")[:-1]
+    return len(folders) <= INPUT_DEPTH_MAX and {".git", ".venv", "node_modules"}.isdisjoint(folders)
+
+
+def system_release() -> bytes:
+    """Describe this machine's operating system."""
     try:
         return Path(SYSTEM_FILE).read_bytes()
     except OSError:
@@ -383,7 +422,7 @@ def save_setup(folder: Path, setup: SetupState, *, sandboxed: bool) -> None:
         if (setup.entry / "files").exists():
             return
         if not sandboxed:
-            (setup.entry / ROOT).write_bytes(os.fsencode(folder))
+            (setup.entry / ROOT).write_bytes(os.fsencode(setup.folder or folder))
         made.rename(setup.entry / "files")
 
 

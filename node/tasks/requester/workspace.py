@@ -1,0 +1,43 @@
+"""Decides whether a task asks for a kept workspace: by its option, or by the answer stored for the clone."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused, Usage
+from node.base.messages.workspace import WORKSPACE_REVISION, WorkspaceSpec
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+
+
+def with_workspace(context: TaskContext, task: Task, option: str, *, is_agreed: bool) -> tuple[Task, tuple[str, ...]]:
+    """Add the workspace to a new task, and return it with notes for the user.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: The task; one that continues a conversation still has the earlier task's workspace.
+        option: ``warm``, ``fresh`` or empty.
+        is_agreed: The task gets a workspace without an option.
+
+    Raises:
+        Usage: The option is given for a task without files.
+        Refused: ``fresh`` is given for a worker that would use its setup cache all the same (``version``).
+    """
+    spec, worker = task.spec, context.directory.member(task.worker)
+    if option and spec.tree is None:
+        raise Usage(f"--{option} needs a git repository whose files are sent", hint=f"leave out --{option}")
+    if not (option or is_agreed) or spec.terminal is not None or worker is None:
+        return task, ()
+    is_old = worker.revision is not None and worker.revision < WORKSPACE_REVISION
+    if is_old and option == "fresh":
+        hint = "leave out --fresh, or update hivemesh there"
+        raise Refused(f"{worker.name} runs a version that does not know --fresh", reason="version", hint=hint)
+    if option != "fresh" and (is_old or spec.cluster or not worker.mine):
+        why = "is a cluster" if spec.cluster else "runs an older version" if worker.mine else "is another person's"
+        note = f"the task gets a new checkout: {spec.cluster or worker.name} {why}, and keeps no workspace"
+        return replace(task, spec=replace(spec, workspace=None)), (note,) if option else ()
+    conversation = task.key.task if spec.agent else b""
+    name = digest(task.origin, conversation, size=16, key=context.signing_key.seed, person=b"hivemesh-ws")
+    workspace = WorkspaceSpec(spec.workspace.name if spec.workspace else name, option == "fresh")
+    return replace(task, spec=replace(spec, workspace=workspace)), ()

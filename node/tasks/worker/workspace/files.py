@@ -1,0 +1,150 @@
+"""Deletes what a task left in its tree. The tree is untrusted, so no link is followed. Call these in a thread."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from node.base.git.index import SUBMODULE_MODE, FileState
+from node.base.git.tree_check import is_git_name
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import read_file
+from node.base.system.remove import remove_name
+
+_CACHE_TAG = "CACHEDIR.TAG"
+_COMPILED = (".o", ".obj", ".lo", ".class", ".pyc")
+_LINKED = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<ar")
+"""First bytes of programs and libraries on Linux and macOS."""
+_LONG_AGO_S = 1_000_000_000
+
+
+def delete_altered(tree: Path, sent: Mapping[str, FileState], added: Iterable[str] = ()) -> tuple[list[str], list[str]]:
+    """Delete the sent files that were touched, and beside them everything that could mislead or block git.
+
+    Args:
+        tree: The tree.
+        sent: Its files as they were checked out.
+        added: Files that will be written next; their folders are cleaned too.
+
+    Returns:
+        The sent files that are missing now, and the other paths in their folders.
+
+    Raises:
+        OSError: A folder cannot be cleaned.
+    """
+    folders = {""}
+    for path in (*sent, *added, *(f"{path}/" for path, state in sent.items() if state.mode == SUBMODULE_MODE)):
+        while (path := path.rpartition("/")[0]) not in folders:
+            folders.add(path)
+    intact, others = set(folders), []
+    with opened_folder(tree) as top:
+        for folder in sorted(folders):
+            prefix = folder and f"{folder}/"
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{prefix}any")) as (at, _):
+                if os.fstat(at).st_mode & stat.S_IRWXU != stat.S_IRWXU:
+                    os.fchmod(at, stat.S_IRWXU)
+                for name in os.listdir(at):
+                    path, found = prefix + name, os.lstat(name, dir_fd=at)
+                    if (path in sent and sent[path].matches(found)) or (
+                        path in folders and stat.S_ISDIR(found.st_mode)
+                    ):
+                        intact.add(path)
+                    elif path in sent or path in folders or _misleads_git(name, found):
+                        remove_name(at, name)
+                    else:
+                        others.append(path)
+    return [path for path in sent if path not in intact], others
+
+
+def _misleads_git(name: str, found: os.stat_result) -> bool:
+    is_plain = stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
+    return not is_plain or name.casefold() in (".gitignore", ".gitattributes") or is_git_name(os.fsencode(name))
+
+
+def delete_or_list(tree: Path, paths: Iterable[str], keep: Collection[str]) -> tuple[list[str], list[str]]:
+    """Delete the files among some paths, and list the content of the folders, which may hold ignored files.
+
+    A folder that ignores itself stays whole if it is marked as a cache, or if ``keep`` has its name.
+
+    Returns:
+        The deleted files, and the paths in the folders.
+    """
+    deleted, inside = [], []
+    with opened_folder(tree) as top:
+        for path in paths:
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(path)) as (parent, last):
+                if not stat.S_ISDIR(os.lstat(last, dir_fd=parent).st_mode):
+                    os.unlink(last, dir_fd=parent)
+                    deleted.append(path)
+                    continue
+                with inner_place(parent, last + b"/any") as (at, _):
+                    names = os.listdir(at)
+                    is_cache = _CACHE_TAG in names or os.fsdecode(last) in keep or path in keep
+                    if is_cache and b"*" in read_file(at, ".gitignore", 4_096).splitlines():
+                        continue
+                    for name in names:
+                        if _misleads_git(name, os.lstat(name, dir_fd=at)):
+                            remove_name(at, name)
+                        else:
+                            inside.append(f"{path}/{name}")
+    return deleted, inside
+
+
+def delete_paths(tree: Path, paths: Iterable[str]) -> None:
+    """Delete files and whole folders; missing ones are skipped."""
+    with opened_folder(tree) as top:
+        for path in paths:
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(path)) as (at, name):
+                remove_name(at, os.fsdecode(name))
+
+
+def delete_empty_folders(tree: Path, paths: Iterable[str]) -> None:
+    """Delete the empty folders among some paths, the innermost first."""
+    with opened_folder(tree) as top:
+        for path in sorted(paths, reverse=True):
+            with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
+                os.rmdir(name, dir_fd=at)
+
+
+def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
+    """Return the states of those paths that exist."""
+    found = {}
+    with opened_folder(tree) as top:
+        for path in paths:
+            with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
+                found[path] = os.lstat(name, dir_fd=at)
+    return found
+
+
+def outdate_outputs(tree: Path, sources: Iterable[str], sent: Collection[str], skipped: Collection[str]) -> None:
+    """Delete what was compiled from deleted sources, and backdate programs and libraries so that they are linked again.
+
+    ``make`` notices no deletion by itself. Folders with a name in ``skipped`` and caches are left alone.
+    """
+    stems, emptied = {os.path.basename(path).partition(".")[0] for path in sources}, []
+    with opened_folder(tree) as top:
+        for folder, folders, names, at in os.fwalk(dir_fd=top):
+            is_cache = _CACHE_TAG in names
+            folders[:] = [name for name in folders if name not in skipped and not is_cache]
+            for name in (name for name in names if f"{folder}/{name}"[2:] not in sent and not is_cache):
+                if not name.endswith(_COMPILED):
+                    if read_file(at, name, 4) in _LINKED:
+                        os.utime(name, (_LONG_AGO_S, _LONG_AGO_S), dir_fd=at, follow_symlinks=False)
+                elif name.partition(".")[0] in stems:
+                    os.unlink(name, dir_fd=at)
+            # Python would still import the folder of a deleted package.
+            emptied += [folder[2:]] if folder.endswith("/__pycache__") else []
+    delete_empty_folders(tree, emptied)
+
+
+def move_folders(source: Path, target: Path, paths: Iterable[str]) -> None:
+    """Move those paths that are real folders to the same place below another folder."""
+    with opened_folder(source) as here, opened_folder(target) as there:
+        for path in map(os.fsencode, sorted(paths)):
+            with suppress(FileNotFoundError), inner_place(here, path) as (at, name):
+                if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
+                    with inner_place(there, path, make=True) as (to, _):
+                        os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)

@@ -1,0 +1,312 @@
+"""Takes a kept workspace for a task, and puts it back afterwards.
+
+A workspace lies in ``repos/OWNER/NAME.ws``: the tree, the home's package caches, the node's index and a state file. It
+is taken and put back by one rename each, so after a crash it is either complete or missing, which costs only time.
+Nothing in it is synced to disk, so it is not used after a reboot.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import re
+import shutil
+import time
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+import trio
+from trio.to_thread import run_sync
+
+from mesh.base.crypto import digest
+from mesh.base.errors import MeshError
+from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
+from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
+from node.base.system.cache import remove_aside, set_aside
+from node.base.system.files import read_plain
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.base.system.processes import boot_id
+from node.base.system.remove import remove_parts
+from node.tasks.environment.installers import INSTALLERS
+from node.tasks.launcher.executor_handle import ExitStatus, has_started, read_exit
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import FOLDER_CHARS, Key, Task
+from node.tasks.worker.job import start_folder
+from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
+from node.tasks.worker.setup_cache import (
+    SetupState,
+    cache_key,
+    prepare_tree,
+    read_made,
+    repeated_installs,
+    restore_setup,
+    system_release,
+)
+from node.tasks.worker.uncollected import is_kept
+from node.tasks.worker.workspace import files
+from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
+from node.tasks.worker.workspace.tree import DEPENDENCIES, WORKSPACE, KeptTree, UnusableWorkspace
+
+WORKSPACES_MAX = 32
+"""Workspaces that a machine keeps; beyond that, the least recently used one is deleted."""
+STATE_BYTES_MAX = 64 << 20
+"""Size of a workspace's state, which lists the files that its last task changed; a larger one is not used."""
+_CACHES = (
+    *(f"{top}/{name}" for top in (".cache", "Library/Caches") for name in ("go-build", "ccache", "pip", "uv", "zig")),
+    ".npm/_cacache",
+)
+"""Folders of the home that last, beside those of the installers and of ``tasks.keep``. Logins and settings never do."""
+_AGENTS_OWN = (GATE, QUESTIONS, *(agent.folder for agent in KNOWN.values()))
+_BUILD_OUTPUT = re.compile(r"\.(o|a|so|obj|class)$|(^|/)(node_modules|target|build)/")
+_KILLED_CODE = 137
+_FAULTS = (UnusableWorkspace, OSError, ValueError, RecursionError, MeshError)
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class WorkspaceState:
+    """What the node knows about a workspace.
+
+    Attributes:
+        name: Name of its tasks' folder.
+        boot: The start of the machine during which it was made.
+        tools: Hash of the system and the toolchains that built its files.
+        setup: Cache key of the setup that has finished in it, or is about to run; else empty.
+        repeats_installs: That setup wrote into the tree, or failed in part.
+        installed: Folders of the tree that hold dependencies.
+        carried: Setting ``tasks.carry`` at the task's start.
+        clock_ns: Wall clock minus steady clock at the task's start.
+        ended_ns: A time after the last write of its last task.
+        altered: Sent files that this task changed.
+        is_warm: The present task got it from an earlier one.
+        note: Sentences for the user of the present task, or while it is kept, of the next.
+    """
+
+    name: str
+    boot: str
+    tools: str = ""
+    setup: str = ""
+    repeats_installs: bool = True
+    installed: list[str] = field(default_factory=list)
+    carried: list[str] = field(default_factory=list)
+    clock_ns: int = 0
+    ended_ns: int = 0
+    altered: list[str] = field(default_factory=list)
+    is_warm: bool = False
+    note: str = ""
+
+
+def load_state(folder: Path) -> WorkspaceState | None:
+    """Read the state of the workspace in a task's folder; None if it has none."""
+    try:
+        return WorkspaceState(**json.loads(read_plain(folder / WORKSPACE / "state", STATE_BYTES_MAX) or b"{}"))
+    except (ValueError, TypeError):
+        return None
+
+
+def _save_state(folder: Path, state: WorkspaceState) -> None:
+    (folder / WORKSPACE / "state").write_text(json.dumps(asdict(state)))
+
+
+class Workspaces:
+    """The kept workspaces of this machine.
+
+    Args:
+        context: Shared dependencies of the task code.
+    """
+
+    def __init__(self, context: TaskContext) -> None:
+        self._context = context
+        self._taken: dict[Key, str] = {}
+        self._replaced: set[Key] = set()
+        self._released = trio.Event()
+
+    def is_wanted(self, task: Task) -> bool:
+        """Check whether a task gets a workspace; those of other people, jobs and clusters never do."""
+        spec = task.spec
+        is_plain = spec.step is None and spec.terminal is None and not spec.cluster
+        return bool(spec.workspace and spec.tree) and is_plain and self._context.is_mine(task.key.requester)
+
+    async def take(self, task: Task) -> SetupState | None:
+        """Check a task's tree out, in its kept workspace if that is usable, and return the state of its setup.
+
+        The task's folder has another name afterwards.
+
+        Raises:
+            Refused, OurFault, OSError: As for a task without a workspace.
+        """
+        name = await self._reserve(task)
+        tree, note, state, setup = self._tree(task), "", None, None
+        if self._place(name).exists():
+            try:
+                state, setup = await self._reuse(task, tree, name)
+            except _FAULTS as fault:
+                _log.info("the workspace of task %s is not used: %s", task.text_id, fault)
+                why = str(fault) if isinstance(fault, UnusableWorkspace) else "the kept one could not be updated"
+                note = f"the task got a new checkout, since {why}. "
+                await _empty(tree.folder)
+        if state is None:
+            await tree.check_out()
+            setup = await restore_setup(self._context, task)
+            state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
+        state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
+        state.clock_ns = time.time_ns() - time.monotonic_ns()
+        with suppress(FileNotFoundError):
+            shutil.copytree(tree.folder / "repo" / "info", tree.repository / "info", dirs_exist_ok=True)
+        with suppress(UnusableWorkspace):  # Without a state it is not kept.
+            await tree.wait_until_changes_show()
+            _save_state(tree.folder, state)
+        return setup
+
+    async def put_back(self, task: Task) -> None:
+        """Keep the workspace of a task whose executor has ended, unless its files may be incomplete or are needed."""
+        tree = self._tree(task)
+        state, exit_ = load_state(tree.folder), read_exit(tree.folder, task.inode)
+        try:
+            if state and exit_ and _has_ended_cleanly(exit_) and not is_kept(tree.folder):
+                await self._pack(tree, state, exit_)
+                if task.key not in self._replaced:
+                    set_aside(self._place(state.name))
+                    (tree.folder / WORKSPACE).rename(self._place(state.name))
+        except _FAULTS as fault:
+            _log.info("the workspace of task %s is not kept: %s", task.text_id, fault)
+        self.release(task.key)
+        with suppress(OSError):
+            await self._make_room()
+
+    def release(self, key: Key) -> None:
+        """Let the next task have the workspace of this one."""
+        self._taken.pop(key, None)
+        self._replaced.discard(key)
+        self._released.set()
+        self._released = trio.Event()
+
+    def _tree(self, task: Task) -> KeptTree:
+        context = self._context
+        return KeptTree(context.isolated_git, context.folder_of(task.key), str(task.spec.tree), context.settings.keep)
+
+    def _place(self, name: str) -> Path:
+        return self._context.mirrors.folder / base32(self._context.directory.me.owner) / f"{name}.ws"
+
+    def _name(self, task: Task, number: int) -> str:
+        """Name one of the workspaces that a task may use; tasks at the same time have different numbers."""
+        spec = task.spec
+        assert spec.workspace is not None
+        user = (task.key.requester, spec.workspace.name, spec.workspace.caller, task.agent_depth, bool(spec.agent))
+        terms = (self._context.sandbox_of(task.caps), sorted(spec.env), bool(spec.setup), bool(spec.auto_setup))
+        whole = ascii((user, terms, spec.repository, spec.project, number)).encode()
+        return base32(digest(whole, key=self._context.signing_key.seed, person=b"hivemesh-ws"))[:FOLDER_CHARS] + SUFFIX
+
+    async def _reserve(self, task: Task) -> str:
+        """Give a task's folder the first name that no running task has; waits while that workspace is put back."""
+        number = 0
+        while True:
+            name = self._name(task, number)
+            if (self._context.folder / name).exists():
+                number += 1
+            elif name in self._taken.values():
+                await self._released.wait()
+            else:
+                break
+        if task.spec.workspace and task.spec.workspace.is_fresh:
+            names = {name, *(self._name(task, number) for number in range(self._context.settings.slots))}
+            self._replaced |= {key for key, taken in self._taken.items() if taken in names}
+            for one in names:
+                set_aside(self._place(one))
+        move_in(self._context, task.key, name)
+        self._taken[task.key] = name
+        return name
+
+    async def _reuse(self, task: Task, tree: KeptTree, name: str) -> tuple[WorkspaceState, SetupState | None]:
+        folder, own = tree.folder, tree.folder / WORKSPACE
+        self._place(name).rename(own)
+        state = load_state(folder)
+        if state is None or not state.boot or state.boot != boot_id():
+            raise UnusableWorkspace("that machine was restarted")
+        for part in ("tree", "home"):
+            (own / part).rename(folder / part)
+        if await tree.update(state.altered, state.ended_ns):
+            state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
+        if task.spec.artifacts:  # A build that fails must not return the last one's files.
+            await tree.delete_matches(task.spec.artifacts, start_folder(tree.path, task.spec.folder))
+        state.is_warm = True
+        return state, await self._resume_setup(task, tree, state)
+
+    async def _resume_setup(self, task: Task, tree: KeptTree, state: WorkspaceState) -> SetupState | None:
+        """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""
+        project = await prepare_tree(self._context, task)
+        if _tools(project) != state.tools:
+            raise UnusableWorkspace("the tools of that machine changed")
+        if not (task.spec.setup or project.installs):
+            if state.setup:
+                raise UnusableWorkspace("the project has nothing to install any more")
+            return None
+        carried = self._context.settings.carry
+        key = await run_sync(
+            lambda: cache_key(
+                self._context, task, project, [*tree.sent_files(), *files.find_states(tree.path, carried)]
+            )
+        )
+        if key == state.setup:
+            return SetupState(None, True, repeated_installs(project, every=state.repeats_installs), key)
+        if task.spec.setup:  # A script may count on a new checkout.
+            raise UnusableWorkspace("its setup script has to run again")
+        await run_sync(files.delete_paths, tree.path, state.installed)
+        state.installed = []
+        return SetupState(None, False, key=key)
+
+    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus) -> None:
+        """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
+        folder, own = tree.folder, tree.folder / WORKSPACE
+        # The clock may have been set back while the task ran.
+        state.ended_ns = max(tree.now_ns(), time.monotonic_ns() + state.clock_ns)
+        if state.carried:
+            await run_sync(lambda: files.delete_paths(tree.path, set(state.carried).difference(tree.sent_files())))
+        state.altered, others, deleted = await tree.clean()
+        built = next(filter(_BUILD_OUTPUT.search, deleted), "")
+        state.note = built and f"build output such as {escaped_exactly(built)[:80]} is only kept if .gitignore has it. "
+        if (made := read_made(folder)) is not None:
+            state.installed, state.repeats_installs = made
+        is_set_up = exit_.outcome == "unstarted" or has_started(folder)
+        if not is_set_up or len(await run_sync(files.find_states, tree.path, state.installed)) < len(state.installed):
+            state.setup = ""
+        state.installed = sorted({*state.installed, *(one for one in others if os.path.basename(one) in DEPENDENCIES)})
+        named = (*tree.keep, *(name for installer in INSTALLERS.values() for name in installer.kept))
+        caches = {name[2:] for name in named if name.startswith("~/") and name.split("/")[1] not in _AGENTS_OWN}
+        (own / "home").mkdir(mode=0o700)
+        await run_sync(files.move_folders, folder / "home", own / "home", {*caches, *_CACHES})
+        tree.path.rename(own / "tree")
+        _save_state(folder, state)
+
+    async def _make_room(self) -> None:
+        """Delete the oldest workspaces while there are too many, or the disk is nearly full."""
+        mirrors = self._context.mirrors
+        await remove_aside(mirrors.folder)
+        kept = sorted(mirrors.folders(".ws"), key=os.path.getmtime, reverse=True)
+        while kept and (
+            len(kept) > WORKSPACES_MAX or self._context.free_bytes(mirrors.folder) < 2 * DISK_FREE_BYTES_MIN
+        ):
+            set_aside(kept.pop())
+            await remove_aside(mirrors.folder)
+
+
+def _tools(project: ProjectEnvironment) -> str:
+    return digest(os.fsencode(project.key), system_release()).hex()
+
+
+def _has_ended_cleanly(exit_: ExitStatus) -> bool:
+    """Check that no process was killed, which could leave a half-written file that looks up to date."""
+    is_killed = exit_.outcome != "unstarted" and exit_.status in (None, -9, _KILLED_CODE)
+    return not (is_killed or exit_.unkillable or exit_.outcome.startswith("over_"))
+
+
+async def _empty(folder: Path) -> None:
+    """Undo the taking of a workspace."""
+    await remove_parts(folder, (WORKSPACE, "tree", "home"))
+    (folder / "repo" / "index").unlink(missing_ok=True)
+    for name in ("tree", "home"):
+        (folder / name).mkdir(mode=0o700)

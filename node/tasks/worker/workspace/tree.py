@@ -1,0 +1,225 @@
+"""Makes a used tree exact again: the files of a commit, plus those that the commit's rules ignore.
+
+Git works here only with a repository and an index that no task has seen, and only after the folders that it reads were
+cleaned. Unchanged files keep their times. Written ones are newer than everything that the last task built.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+import time
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+from trio.to_thread import run_sync
+
+from node.base.git.bare import make_bare
+from node.base.git.command import Git, GitFailed
+from node.base.git.index import FileState, read_index
+from node.base.git.unpack import check_out
+from node.base.system.processes import LINUX
+from node.tasks.worker.workspace import files
+
+WORKSPACE = "workspace"
+"""Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
+DEPENDENCIES = (".venv", "node_modules")
+SECOND_NS = 1_000_000_000
+CLOCK_WAIT_NS_MAX = 2 * SECOND_NS
+"""Longest wait for the clock to pass the end of a workspace's last task; if it is further behind, the task gets a new
+checkout.
+"""
+UNIGNORED_DEPTH_MAX = 64
+"""Levels of new folders that git does not ignore; a workspace with more is not kept."""
+_SOURCES = (".c", ".cc", ".cpp", ".cxx", ".cu", ".m", ".mm", ".s", ".f", ".f90", ".go", ".rs", ".java", ".py", ".pyx")
+
+
+class UnusableWorkspace(Exception):
+    """A workspace could give a stale result; the text says why, for the user."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeptTree:
+    """The tree in a task's folder.
+
+    Attributes:
+        git: Git without any user's configuration.
+        folder: The task's folder.
+        commit: The task's commit.
+        keep: Setting ``tasks.keep``.
+    """
+
+    git: Git
+    folder: Path
+    commit: str
+    keep: Collection[str] = ()
+
+    @property
+    def path(self) -> Path:
+        """Top of the tree."""
+        return self.folder / "tree"
+
+    @property
+    def repository(self) -> Path:
+        """Repository without objects, which holds the node's index and ignore rules."""
+        return self.folder / WORKSPACE / "git"
+
+    def sent_files(self) -> dict[str, FileState]:
+        """Return the files as they were last checked out."""
+        return read_index(self.repository / "index", id_bytes=len(self.commit) // 2)
+
+    async def check_out(self) -> None:
+        """Write the files that are missing or differ from the commit, and remember the states of all."""
+        await check_out(self.git, self.folder, self.commit)
+        if not self.repository.exists():
+            make_bare(self.repository, sha256=len(self.commit) == 64)
+        # Git needs the index's time to notice changes within the same second.
+        shutil.copy2(self.folder / "repo" / "index", self.repository / "index")
+
+    async def wait_until_changes_show(self) -> None:
+        """Wait until changing a checked-out file would give it another time: at most one tick of the disk's clock."""
+        await self._wait_past((self.repository / "index").stat().st_mtime_ns)
+
+    async def clean(self) -> tuple[list[str], list[str], list[str]]:
+        """Delete everything but untouched and ignored files, once the task's processes have ended.
+
+        Returns:
+            The sent files that are missing now, the paths that were beside them, and the unsent files that were
+            deleted.
+        """
+        sent = await run_sync(self.sent_files)
+        altered, others = await run_sync(files.delete_altered, self.path, sent)
+        if any(stat.S_ISLNK(sent[path].mode) for path in altered):
+            raise UnusableWorkspace("the task changed a symbolic link")
+        # Without its rules nothing can be judged, so that waits for the next update.
+        return altered, others, [] if _has_name(altered, ".gitignore") else await self._delete_unignored(others)
+
+    async def update(self, altered: Sequence[str], ended_ns: int) -> list[str]:
+        """Bring a cleaned tree to the commit, and return the sent files that this deleted.
+
+        Args:
+            altered: The missing files, from :meth:`clean`.
+            ended_ns: Time of that cleaning.
+
+        Raises:
+            UnusableWorkspace, OSError, ValueError, MeshError: The tree must not be used.
+        """
+        shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
+        changes = await self._changes()
+        added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
+        if added:
+            await run_sync(lambda: files.delete_altered(self.path, self.sent_files(), added))
+        await self._write([path for path in {*changes, *altered} if changes.get(path) != "D"], ended_ns)
+        if added or deleted or altered or _has_name(changes, ".gitignore"):
+            link, sent = (self.path / ".git").read_bytes(), await run_sync(self.sent_files)
+            missing, others = await run_sync(files.delete_altered, self.path, sent)
+            if missing:
+                raise UnusableWorkspace("its files were changed from outside")
+            if sources := [path for path in deleted if path.lower().endswith(_SOURCES)]:
+                await run_sync(files.outdate_outputs, self.path, sources, sent, DEPENDENCIES)
+            await self._delete_unignored(others)
+            (self.path / ".git").write_bytes(link)
+        return deleted
+
+    async def delete_matches(self, patterns: Iterable[str], start: Path) -> None:
+        """Delete the unsent files that match some patterns, which are relative to a folder of the tree."""
+        args = ["ls-files", "-z", "--others", "--full-name", "--", *(f":(glob){one}" for one in patterns)]
+        listed = await self.git.run(args, cwd=start, env=self._env)
+        await run_sync(files.delete_paths, self.path, [path.rstrip("/") for path in _split(listed)])
+
+    @property
+    def _env(self) -> dict[str, str]:
+        return {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
+
+    async def _changes(self) -> dict[str, str]:
+        """Return git's letter for each file in which the commit differs from the last one."""
+        repo = self.folder / "repo"
+        args = ["diff-index", "--cached", "-R", "-z", "--no-renames", self.commit]
+        fields = _split(await self.git.run(args, cwd=repo, env={"GIT_DIR": str(repo)}))
+        changes = {path: head.split() for head, path in zip(fields[::2], fields[1::2], strict=True)}
+        if _has_name(changes, ".gitattributes"):  # Git would not convert the unchanged files again.
+            raise UnusableWorkspace(".gitattributes changed")
+        if any(stat.S_ISLNK(int(head[1], 8)) for head in changes.values()):  # Tools see only the target's time.
+            raise UnusableWorkspace("a symbolic link changed")
+        return {path: head[-1] for path, head in changes.items()}
+
+    async def _write(self, paths: Sequence[str], ended_ns: int) -> None:
+        """Check the commit out so that every tool notices the change of some paths.
+
+        Python compares only a source's size and second, so within one second a file may only grow. The ``make`` of
+        macOS compares nothing but seconds.
+        """
+        await self._wait_past(ended_ns)
+        second, next_ns = ended_ns // SECOND_NS, (ended_ns // SECOND_NS + 1) * SECOND_NS
+        if self._disk_time_ns() >= next_ns:
+            await self.check_out()
+            return
+        before = await run_sync(files.find_states, self.path, paths)
+        await self.check_out()
+        unnoticed = [
+            path
+            for path, now in (await run_sync(files.find_states, self.path, paths)).items()
+            if not LINUX
+            or (old := before.get(path)) is None
+            or (old.st_mtime_ns // SECOND_NS >= second and now.st_size <= old.st_size)
+        ]
+        if unnoticed:
+            await run_sync(files.delete_paths, self.path, unnoticed)
+            await self._wait_past(next_ns)
+            await self.check_out()
+
+    def _disk_time_ns(self) -> int:
+        """Return the time that a file gets now, which lags the system's clock by up to a tick."""
+        os.utime(self.repository)
+        return self.repository.stat().st_mtime_ns
+
+    def now_ns(self) -> int:
+        """Return a time after every write so far."""
+        return max(time.time_ns(), self._disk_time_ns())
+
+    async def _wait_past(self, then_ns: int) -> None:
+        while (behind_ns := then_ns - self._disk_time_ns()) >= 0:
+            if behind_ns > CLOCK_WAIT_NS_MAX:
+                raise UnusableWorkspace("the clock was set back")
+            await trio.sleep(behind_ns / SECOND_NS + 0.001)
+
+    async def _delete_unignored(self, paths: list[str]) -> list[str]:
+        """Delete what the sent rules do not ignore, level by level, and return the files.
+
+        ``git clean`` would obey the ``.gitignore`` files that the task made.
+        """
+        deleted: list[str] = []
+        seen: list[str] = []
+        for _ in range(UNIGNORED_DEPTH_MAX):
+            if not paths:
+                await run_sync(files.delete_empty_folders, self.path, set(seen).difference(deleted))
+                return deleted
+            ignored = await self._ignored(paths)
+            unignored = [path for path in paths if f"./{path}" not in ignored]
+            gone, paths = await run_sync(files.delete_or_list, self.path, unignored, self.keep)
+            deleted += gone
+            seen += unignored
+        raise UnusableWorkspace("its folders are too deep")
+
+    async def _ignored(self, paths: Iterable[str]) -> set[str]:
+        args, feed = (
+            ["check-ignore", "--no-index", "--stdin", "-z"],
+            os.fsencode("".join(f"./{one}\0" for one in paths)),
+        )
+        try:
+            return set(_split(await self.git.run(args, cwd=self.path, env=self._env, feed=feed)))
+        except GitFailed as failed:
+            if failed.code != 1:
+                raise
+            return set()
+
+
+def _split(listed: bytes) -> list[str]:
+    return os.fsdecode(listed).split("\0")[:-1]
+
+
+def _has_name(paths: Iterable[str], name: str) -> bool:
+    return any(os.path.basename(path).casefold() == name for path in paths)

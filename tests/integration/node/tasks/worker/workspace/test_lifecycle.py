@@ -1,0 +1,161 @@
+"""Kept workspaces between two machines: who gets which one, what lasts in it, and when it is given up."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import time
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import Usage
+from node.base.operations.caller import CallingAgent
+from node.tasks.state.task import Task, task_json
+from node.tasks.worker.workspace import lifecycle
+from tests.fakes.overlays import until
+from tests.fakes.trees import git, write
+from tests.integration.node.base.git.test_repository import make
+from tests.integration.node.tasks.worker.test_setup_cache import FILES, Pair, pair
+
+PLAIN = {".gitignore": "*.o\nout/\n", "a.c": "a\n", "src/b.c": "b\n"}
+COUNT = "printf x >>runs.o; cat runs.o"
+either_way = pytest.mark.parametrize("sandbox", ["auto", "off"])
+
+
+async def warm(two: Pair, folder: Path, script: str = COUNT, **options: object) -> tuple[Task, str]:
+    return await two.run(folder, "sh", "-c", script, **{"workspace": "warm", **options})
+
+
+def kept(two: Pair) -> list[Path]:
+    return sorted(two.mini.folder.glob("repos/*/*.ws"))
+
+
+@either_way
+async def test_ignored_files_paths_and_times_last_and_nothing_else_does(tmp_path: Path, sandbox: str):
+    folder = make(tmp_path / "shop", PLAIN)
+    same = 'pwd -P; echo "$HOME"; ls -i src/b.c; date -r src/b.c +%s.%N'
+    async with pair(tmp_path, sandbox=sandbox) as two:
+        leave = "mkdir out ~/.tool; touch a.o out/x stray ~/.tool/x ~/.netrc $TMPDIR/x; git config a.b c; echo A >a.c"
+        first, before = await warm(two, folder, f"{same}; {leave}")
+        look = "find . -type f | sort; cat a.c; ls -A ~; ls $TMPDIR; git config a.b; git status --porcelain"
+        second, after = await warm(two, folder, f"{same}; {look}")
+        assert after == before + "./.git\n./.gitignore\n./a.c\n./a.o\n./out/x\n./src/b.c\na\n.tool\n"
+        assert [task_json(one, str)["workspace"] for one in (first, second)] == ["fresh", "warm"]
+        assert [one.result and one.result.commits for one in (first, second)] == [1, 0]
+
+
+async def test_each_user_and_work_tree_has_its_own_and_fresh_replaces_it(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    git(folder, "worktree", "add", "-q", str(tmp_path / "other"))
+    agent = CallingAgent((1, 1), session="one")
+    async with pair(tmp_path) as two:
+        for options, runs in (
+            ({}, 1),
+            ({"workspace": ""}, 1),
+            ({"cwd": tmp_path / "other"}, 1),
+            ({"calling_agent": agent}, 1),
+            ({"calling_agent": dataclasses.replace(agent, session="two")}, 1),
+            ({"calling_agent": agent}, 2),
+            ({}, 2),
+            ({"workspace": "fresh"}, 1),
+            ({}, 2),
+        ):
+            task, output = await warm(two, folder, **options)
+            assert (output, task.is_warm) == ("x" * runs, runs > 1), options
+        again = await two.asks.retry(task, {}, CallingAgent((2, 2)))
+        assert not (await two.asks.wait_final(again.key)).is_warm
+        with pytest.raises(Usage, match="--warm needs a git repository"):
+            await warm(two, folder, tree=False)
+
+
+async def test_tasks_at_the_same_time_have_one_each_and_a_cancel_keeps_it(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path) as two:
+        request = two.request(folder, "sh", "-c", "printf long >runs.o; touch begun.o; exec sleep 600")
+        long = (await two.asks.start(dataclasses.replace(request, workspace="warm"))).task
+        await until(lambda: list(two.mini.folder.glob("tasks/*/tree/begun.o")))
+        assert [(await warm(two, folder))[1] for _ in range(2)] == ["x", "xx"]
+        await two.asks.cancel(long.key)
+        await two.asks.wait_final(long.key)
+        assert (await warm(two, folder))[1] == "longx"
+
+
+@either_way
+async def test_a_failure_keeps_it_and_a_kill_does_not(tmp_path: Path, sandbox: str):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path, sandbox=sandbox) as two:
+        await warm(two, folder, f"{COUNT}; exit 2")
+        assert (await two.run(folder, "mistyped", workspace="warm"))[0].exit_code == 127
+        assert (await warm(two, folder, f"{COUNT}; kill -9 $$"))[1] == "xx"
+        assert (await warm(two, folder))[1] == "x"
+
+
+async def test_uncollected_work_stays_with_its_task(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path) as two:
+        task, _ = await warm(two, folder, f"{COUNT}; git init -q inner; echo only >inner/copy")
+        assert (await warm(two, folder))[1] == "x"
+        [copy] = two.mini.folder.glob("tasks/*/tree/inner/copy")
+        assert copy.parents[2].name == task.text_id[:16]
+        assert "inner/" in git(copy.parents[1], "status", "--porcelain")
+
+
+async def test_a_failed_build_returns_no_old_artifact(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path) as two:
+        options = {"cwd": folder / "src", "artifacts": ("out/*",)}
+        built, _ = await warm(two, folder, "mkdir out; echo old >out/app; touch b.o", **options)
+        failed, output = await warm(two, folder, "ls *.o; exit 1", **options)
+        assert (output, [bool(one.result and one.result.artifacts) for one in (built, failed)]) == (
+            "b.o\n",
+            [True, False],
+        )
+
+
+@either_way
+async def test_a_setup_runs_once_and_no_leftover_enters_its_cache(tmp_path: Path, sandbox: str):
+    folder = make(tmp_path / "shop", FILES)
+    use = ".venv/bin/tool; cat app/node_modules/one ~/.tool/file"
+    async with pair(tmp_path, sandbox=sandbox) as two:
+        assert (await warm(two, folder, "echo left >app/node_modules/one"))[1] == "setting up\n"
+        assert (await warm(two, folder, f"{use}; rm -r .venv"))[1] == "tool of v1\nleft\nhome\n"
+        for option in ("", "warm"):
+            assert (await warm(two, folder, use, workspace=option))[1] == "tool of v1\ndependency\nhome\n"
+        assert (await warm(two, folder, "true", workspace="fresh"))[1] == "setting up\n"
+        write(folder, {"deps.lock": "v2\n"})
+        assert (await warm(two, folder, use))[1] == "setting up\ntool of v2\ndependency\nhome\n"
+
+
+async def test_a_carried_file_is_not_kept(tmp_path: Path):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path, carry=(".env",), carry_folder=str(tmp_path / "carry")) as two:
+        for value in ("old", "new"):
+            write(tmp_path / "carry", {"shop/.env": value})
+            assert (await warm(two, folder, "cat .env"))[1] == value
+            await until(lambda: kept(two))
+            assert not (kept(two)[0] / "tree/.env").exists()
+
+
+async def test_the_user_hears_why_output_is_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path) as two:
+        await warm(two, folder, "touch lib.a")
+        assert "such as lib.a is only kept if .gitignore has it" in (await warm(two, folder))[0].detail
+        assert not (await warm(two, folder))[0].detail
+        monkeypatch.setattr(lifecycle, "boot_id", lambda: "another")
+        task, output = await warm(two, folder)
+        assert (output, "was restarted" in task.detail) == ("x", True)
+
+
+async def test_their_number_and_age_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(lifecycle, "WORKSPACES_MAX", 1)
+    async with pair(tmp_path) as two:
+        for name in ("one", "two"):
+            await warm(two, make(tmp_path / name, PLAIN), f"touch {name}.o")
+        await until(lambda: [(one / "tree/two.o").exists() for one in kept(two)] == [True])
+    for one in two.mini.folder.glob("repos/*/*"):
+        os.utime(one, (0, time.time() - 8 * 86_400))
+    async with two.mini.up():
+        await until(lambda: not kept(two))
+        assert list(two.mini.folder.glob("repos/*/*.git"))

@@ -1,0 +1,78 @@
+"""Kills at every step of taking and putting back a workspace lose no result, and the next run has the right tree."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.base.system.processes import boot_id
+from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
+from tests.process.nodes import git, until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds processes by /proc")
+SCRIPT = "[ a.o -nt a.txt ] || cp a.txt a.o; cat a.o b.txt; ls; echo altered >b.txt; cp a.o made; cp a.o ../../../made"
+LAST = Point("worker", "after workspace rename in put_back", 1)
+
+
+def cut_power(stage: Stage) -> None:
+    """Leave the disk as a reboot may: nothing of a workspace was synced."""
+    for folder in (*stage.worker.home.glob("repos/*/*.ws"), *stage.worker.home.glob("tasks/*")):
+        for output in folder.glob("**/a.o"):
+            output.write_text("torn\n")
+        for state in folder.glob("**/state"):
+            state.write_text(state.read_text().replace(boot_id(), "earlier"))
+
+
+def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: str = "") -> dict[str, Any]:
+    """Edit and run once, until the worker is at rest again, and check the outcome."""
+    (stage.tree / "a.txt").write_text(text := next(texts))
+    stage.watch.arm(point, victim)
+    options = dict.fromkeys(("tree", "detach", "yes", "warm"), True)
+    args = {"node": "worker", "argv": ["sh", "-c", SCRIPT], "cwd": str(stage.tree), **options}
+    name = stage.ask(stage.requester, "run", args)["task"]
+
+    def ended() -> Any:
+        is_struck = stage.watch.struck if point else LAST in stage.watch.trace
+        stage.mend()
+        task = stage.ask(stage.requester, "task", {"task": name})
+        return task["state"] in FINAL and is_struck and task
+
+    task = until(f"the task has ended: {point}", ended, ROUND_S)
+    folder = stage.worker.home / "tasks" / name[:16]
+    if task["state"] == "done":
+        assert stage.output(name).decode() == f"{text}sent\na.o\na.txt\nb.txt\n", point
+        assert git(stage.requester, stage.tree, "show", f"{task['result']['ref']}:made").strip() == text.strip()
+    else:
+        assert (task["state"], point is not None) == ("lost", True), task
+        if (stage.worker.home / "made").read_text() == text:
+            assert (folder / "tree/made").read_text() == text, point
+    until("its folder is cleaned up", lambda: not (folder / "home").exists(), ROUND_S)
+    return task
+
+
+@pytest.mark.parametrize("victim", ["worker", "supervisor", "machine"])
+def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
+    texts = ("x" * size + "\n" for size in count(1))
+    with open_stage(tmp_path / "stage") as stage:
+        if victim == "machine":
+            stage.before_restart = lambda: cut_power(stage)
+        (stage.tree / ".gitignore").write_text("*.o\n")
+        (stage.tree / "b.txt").write_text("sent\n")
+        assert [run(stage, texts)["workspace"] for _ in range(2)] == ["fresh", "warm"]
+        # The executor exists only between the taking and the putting back. A second checkout depends on the clock.
+        points = [
+            point
+            for point in stage.watch.trace
+            if (point.role == "supervisor" and "rename" in point.label)
+            or (victim != "supervisor" and point.label.startswith("after workspace"))
+            if point != Point("worker", "after workspace check_out", 2)
+        ]
+        assert len(points) >= (4 if victim == "supervisor" else 16)
+        for point in points:
+            run(stage, texts, point, victim)
+            assert run(stage, texts)["state"] == "done"
