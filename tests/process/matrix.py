@@ -44,6 +44,12 @@ class Point(NamedTuple):
     number: int
 
 
+def _stop_listening(listener: socket.socket) -> None:
+    """End the thread in ``accept`` too: restarted after a signal, that call would serve the descriptor's next owner."""
+    with listener, suppress(OSError):
+        listener.shutdown(socket.SHUT_RDWR)
+
+
 class Watch:
     """Hears every point, writes them down, and has the victim killed at one of them while the process waits there."""
 
@@ -67,7 +73,7 @@ class Watch:
             self._armed = (point, victim) if point is not None else None
 
     def close(self) -> None:
-        self._socket.close()
+        _stop_listening(self._socket)
 
     def _accept(self) -> None:
         while True:
@@ -115,7 +121,7 @@ class Proxy:
                 one.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        self._socket.close()
+        _stop_listening(self._socket)
         self.cut()
 
     def _accept(self) -> None:

@@ -36,6 +36,11 @@ NEAR_S = 60.0
 """Deadlines for what takes a moment: they are reached only where something is wrong, however busy the machine is."""
 
 Process = subprocess.Popen[bytes] | preloaded.Forked
+RELEASED_FAULT = re.compile(
+    r"Traceback((?!Traceback).)*?/packages/node/claims/exclusive/runner\.py((?!Traceback).)*?Nursery is closed",
+    re.DOTALL,
+)
+"""Version 0.2.0 fails if a message about an exclusive claim arrives while it stops. Only it has this file."""
 
 
 class Ran(NamedTuple):
@@ -371,7 +376,7 @@ class Network:
         return [
             line
             for text in texts
-            for line in text.splitlines()
+            for line in RELEASED_FAULT.sub("", text).splitlines()
             if "Traceback" in line or re.search(r'"level": ?"critical"', line)
         ]
 

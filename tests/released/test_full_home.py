@@ -24,7 +24,7 @@ from tests.fakes.damage import USUAL_DAMAGE
 from tests.fakes.phones import Visitor
 from tests.process.coordination import operate
 from tests.process.machines.test_reachable_machines import ask_over_http
-from tests.process.nodes import PROGRAM, until
+from tests.process.nodes import PROGRAM, RELEASED_FAULT, until
 from tests.process.terminals import needs_tmux, open_terminal_network, wait_for
 from tests.released.comparison import lost
 from tests.released.damaged_home import DamagedHome
@@ -181,7 +181,7 @@ def test_nothing_is_set_aside_as_damaged(opened: Opened) -> None:
     assert [
         row
         for row in map(json.loads, (laptop.home / "log/node.log").read_text().splitlines())
-        if row["level"] not in ("debug", "info")
+        if row["level"] not in ("debug", "info") and not RELEASED_FAULT.search(row.get("error", ""))
     ] == []
     assert laptop.ask("access", "audit", "--verify")["ok"]
 

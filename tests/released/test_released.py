@@ -309,6 +309,14 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
     assert (task["state"], task["auto_setup"], "so the task runs without them" in str(notes)) == ("done", None, True)
 
 
+def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(fleet: Fleet) -> None:
+    laptop, shop = fleet.laptop, repository(fleet.laptop, "without-a-workspace")
+    until("they are linked", lambda: laptop.sees(fleet.mini))
+    assert "keeps no workspace" in laptop.run("run", "mini", "--warm", "--", "true", cwd=shop).err
+    assert laptop.ask("tasks")[0]["workspace"] == "fresh"
+    assert laptop.fault("run", "mini", "--fresh", "--", "true", cwd=shop, code=125)["reason"] == "version"
+
+
 def marked(node: Node, mark: str) -> Path:
     """Wait until a task there has made this file in its tree; it goes on once there is a file ``go`` beside it."""
     return until(f"a task on {node.name} has made {mark}", lambda: next(node.home.glob(f"tasks/*/tree/{mark}"), None))

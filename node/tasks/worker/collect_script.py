@@ -92,15 +92,27 @@ leave_out() {
     make_tip
 }
 
+is_at_sent() { [ -f "$repo/HEAD" ] && read -r head <"$repo/HEAD" && [ "$head" = "$sent" ]; }
+
+# Most runs change no file, and one process can tell. Any warning counts as a change.
+is_unchanged() {
+    is_at_sent && ! has_other_branches &&
+        found=$(git --git-dir="$repo" --work-tree="$tree" -c core.bigFileThreshold=256m status --porcelain -unormal --no-renames --ignore-submodules=none 2>&1) &&
+        [ -z "$found" ]
+}
+
+has_other_branches() { [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] || [ -f "$repo/packed-refs" ]; }
+
 collect_changes() {
     export GIT_DIR="$repo" GIT_INDEX_FILE="$scratch/index"
-    head=$(git rev-parse -q --verify 'HEAD^{commit}') || head=$sent
+    is_at_sent || head=$(git rev-parse -q --verify 'HEAD^{commit}') || head=$sent
     # Work on a copy of the index, so that a leftover lock or a broken index does no harm. "cp -p" keeps its time: git reads files again that
     # changed in the same second as the index. The refresh does that once, by hash; "add" would store them all again. A time far in the
     # future then tells git that no file is newer than the index. Above the threshold git would also compress what it hashes.
     cp -p "$repo/index" "$scratch/index" 2>/dev/null && git -c core.bigFileThreshold=256m update-index -q --refresh --force-write-index >/dev/null 2>&1
+    code=$?
     [ ! -f "$scratch/index" ] || touch -t 203701010000 "$scratch/index"
-    git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes
+    [ "$code" -eq 0 ] || git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes
     add_changes
     base=$head
     [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
@@ -132,7 +144,7 @@ make_tip() {
 }
 
 collect_other_branches() {
-    [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] || [ -f "$repo/packed-refs" ] || return 0
+    has_other_branches || return 0
     commits='%(if:equals=commit)%(objecttype)%(then)%(objectname)%(end)'
     for one in $(git for-each-ref --count=64 --format="$commits" refs/heads refs/stash; git rev-list -g --skip=1 --max-count=64 refs/stash -- 2>/dev/null); do
         git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
@@ -164,6 +176,7 @@ collect_artifacts() {
 }
 
 command -v git >/dev/null || fail no_git
+[ -z "$sent" ] || [ $# -gt 0 ] || ! is_unchanged || { printf 'hivemesh-result 1\n\n'; exit 0; }
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/gather.XXXXXXXX") && cd "$tree" || fail room
 # This fails if the task's own limit is lower already.
 ulimit -f "$blocks" 2>/dev/null

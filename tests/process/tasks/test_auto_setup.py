@@ -99,6 +99,18 @@ def test_a_real_agent_has_the_projects_programs_but_none_in_place_of_its_own(sce
     assert ("found-dep-1.0.0" in asked, "git version" in asked) == (True, True)
 
 
+@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
+def test_an_agents_workspace_lasts_through_its_conversation_and_no_further(scene: Scene, agent: str):
+    laptop, prompt = scene.laptop, "Count.\nDO printf x >>node_modules/runs; cp node_modules/runs seen"
+    words = ("delegate", "mini", "--agent", agent, *["--allow", "Bash"] * (agent == "claude"))
+    for _ in range(2):
+        laptop.run(*words, prompt, cwd=scene.shop, timeout_s=120)
+        task = laptop.ask("tasks")[0]
+        words = ("say", task["task"])
+    assert (task["workspace"], git(laptop, scene.shop, "show", f"{task['result']['ref']}:seen")) == ("warm", "xx")
+    laptop.run("run", "mini", "--", "test", "!", "-e", "node_modules/runs", cwd=scene.shop)
+
+
 def test_a_terminal_has_them_too(scene: Scene):
     terminal = scene.laptop.ask("new", "mini", "--agent", "shell", cwd=scene.shop)["terminal"]
     try:

@@ -36,11 +36,16 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     args = {"node": "worker", "argv": ["sh", "-c", SCRIPT], "cwd": str(stage.tree), **options}
     name = stage.ask(stage.requester, "run", args)["task"]
 
-    def ended() -> Any:
-        is_struck = stage.watch.struck if point else LAST in stage.watch.trace
+    until(f"{point or LAST} is reached", lambda: stage.watch.struck if point else LAST in stage.watch.trace, ROUND_S)
+    if victim in ("worker", "machine"):
+        assert stage.worker.process is not None
+        stage.worker.process.wait(ROUND_S)
         stage.mend()
+        until("they are linked", lambda: stage.requester.sees(stage.worker), ROUND_S)
+
+    def ended() -> Any:
         task = stage.ask(stage.requester, "task", {"task": name})
-        return task["state"] in FINAL and is_struck and task
+        return task["state"] in FINAL and task
 
     task = until(f"the task has ended: {point}", ended, ROUND_S)
     folder = stage.worker.home / "tasks" / name[:16]
@@ -59,6 +64,7 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
 def test_a_kill_at_each_step(tmp_path: Path, victim: str) -> None:
     texts = ("x" * size + "\n" for size in count(1))
     with open_stage(tmp_path / "stage") as stage:
+        stage.set("runs", "mine")
         if victim == "machine":
             stage.before_restart = lambda: cut_power(stage)
         (stage.tree / ".gitignore").write_text("*.o\n")

@@ -94,6 +94,33 @@ async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(
         assert (output.endswith("dep 1.0.0\ntwo\n"), "npm ci" in output) == (True, False), output
 
 
+@needs_npm
+@pytest.mark.parametrize("sandbox", ["auto", "off"])
+async def test_a_changed_lock_file_replaces_a_workspaces_dependencies_and_keeps_its_output(
+    tmp_path: Path, registry: Registry, sandbox: str
+):
+    folder = make(tmp_path / "shop", {**registry.npm_files("1.0.0"), ".gitignore": "out\n"})
+    own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
+    words, outputs = ("sh", "-c", "mkdir -p out; dep >>out/package.json; cat out/package.json"), []
+    async with pair(tmp_path, own, sandbox=sandbox) as two:
+        for version in ("1.0.0", "1.0.0", "2.0.0", "2.0.0"):
+            for name, text in registry.npm_files(version).items():
+                (folder / name).write_text(text)
+            outputs.append((await two.run(folder, *words, auto_setup=FORCED, workspace="warm"))[1])
+        assert ["npm ci" in output for output in outputs] == [True, False, True, False]
+        assert outputs[-1] == 2 * "dep 1.0.0\n" + 2 * "dep 2.0.0\n"
+        assert len({path.parent for path in two.kept()}) == 1, "nothing of a used workspace is cached"
+
+
+async def test_the_question_is_asked_without_a_lock_file_and_its_yes_keeps_workspaces(tmp_path: Path):
+    folder = make(tmp_path / "shop", {"Makefile": ""})
+    async with pair(tmp_path, worker_environment(tmp_path, {})) as two:
+        with pytest.raises(Refused, match="keep their build output"):
+            await two.run(folder, "true", auto_setup=AT_A_TERMINAL)
+        choices = (AutoSetupChoice(answer=True), AutoSetupChoice(), AutoSetupChoice(answer=False))
+        assert [(await two.run(folder, "true", auto_setup=one))[0].is_warm for one in choices] == [False, True, False]
+
+
 async def test_no_credential_of_the_worker_can_be_read_even_in_a_folder_that_is_shown(tmp_path: Path):
     own = worker_environment(tmp_path, {**SECRETS, ".cargo/bin/plain": "shown\n"})
     folder, shown = (

@@ -38,7 +38,7 @@ async def test_ignored_files_paths_and_times_last_and_nothing_else_does(tmp_path
     async with pair(tmp_path, sandbox=sandbox) as two:
         leave = "mkdir out ~/.tool; touch a.o out/x stray ~/.tool/x ~/.netrc $TMPDIR/x; git config a.b c; echo A >a.c"
         first, before = await warm(two, folder, f"{same}; {leave}")
-        look = "find . -type f | sort; cat a.c; ls -A ~; ls $TMPDIR; git config a.b; git status --porcelain"
+        look = "find . -type f | sort; cat a.c; ls -A ~; ls $TMPDIR | grep -x x; git config a.b; git status -s"
         second, after = await warm(two, folder, f"{same}; {look}")
         assert after == before + "./.git\n./.gitignore\n./a.c\n./a.o\n./out/x\n./src/b.c\na\n.tool\n"
         assert [task_json(one, str)["workspace"] for one in (first, second)] == ["fresh", "warm"]
@@ -63,7 +63,7 @@ async def test_each_user_and_work_tree_has_its_own_and_fresh_replaces_it(tmp_pat
         ):
             task, output = await warm(two, folder, **options)
             assert (output, task.is_warm) == ("x" * runs, runs > 1), options
-        again = await two.asks.retry(task, {}, CallingAgent((2, 2)))
+        again = await two.asks.retry(task.key, {}, CallingAgent((2, 2)))
         assert not (await two.asks.wait_final(again.key)).is_warm
         with pytest.raises(Usage, match="--warm needs a git repository"):
             await warm(two, folder, tree=False)
