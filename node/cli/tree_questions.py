@@ -32,7 +32,7 @@ def add_setup_options(parser: argparse.ArgumentParser) -> None:
         help="first install the project's dependencies, with that machine's toolchains",
     )
     setup.add_argument(
-        "--ask-setup", action="store_true", help="ask again whether to do that for all tasks of this clone"
+        "--ask-setup", action="store_true", help="ask again whether all tasks of this clone get that and --warm"
     )
     setup.add_argument("--no-setup", action="store_true", help="install nothing, and do not run .hivemesh/setup")
 

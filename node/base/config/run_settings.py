@@ -32,7 +32,7 @@ class RunSettings:
         network_allow: Non-public hosts that the proxy may connect to.
         closed_ports: Ports of this node, to which the proxy never connects.
         sandbox_read: Further files and folders that sandboxed tasks can read.
-        kept_bytes_max: Size of all mirrors and setup caches together.
+        kept_bytes_max: Size of all mirrors, setup caches and workspaces together.
         keep: Folders in the tree, or in the home after ``~/``, that are cached after a setup script.
         carry: Files of this machine that are copied into the trees of its owner's tasks.
         carry_folder: Folder that contains these files, in one folder for each project.

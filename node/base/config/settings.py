@@ -238,8 +238,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.kept_bytes_max",
         "number",
         20 * _GIB,
-        "Bytes of received source trees and cached folders that are kept, so that later tasks transfer only changes; "
-        "the least recently used are deleted first.",
+        "Bytes of received source trees, cached dependencies and workspaces that are kept for later tasks; "
+        "workspaces are deleted first, beginning with the least recently used.",
         0,
         16 << 40,
     ),
