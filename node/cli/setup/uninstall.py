@@ -34,6 +34,7 @@ from node.machines.upkeep.purge import own_paths, running_in_clusters, running_t
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.state.store import live_tasks, terminal_tasks
 from node.tasks.state.task import REQUESTED, WORKED, Task, folder_name
+from node.tasks.worker.workspace.stable_folder import own_name
 
 LINK_S = 20.0
 """Seconds that ``self uninstall`` waits for a link, to tell another machine that this one leaves."""
@@ -104,7 +105,7 @@ def _tasks(home: Home) -> list[tuple[str, bool]]:
     names = {folder_name(task.key): task_title(task) for task in tasks}
     away = [task for task in tasks if task.key.side == REQUESTED and task.worker != task.key.requester]
     return [
-        *((names.get(folder.name, f"task {folder.name[:12]}"), True) for folder in running_tasks(home)),
+        *((names.get(name, f"task {name[:12]}"), True) for name in map(own_name, running_tasks(home))),
         *((f"{task_title(task)} on another machine; its changes stay there", False) for task in away),
     ]
 

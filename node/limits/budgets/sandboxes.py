@@ -15,7 +15,7 @@ from node.limits.budgets.limit_lines import Subject
 from node.limits.pauses import Pauses, store_brakes
 from node.sessions.status.summary import SessionState
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import WORKED, Task
+from node.tasks.state.task import WORKED, Key, Task
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
 from node.terminals.service import Terminals
 
@@ -34,7 +34,8 @@ class Sandboxes:
     ) -> None:
         self._sessions = sessions
         self._context, self._terminals, self._pauses = context, terminals, pauses
-        self._limits: dict[str, tuple[list[str], list[str]]] = {}
+        self._running: set[tuple[str, Key]] = set()
+        self._limits: dict[Key, tuple[list[str], list[str]]] = {}
         self._copied: dict[str, dict[str, Any]] = {}
 
     def tasks(self) -> list[Task]:
@@ -42,7 +43,11 @@ class Sandboxes:
         found = [
             task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None
         ]
-        self._limits = {gate: self._limits[gate] for gate in map(self._gate_of, found) if gate in self._limits}
+        running = {(self._gate_of(task), task.key) for task in found}
+        for gate, _ in self._running - running:  # The next task of a workspace has the same gate.
+            self._copied.pop(gate, None)
+        self._running = running
+        self._limits = {task.key: self._limits[task.key] for task in found if task.key in self._limits}
         return found
 
     def waiting(self) -> list[Task]:
@@ -64,12 +69,12 @@ class Sandboxes:
 
     def first_limits(self, task: Task) -> tuple[list[str], list[str]]:
         """Return the limit lines with which a task began: those of this machine, and those of its tree."""
-        if (gate := self._gate_of(task)) not in self._limits:
-            if (compiled := read_compiled(gate)) is None:
+        if task.key not in self._limits:
+            if (compiled := read_compiled(self._gate_of(task))) is None:
                 return [], []
             of_tree = [rule["text"] for rule in (compiled["tree"] or {}).get("rules", ()) if rule["action"] == "limit"]
-            self._limits[gate] = [rule["text"] for rule in compiled.get("limits", ())], of_tree
-        return self._limits[gate]
+            self._limits[task.key] = [rule["text"] for rule in compiled.get("limits", ())], of_tree
+        return self._limits[task.key]
 
     def has_count(self, task: Task) -> bool:
         """Return whether a task's gate has a file of limits."""

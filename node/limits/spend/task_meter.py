@@ -83,22 +83,21 @@ class _Watch:
     task: Task
     agent: str
     model: str
-    folder: Path
     tally: TaskTally = field(default_factory=TaskTally)
     positions: dict[str, ReadPosition] = field(default_factory=dict)
     lock: trio.Lock = field(default_factory=trio.Lock)
 
-    def read_transcripts(self) -> list[Event]:
+    def read_transcripts(self, folder: Path) -> list[Event]:
         """Return the task's new replies, from its home and from the copy that outlives it; blocks.
 
         The output of Codex names neither the model nor the tokens of a reply. Earlier replies are those of the task
         that it continues.
         """
-        readings, self.positions, _ = read_home(self.agent, self.folder / "home", "", self.positions)
+        readings, self.positions, _ = read_home(self.agent, folder / "home", "", self.positions)
         replies = [(usage, one.times) for one in readings for usage in one.usages]
         if self.task.final:
             with contained("reading a transcript", but=(OSError,)):
-                copy = TranscriptFile(str(self.folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
+                copy = TranscriptFile(str(folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
                 if read := read_new(
                     copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)
                 ):
@@ -204,9 +203,7 @@ class TaskMeter:
         task = self._tasks.context.store.get(key)
         if task is None or task.spec.agent is None:
             return
-        watch = self._watches[key] = _Watch(
-            task, task.spec.agent.agent, task.spec.agent.model, self._tasks.context.folder_of(key)
-        )
+        watch = self._watches[key] = _Watch(task, task.spec.agent.agent, task.spec.agent.model)
         try:
             await self._read_to_end(watch, source)
         except (MeshError, OSError):
@@ -245,7 +242,8 @@ class TaskMeter:
     async def _book(self, watch: _Watch) -> None:
         async with watch.lock:
             if watch.agent == CODEX:
-                watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts))
+                folder = self._tasks.context.folder_of(watch.task.key)  # A workspace changes it at start and end.
+                watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts, folder))
             task, report = watch.task, watch.task.agent
             at_ms, totals = task.ended_ms or self._ledger.clock().wall_ms, watch.tally.totals(report, watch.model)
             await self._ledger.book_task(

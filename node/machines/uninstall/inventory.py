@@ -33,6 +33,7 @@ from node.tasks.state.result import REFS, ref_of
 from node.tasks.state.set_aside import has_only_copies
 from node.tasks.state.store import find_tasks, task_origins
 from node.tasks.state.task import FOLDER_CHARS, Task
+from node.tasks.worker.workspace.stable_folder import own_name
 from node.terminals.move.records import Record, Records
 
 _KINDS = {"job": "job", "moved": "moved session", "kept": "work tree", "handoff": "hand-over", "step": "step"}
@@ -171,7 +172,7 @@ def _result(home: Home, traces: Traces, ref: str) -> tuple[str, str] | None:
 
 
 def _work_of(home: Home, copy: OnlyCopy) -> Work:
-    tasks = _recorded(home, copy.path.name[:FOLDER_CHARS]) if copy.name.startswith("task-") else []
+    tasks = _recorded(home, own_name(copy.path)[:FOLDER_CHARS]) if copy.name.startswith("task-") else []
     about = _about(tasks[0]) if tasks else copy.about
     return Work(copy.name, copy.path, about, partial(rescue_one, home, copy, link_tree))
 

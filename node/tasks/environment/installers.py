@@ -125,6 +125,7 @@ INSTALLERS: Mapping[str, Installer] = {
         ("Cargo.toml",),
         "cargo fetch --locked",
         "cargo fetch",
+        again="",
         kept=("~/.cargo/registry", "~/.cargo/git"),
     ),
     "go": Installer("go", "go", ("go.sum",), ("go.mod",), "go mod download", "go mod download", kept=("~/go/pkg/mod",)),

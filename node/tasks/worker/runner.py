@@ -519,6 +519,7 @@ class TaskRunner:
         if task.spec.cluster:
             await self._follow_in_cluster(task)
             return
+        self._workspaces.resume(key)
         folder = self._context.folder_of(task.key)
         if (
             task.spec.setup

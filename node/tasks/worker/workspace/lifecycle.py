@@ -48,7 +48,7 @@ from node.tasks.worker.setup_cache import (
 from node.tasks.worker.uncollected import is_kept
 from node.tasks.worker.workspace import files
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
-from node.tasks.worker.workspace.tree import DEPENDENCIES, WORKSPACE, KeptTree, UnusableWorkspace
+from node.tasks.worker.workspace.tree import WORKSPACE, KeptTree, UnusableWorkspace
 
 WORKSPACES_MAX = 32
 """Workspaces that a machine keeps; beyond that, the least recently used one is deleted."""
@@ -162,6 +162,11 @@ class Workspaces:
             _save_state(tree.folder, state)
         return setup
 
+    def resume(self, key: Key) -> None:
+        """Note the workspace of a task that an earlier run of the node started."""
+        if (state := load_state(self._context.folder_of(key))) is not None:
+            self._taken[key] = state.name
+
     async def put_back(self, task: Task) -> None:
         """Keep the workspace of a task whose executor has ended, unless its files may be incomplete or are needed."""
         tree = self._tree(task)
@@ -232,7 +237,8 @@ class Workspaces:
         if await tree.update(state.altered, state.ended_ns):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
         if task.spec.artifacts:  # A build that fails must not return the last one's files.
-            await tree.delete_matches(task.spec.artifacts, start_folder(tree.path, task.spec.folder))
+            start = start_folder(tree.path, task.spec.folder).relative_to(tree.path)
+            await tree.delete_matches(task.spec.artifacts, "/".join(start.parts))
         state.is_warm = True
         return state, await self._resume_setup(task, tree, state)
 
@@ -274,7 +280,9 @@ class Workspaces:
         is_set_up = exit_.outcome == "unstarted" or has_started(folder)
         if not is_set_up or len(await run_sync(files.find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""
-        state.installed = sorted({*state.installed, *(one for one in others if os.path.basename(one) in DEPENDENCIES)})
+        state.installed = sorted(
+            {*state.installed, *(one for one in others if os.path.basename(one) in files.DEPENDENCIES)}
+        )
         named = (*tree.keep, *(name for installer in INSTALLERS.values() for name in installer.kept))
         caches = {name[2:] for name in named if name.startswith("~/") and name.split("/")[1] not in _AGENTS_OWN}
         (own / "home").mkdir(mode=0o700)

@@ -25,6 +25,14 @@ _OWN_NAME = "name"
 _log = logging.getLogger(__name__)
 
 
+def own_name(folder: Path) -> str:
+    """Return the name that a task's folder has when the task does not run; its present one if that is unknown."""
+    with suppress(OSError):
+        if folder.name.endswith(SUFFIX) and re.fullmatch(FOLDER_PATTERN, name := os.readlink(folder / _OWN_NAME)):
+            return name
+    return folder.name
+
+
 def move_in(context: TaskContext, key: Key, name: str) -> None:
     """Rename a task's folder; raises OSError."""
     folder = context.folder_of(key)
@@ -58,10 +66,8 @@ def find_renamed(context: TaskContext) -> None:
     for name in os.listdir(context.folder):
         if not (name.endswith(SUFFIX) and re.fullmatch(FOLDER_PATTERN, name)):
             continue
-        folder, own = context.folder / name, ""
-        with suppress(OSError):
-            own = os.readlink(folder / _OWN_NAME)
-        if not re.fullmatch(FOLDER_PATTERN, own):
+        folder = context.folder / name
+        if (own := own_name(folder)) == name:
             own = base32(context.entropy(16))[:FOLDER_CHARS]  # The clean-up sets the work of an unknown task aside.
         if not has_executor(folder):
             with suppress(OSError):

@@ -26,7 +26,6 @@ from node.tasks.worker.workspace import files
 
 WORKSPACE = "workspace"
 """Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
-DEPENDENCIES = (".venv", "node_modules")
 SECOND_NS = 1_000_000_000
 CLOCK_WAIT_NS_MAX = 2 * SECOND_NS
 """Longest wait for the clock to pass the end of a workspace's last task; if it is further behind, the task gets a new
@@ -34,7 +33,6 @@ checkout.
 """
 UNIGNORED_DEPTH_MAX = 64
 """Levels of new folders that git does not ignore; a workspace with more is not kept."""
-_SOURCES = (".c", ".cc", ".cpp", ".cxx", ".cu", ".m", ".mm", ".s", ".f", ".f90", ".go", ".rs", ".java", ".py", ".pyx")
 
 
 class UnusableWorkspace(Exception):
@@ -95,7 +93,7 @@ class KeptTree:
         if any(stat.S_ISLNK(sent[path].mode) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.
-        return altered, others, [] if _has_name(altered, ".gitignore") else await self._delete_unignored(others)
+        return altered, others, [] if _has_name(altered, ".gitignore") else await self._delete_unignored(others, sent)
 
     async def update(self, altered: Sequence[str], ended_ns: int) -> list[str]:
         """Bring a cleaned tree to the commit, and return the sent files that this deleted.
@@ -118,21 +116,14 @@ class KeptTree:
             missing, others = await run_sync(files.delete_altered, self.path, sent)
             if missing:
                 raise UnusableWorkspace("its files were changed from outside")
-            if sources := [path for path in deleted if path.lower().endswith(_SOURCES)]:
-                await run_sync(files.outdate_outputs, self.path, sources, sent, DEPENDENCIES)
-            await self._delete_unignored(others)
+            await run_sync(files.outdate_outputs, self.path, deleted, sent)
+            await self._delete_unignored(others, sent)
             (self.path / ".git").write_bytes(link)
         return deleted
 
-    async def delete_matches(self, patterns: Iterable[str], start: Path) -> None:
+    async def delete_matches(self, patterns: Iterable[str], start: str) -> None:
         """Delete the unsent files that match some patterns, which are relative to a folder of the tree."""
-        args = ["ls-files", "-z", "--others", "--full-name", "--", *(f":(glob){one}" for one in patterns)]
-        listed = await self.git.run(args, cwd=start, env=self._env)
-        await run_sync(files.delete_paths, self.path, [path.rstrip("/") for path in _split(listed)])
-
-    @property
-    def _env(self) -> dict[str, str]:
-        return {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
+        await run_sync(lambda: files.delete_matches(self.path, start, patterns, self.sent_files()))
 
     async def _changes(self) -> dict[str, str]:
         """Return git's letter for each file in which the commit differs from the last one."""
@@ -186,7 +177,7 @@ class KeptTree:
                 raise UnusableWorkspace("the clock was set back")
             await trio.sleep(behind_ns / SECOND_NS + 0.001)
 
-    async def _delete_unignored(self, paths: list[str]) -> list[str]:
+    async def _delete_unignored(self, paths: list[str], sent: Collection[str]) -> list[str]:
         """Delete what the sent rules do not ignore, level by level, and return the files.
 
         ``git clean`` would obey the ``.gitignore`` files that the task made.
@@ -195,6 +186,7 @@ class KeptTree:
         seen: list[str] = []
         for _ in range(UNIGNORED_DEPTH_MAX):
             if not paths:
+                await run_sync(files.outdate_outputs, self.path, deleted, sent)
                 await run_sync(files.delete_empty_folders, self.path, set(seen).difference(deleted))
                 return deleted
             ignored = await self._ignored(paths)
@@ -209,8 +201,9 @@ class KeptTree:
             ["check-ignore", "--no-index", "--stdin", "-z"],
             os.fsencode("".join(f"./{one}\0" for one in paths)),
         )
+        env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
         try:
-            return set(_split(await self.git.run(args, cwd=self.path, env=self._env, feed=feed)))
+            return set(_split(await self.git.run(args, cwd=self.path, env=env, feed=feed)))
         except GitFailed as failed:
             if failed.code != 1:
                 raise

@@ -9,9 +9,11 @@ import random
 import shutil
 import subprocess
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
+import trio
 
 from node.base.git.bare import make_bare
 from node.base.git.command import Git
@@ -41,6 +43,7 @@ ALTERATIONS = (
     f"for one in src/*.c src/*.py; do echo 'v = 9' >$one; done; rm -rf src/__pycache__; {BUILD}",
     "for one in src/*.c; do cp -p $one t; echo 'v = 8' >$one; touch -r t $one; done",
     "rm src/main.c; mkdir src/main.c; chmod +x Makefile",
+    f"echo unsent >src/extra.c; {BUILD}",
     "mv src away; ln -s away src",
     "echo 'v = 7' | tee src/stray.py >.gitignore; mkfifo src/pipe",
     "mkdir -p new src/.git; echo '*' | tee new/.gitignore new/x src/.git/x >src/.gitignore; echo 'v = 6' >src/z.py",
@@ -167,3 +170,26 @@ async def test_nothing_that_a_run_planted_steers_the_next_checkout(tmp_path: Pat
     await runs.send({"out1/a": "a\n", "out2/a": "a\n"})
     assert [(tree / name / "a").read_bytes() for name in ("src", "out1", "out2")] == [b"a\n"] * 3
     assert (tmp_path / "outside/a").read_text() == "mine\n"
+
+
+async def test_an_artifacts_pattern_spares_sent_files_and_dependencies(tmp_path: Path):
+    runs = Runs(tmp_path, {"app/sent.json": ""})
+    await runs.tree().check_out()
+    tree, stay = runs.folder / "tree", ("app/node_modules/x/package.json", "app/out/a.o", "other.json")
+    write(tree, dict.fromkeys((*stay, "app/out/.git/a.json", "app/dist/deep/a", "app/b.o"), ""))
+    os.mkfifo(tree / "app/out/.git/HEAD")
+    await runs.tree().delete_matches(["**/*.json", "./dist/", "*.o"], "app")
+    assert [one for one in runs.paths() if (tree / one).is_file()] == sorted((*stay, ".git", "app/sent.json"))
+
+
+@pytest.mark.skipif(not (shutil.which("make") and shutil.which("cc")), reason="needs make and cc")
+@pytest.mark.parametrize("deleted", ["app.c", "app.h"])
+async def test_a_build_fails_once_a_file_that_it_needs_is_deleted(tmp_path: Path, deleted: str):
+    sources = {"app.c": '#include "app.h"\nint main(void) { return 0; }\n', "app.h": ""}
+    runs = Runs(tmp_path, {**sources, ".gitignore": "app\n*.o\n"})
+    await runs.tree().check_out()
+    build = partial(trio.run_process, "make -s app.o; make -s app", shell=True, cwd=runs.folder / "tree", check=False)
+    assert (await build()).returncode == 0
+    (runs.source / deleted).unlink()
+    await runs.send({})
+    assert (await build()).returncode != 0
