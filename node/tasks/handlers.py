@@ -15,6 +15,7 @@ from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
+from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
 from node.base.messages.agents import AgentSpec
 from node.base.messages.inbox import QUESTION
@@ -171,6 +172,7 @@ class TaskHandlers:
             cluster=name if gateway else "",
             auto_setup=auto_setup_choice(call),
             workspace=_workspace(call),
+            history=checked_history(call.optional_text("history")),
         )
         begun = await self.tasks.start(wanted)
         if begun.untracked:

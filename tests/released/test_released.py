@@ -317,6 +317,15 @@ def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(
     assert laptop.fault("run", "mini", "--fresh", "--", "true", cwd=shop, code=125)["reason"] == "version"
 
 
+def test_a_released_worker_takes_a_tree_without_history_but_not_a_shortened_one(fleet: Fleet) -> None:
+    laptop, shop = fleet.laptop, repository(fleet.laptop, "with-history")
+    git(laptop, shop, "commit", "-q", "--allow-empty", "-m", "two")
+    until("they are linked", lambda: laptop.sees(fleet.mini))
+    count = ("--", "git", "rev-list", "--count", "HEAD")
+    assert laptop.run("run", "mini", "--history", "none", *count, cwd=shop).out == "1\n"
+    assert "too old for --history N" in laptop.run("run", "mini", "--history", "1", *count, cwd=shop, code=125).err
+
+
 def marked(node: Node, mark: str) -> Path:
     """Wait until a task there has made this file in its tree; it goes on once there is a file ``go`` beside it."""
     return until(f"a task on {node.name} has made {mark}", lambda: next(node.home.glob(f"tasks/*/tree/{mark}"), None))

@@ -39,6 +39,12 @@ def make_bare(folder: Path, *, sha256: bool, alternates: Iterable[Path] = ()) ->
     (folder / "HEAD").write_bytes(b"ref: refs/heads/main\n")
 
 
+def cut_history(repository: Path, boundary: Iterable[bytes]) -> None:
+    """Make git treat some commits as if they had no parents; without any, the repository stays complete."""
+    if lines := "".join(f"{commit.hex()}\n" for commit in boundary):
+        (repository / "shallow").write_text(lines)
+
+
 def add_alternate(repository: Path, objects: Path) -> None:
     """Let a repository read from one more object folder."""
     with (repository / "objects" / "info" / "alternates").open("ab") as file:
@@ -59,11 +65,16 @@ def _alternate_path(line: bytes) -> Path:
     return Path(os.fsdecode(line))
 
 
+def read_alternates(objects: Path) -> list[Path]:
+    """List the object folders that one reads from; raises OSError if it has no such list."""
+    return [_alternate_path(line) for line in (objects / "info" / "alternates").read_bytes().split(b"\n") if line]
+
+
 def update_alternates(repository: Path, before: Path, now: Path) -> None:
     """Update a repository's list of alternates after a folder was moved."""
     alternates = repository / "objects" / "info" / "alternates"
     if alternates.exists():
-        paths = [_alternate_path(line) for line in alternates.read_bytes().split(b"\n") if line]
+        paths = read_alternates(repository / "objects")
         alternates.write_bytes(
             b"".join(
                 _alternate(now / path.relative_to(before) if path.is_relative_to(before) else path) for path in paths

@@ -74,6 +74,7 @@ class Git:
     Attributes:
         roots: Cache of ``repository``: for each folder, a commit and its root commits.
         refs: Cache of ``tree_refs``: for each work tree, a hash of its commit and refs, and the refs to send.
+        history_bytes: Cache of ``history``: for each work tree, a commit and the estimated size of its history.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
     """
 
@@ -86,6 +87,7 @@ class Git:
         self._umask = 0o022 if trusted_home or user_files else -1
         self.roots: dict[Path, tuple[str, bytes]] = {}
         self.refs: dict[Path, tuple[bytes, list[TreeRef]]] = {}
+        self.history_bytes: dict[Path, tuple[str, int]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home

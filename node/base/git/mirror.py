@@ -24,7 +24,7 @@ import trio
 from mesh.base.crypto import content_id
 from mesh.base.errors import Refused
 from mesh.base.names import OwnerId, base32
-from node.base.git.bare import make_bare
+from node.base.git.bare import cut_history, make_bare
 from node.base.git.command import Git, GitFailed
 from node.base.git.tree_check import is_commit_id
 from node.base.messages.tasks import TaskSpec
@@ -51,9 +51,16 @@ class Mirror:
 
     Attributes:
         folder: Its folder; it exists while the mirror is held.
+        boundary: Commits whose parents it lacks.
     """
 
     folder: Path
+    boundary: tuple[bytes, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """Name of its repository, which is the same for every boundary."""
+        return self.folder.name.partition(".")[0]
 
     @property
     def objects(self) -> Path:
@@ -166,9 +173,14 @@ class Mirrors:
                 it.
         """
         assert spec.tree is not None, "only a task with a tree has a mirror"
-        return self.named(
+        whole = self.named(
             owner, spec.repository or content_id(spec.project.encode() + b"\0%d" % len(spec.tree), size=16)
         )
+        if not spec.boundary:
+            return whole
+        # A commit that a mirror lists stands for all its ancestors, so histories that end elsewhere cannot share it.
+        cut = base32(content_id(b"".join(spec.boundary), size=16))
+        return Mirror(whole.folder.with_suffix(f".{cut}.git"), spec.boundary)
 
     def named(self, owner: OwnerId, name: bytes) -> Mirror:
         """Return an owner's mirror of the repository with an id, which may not exist yet."""
@@ -207,6 +219,7 @@ class Mirrors:
                 set_aside(folder)
             if not folder.is_dir():
                 make_bare(folder, sha256=sha256)
+                cut_history(folder, mirror.boundary)
                 mirror.marks.mkdir()
             os.utime(folder)
         except OSError as error:

@@ -22,13 +22,14 @@ from pathlib import Path
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly
-from node.base.git.bare import add_alternate, link_large_objects, make_bare
+from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.history import History, estimate_history, find_boundary, fits
 from node.base.git.lfs import replace_lfs_pointers
 from node.base.git.parallel import run_both
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
 from node.base.git.tree_check import case_clashes
-from node.base.git.tree_refs import storing_tree_refs
+from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import UNTRACKED_LIMIT, UntrackedFile, check_untracked
 from node.base.messages.tasks import SETUP_PATH
 
@@ -63,6 +64,7 @@ class Snapshot:
         untracked: Untracked files in the tree.
         notes: Notes for the user, one line each.
         setup: Git's id of the setup script, as bytes; empty if there is none.
+        boundary: Commits whose parents are not sent.
     """
 
     repository: Repository
@@ -70,10 +72,18 @@ class Snapshot:
     untracked: tuple[UntrackedFile, ...]
     notes: tuple[str, ...]
     setup: bytes = b""
+    boundary: tuple[bytes, ...] = ()
 
 
 async def take_snapshot(
-    git: Git, repository: Repository, sent: Path, *, yes: bool, ref: str = "", earlier: Path | None = None
+    git: Git,
+    repository: Repository,
+    sent: Path,
+    *,
+    yes: bool,
+    ref: str = "",
+    earlier: Path | None = None,
+    history: History = "all",
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -85,6 +95,7 @@ async def take_snapshot(
         yes: Send untracked files without asking, whatever their number and names.
         ref: Commit to send instead of the work tree; empty sends the work tree.
         earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
+        history: How much history is sent.
 
     Returns:
         The snapshot.
@@ -101,23 +112,44 @@ async def take_snapshot(
             make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
             shared = link_large_objects(earlier, sent) if earlier else {}
             stage = _Stage(git, repository, sent, Path(folder), commit)
-            async with storing_tree_refs(git, repository, commit or repository.head, sent):
+            parent, notes = await _choose_parent(git, repository, sent, commit or repository.head, history)
+            async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 untracked = () if commit else stage.list_untracked()
                 if not yes:
                     check_untracked(untracked, stage.list_local())
                 await stage.add()
-                taken = await stage.commit()
+                taken = await stage.commit(with_history=parent is not None)
+            boundary = await find_boundary(git, sent, parent, history) if parent and isinstance(history, int) else ()
+            if parent and boundary:
+                cut_history(sent, boundary)
+                notes += await cut_tree_refs(git, repository, parent, sent)
             if shared:
                 await _delete_unneeded(git, sent, taken, shared)
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
-            return Snapshot(repository, taken, untracked, tuple(stage.notes()), setup)
+            return Snapshot(repository, taken, untracked, (*notes, *stage.notes()), setup, boundary)
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
             raise OurFault(
                 f"the snapshot of the work tree cannot be written: {error.strerror}", hint="check the disk"
             ) from error
+
+
+async def _choose_parent(
+    git: Git, repository: Repository, sent: Path, base: str | None, history: History
+) -> tuple[str | None, list[str]]:
+    """Return the commit whose history goes with the tree, or None; and a note if the user did not ask for that."""
+    if base is None or history == "none":
+        return None, []
+    if repository.shallow:
+        return None, ["this repository is a shallow clone, so the tree is sent without its history"]
+    if history == "auto" and not fits(size := await estimate_history(git, sent, repository.top, base)):
+        return None, [
+            f"the history is too large to send (about {size >> 20} MiB), so the task gets no earlier commits and no "
+            "tags, and a version taken from git will be wrong; --history N sends the last N commits"
+        ]
+    return base, []
 
 
 async def _delete_unneeded(git: Git, sent: Path, commit: str, shared: dict[str, Path]) -> None:
@@ -422,8 +454,8 @@ class _Stage:
         """Write the copy of the index as a tree and return its id."""
         return (await self._run("write-tree")).decode().strip()
 
-    async def commit(self) -> str:
-        """Write a commit of the tree, unless the base commit has the same tree and a complete history.
+    async def commit(self, *, with_history: bool) -> str:
+        """Write a commit of the tree, unless the base commit has the same tree and its history is sent.
 
         The commit gets the date of its parent, so that equal trees give equal commits and are not sent twice.
         """
@@ -432,12 +464,11 @@ class _Stage:
             tree, known = await self.tree(), b""
         else:
             tree, known = await run_both(self.tree, partial(self._run, "cat-file", "commit", base))
-        whole = base is not None and not self._repository.shallow
-        if base is not None and whole and known.startswith(b"tree " + tree.encode() + b"\n"):
+        if base is not None and with_history and known.startswith(b"tree " + tree.encode() + b"\n"):
             return base
         if dated := _COMMITTED.search(known):
             self._env |= dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"@{int(dated[1])} +0000")
-        parents = ["-p", str(base)] if whole else []
+        parents = ["-p", str(base)] if with_history else []
         return (await self._run("commit-tree", tree, *parents, "-m", "the work tree as it was sent")).decode().strip()
 
     def has(self, path: str) -> bool:
@@ -447,8 +478,6 @@ class _Stage:
     def notes(self) -> list[str]:
         """List the differences between this machine's tree and the one that is sent, for the user."""
         notes = []
-        if self._repository.shallow:
-            notes.append("this repository is a shallow clone, so the tree is sent without its history")
         if local := self._all(lambda stage: stage._local):
             notes.append(
                 "files that git hides or filters (skip-worktree, assume-unchanged, clean filters) are sent as they "

@@ -11,6 +11,7 @@ import logging
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -18,6 +19,7 @@ import trio
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
+from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository, remember
 from node.base.messages.transfer import REF_BYTES_MAX, REFS_MAX, PackEnd, TreeRef
@@ -43,7 +45,7 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
     Args:
         git: Runs git with the user's own configuration.
         repository: The user's repository.
-        commit: Commit that the snapshot is based on, or None.
+        commit: Commit that the snapshot is based on; None if no history is sent.
         sent: Repository of the snapshot.
     """
     fault: MeshError | OSError | None = None
@@ -62,7 +64,7 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
 
 async def _store(git: Git, repository: Repository, commit: str | None, sent: Path) -> None:
     try:
-        refs = [] if commit is None or repository.shallow else await _find(git, repository, commit)
+        refs = [] if commit is None else await _find(git, repository, commit)
         end = PackEnd(_short(repository.user_name), _short(repository.user_email), tuple(refs[-REFS_MAX:]))
         (sent / STORED).write_bytes(encode(end))
     except (MeshError, OSError, ValueError) as fault:
@@ -79,6 +81,27 @@ def stored_tree_refs(sent: Path) -> PackEnd:
 def copy_tree_refs(sent: Path, into: Path) -> None:
     """Give a snapshot the refs and the identity of the one that it continues."""
     (into / STORED).write_bytes(encode(stored_tree_refs(sent)))
+
+
+async def cut_tree_refs(git: Git, repository: Repository, commit: str, sent: Path) -> list[str]:
+    """Drop the stored refs that a shortened history does not reach.
+
+    Returns:
+        A note if no tag is left, because tools then derive a wrong version without an error.
+    """
+    end = stored_tree_refs(sent)
+    if not end.refs:
+        return []
+    reached = set((await git.run(["rev-list", commit], cwd=sent, env={"GIT_DIR": str(sent)})).decode().split())
+    kept = tuple(ref for ref in end.refs if ref.commit.hex() in reached)
+    (sent / STORED).write_bytes(encode(replace(end, refs=kept)))
+    tags = [ref for ref in end.refs if ref.name.startswith("refs/tags/")]
+    if not tags or any(tag in kept for tag in tags):
+        return []
+    since = ["rev-list", "--count", "--ancestry-path", f"{tags[-1].commit.hex()}..{commit}"]
+    depth = int(await git.run(since, cwd=repository.top)) + 1
+    name = escaped_exactly(tags[-1].name.removeprefix("refs/tags/"))
+    return [f"no tag is sent, so a version taken from git will be wrong; --history {depth} reaches {name}"]
 
 
 async def _find(git: Git, repository: Repository, commit: str) -> list[TreeRef]:

@@ -20,7 +20,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.base.git.bare import make_bare, set_work_tree
+from node.base.git.bare import cut_history, make_bare, set_work_tree
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.mirror import Mirror
 from node.base.git.parallel import run_both
@@ -92,7 +92,12 @@ def _limits(bytes_max: int) -> tuple[str, ...]:
 
 
 async def take_tree_untrusted(
-    git: Git, folder: Path, commit: str, chunks: AsyncIterator[bytes], mirror: Mirror | None = None
+    git: Git,
+    folder: Path,
+    commit: str,
+    chunks: AsyncIterator[bytes],
+    mirror: Mirror | None = None,
+    boundary: tuple[bytes, ...] = (),
 ) -> None:
     """Receive a pack, and check the tree that it contains or completes.
 
@@ -103,6 +108,7 @@ async def take_tree_untrusted(
         chunks: Chunks of the pack; none if everything is already here.
         mirror: Objects that the owner's machines sent earlier. Received objects are added once they passed all checks;
             a refused pack adds nothing.
+        boundary: Commits whose parents may be missing; the mirror must have the same.
 
     Raises:
         Refused: The pack is damaged, incomplete or too large, or names differ only by case on a disk that ignores it.
@@ -112,10 +118,13 @@ async def take_tree_untrusted(
     """
     if not is_commit_id(commit):
         raise BadTree("the offer's tree is not a commit id")
+    if any(2 * len(one) != len(commit) for one in boundary):
+        raise BadTree("the boundary of the offer's history is not a list of commit ids")
     await git.check_version()
     repo = folder / "repo"
     try:
         make_bare(repo, sha256=len(commit) == 64, alternates=[mirror.objects] if mirror else [])
+        cut_history(repo, boundary)
         received = await index_pack(git, repo, chunks)
         if not received and mirror is not None and mirror.has_tree(commit):
             return

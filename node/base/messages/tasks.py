@@ -15,7 +15,16 @@ from node.base.messages.inbox import ItemAdvice, SessionRequest
 from node.base.messages.spend import FleetUse
 from node.base.messages.steps import StepFileChunk, StepSpec, WantStepFiles
 from node.base.messages.terminals import Cells, TerminalSpec
-from node.base.messages.transfer import PackChunk, PackEnd, Patterns, ResultChunk, ResultOffset, ResultTaken, WantPack
+from node.base.messages.transfer import (
+    Boundary,
+    PackChunk,
+    PackEnd,
+    Patterns,
+    ResultChunk,
+    ResultOffset,
+    ResultTaken,
+    WantPack,
+)
 from node.base.messages.workspace import WorkspaceSpec
 
 ARGUMENTS_MAX = 1024
@@ -144,6 +153,7 @@ class TaskSpec:
         fleet_use: For the limits of a worker that may not read the ledger; else None.
         lessons: For the agent of a worker that may not read lessons; else empty.
         workspace: The workspace to use and keep; None for a new checkout that is deleted afterwards.
+        boundary: Commits in the history of ``tree`` whose parents are not sent.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -166,6 +176,7 @@ class TaskSpec:
     fleet_use: FleetUse | None = field(default=None, metadata=LATER)
     lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = field(default="", metadata=LATER)
     workspace: WorkspaceSpec | None = field(default=None, metadata=LATER)
+    boundary: Boundary = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,11 @@ PACK_BYTES_MAX = 1 << 30
 """Bytes of a packed source tree; a larger one is refused before it is sent, and again by the worker."""
 KNOWN_COMMITS_MAX = 256
 """Commits that a worker lists as known, newest first; changes since older ones may be transferred again."""
+BOUNDARY_MAX = 100
+"""Commits at which ``--history N`` may cut a history, one for each merged branch; with more the task is refused."""
+Boundary = Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(BOUNDARY_MAX)]
+BOUNDARY = "boundary"
+"""Word in :attr:`WantPack.understood` of a worker that takes a shortened history."""
 
 
 @dataclass(frozen=True, slots=True)

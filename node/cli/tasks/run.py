@@ -55,6 +55,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         help="send HEAD, without uncommitted changes",
     )
     tree.add_argument("--no-tree", action="store_true", help="send no files; the task runs in an empty directory")
+    parser.add_argument(
+        "--history", metavar="N", help="commits to send: none, a number or all; default: all, or none if too large"
+    )
     add_setup_options(parser)
     add_workspace_options(parser)
     parser.add_argument(
@@ -151,6 +154,10 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
     }
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")
+    if arguments.history is not None:
+        if arguments.no_tree:
+            raise Usage("--no-tree sends no history", hint="leave out --history or --no-tree")
+        args["history"] = arguments.history
     options = {"ref": arguments.ref, "artifacts": arguments.artifact, "where": arguments.where}
     options |= {"warm": arguments.warm, "fresh": arguments.fresh}
     args |= {name: value for name, value in options.items() if value}

@@ -18,7 +18,7 @@ from functools import partial
 from pathlib import Path
 
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.base.git.bare import make_bare
+from node.base.git.bare import cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
 from node.base.git.parallel import run_both
 from node.base.git.tree_check import refuse_clashes
@@ -204,6 +204,8 @@ class _Import:
         # Through the snapshot git also reads the objects that the snapshot borrows from the user's repository and
         # submodules.
         make_bare(back, sha256=len(sent) == 64, alternates=[self._folder / "sent" / "objects"] if sent else [])
+        # Older commits were not sent, so the result must not refer to them.
+        cut_history(back, self._task.spec.boundary)
         # Artifacts are checked out unchanged, whatever .gitattributes the result contains.
         (back / "info").mkdir()
         (back / "info" / "attributes").write_text("* -text -eol -ident -filter -working-tree-encoding\n")

@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
-from node.base.git.bare import copy_alternates, copy_objects, make_bare
+from node.base.git.bare import copy_alternates, copy_objects, cut_history, make_bare
 from node.base.git.command import GitFailed
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
@@ -183,6 +183,7 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
         )
     try:
         make_bare(folder / "sent", sha256=repository.sha256, alternates=[repository.objects])
+        cut_history(folder / "sent", before.spec.boundary)
         copy_objects(sent_tree(context, before), folder / "sent")
         copy_alternates(sent_tree(context, before), folder / "sent")
         copy_tree_refs(sent_tree(context, before), folder / "sent")

@@ -16,6 +16,7 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Channel
 from node.base.git.bare import quoted
 from node.base.git.command import Git, GitFailed, feed_all
+from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain, parent_of
 from node.base.messages.tasks import TASK_MESSAGES
@@ -172,12 +173,12 @@ async def write_pack(
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
-            await _pack(git, sent, env, commit, common, pack)
+            await _pack(git, sent, env, commit, common, pack, may_be_large=not recent)
         except GitFailed:
             # If one of those commits is incomplete here, git fails before it writes.
             if not common or os.fstat(pack).st_size:
                 raise
-            await _pack(git, sent, env, commit, [], pack)
+            await _pack(git, sent, env, commit, [], pack, may_be_large=True)
     except GitFailed as failed:
         raise explain(failed) from failed
 
@@ -197,22 +198,27 @@ async def _find_common(git: Git, sent: Path, env: dict[str, str], known: Iterabl
     return [bytes.fromhex(line.split(" ")[0]) for line in found.decode().splitlines() if " commit " in line]
 
 
-async def _pack(git: Git, sent: Path, env: dict[str, str], commit: str, common: list[bytes], pack: int) -> None:
+async def _pack(
+    git: Git, sent: Path, env: dict[str, str], commit: str, common: list[bytes], pack: int, *, may_be_large: bool
+) -> None:
     args = ["pack-objects", "--revs", "--stdout", "--delta-base-offset", "-q"]
     if common:
         # With --shallow the files of every given commit count as known, even if the new one does not descend from it.
         args += ["--thin", "--shallow", "--no-sparse", "--no-use-bitmap-index"]
     revisions = [commit, *(f"^{one.hex()}" for one in common)]
+    if may_be_large:
+        _check_size(await estimate_pack(git, sent, revisions, env))
     async with git.open(args, cwd=sent, env=env, stdout=pack) as process:
         await feed_all(process, "".join(f"{one}\n" for one in revisions).encode())
     _check_size(os.fstat(pack).st_size)
 
 
 def _check_size(pack_bytes: int) -> None:
-    if pack_bytes > PACK_BYTES_MAX:
+    if not fits(pack_bytes):
         raise Refused(
-            f"this tree is larger than {PACK_BYTES_MAX >> 20} MiB when packed; "
-            "keep large files out of git, or run without the tree: --no-tree",
+            f"the files and commits to send take about {pack_bytes >> 20} MiB, and the limit is "
+            f"{PACK_BYTES_MAX >> 20} MiB; keep large files out of git, or give run or delegate --history none "
+            "(only the files) or --no-tree (nothing)",
             reason="limit",
         )
 
@@ -239,6 +245,7 @@ async def copy_all_objects(git: Git, sent: Path, commit: str) -> None:
         return
     args = ["pack-objects", "--revs", "--delta-base-offset", "-q", str(came)]
     try:
+        _check_size(await estimate_pack(git, sent, [commit]))
         await git.run(args, cwd=sent, env={"GIT_DIR": str(sent)}, feed=commit.encode() + b"\n")
     except GitFailed as failed:
         raise explain(failed) from failed

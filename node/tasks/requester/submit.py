@@ -14,6 +14,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
+from node.base.git.history import History
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import UntrackedFile
@@ -79,6 +80,7 @@ class RunRequest:
         cluster: Name of the cluster of ``node`` that runs it, or empty.
         auto_setup: The request's part in the decision on automatic setup.
         workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
+        history: How much history goes with the tree.
     """
 
     node: NodeId
@@ -101,6 +103,7 @@ class RunRequest:
     cluster: str = ""
     auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
     workspace: str = ""
+    history: History = "auto"
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,7 +304,13 @@ class TaskSubmitter:
             return None
         sent, earlier = folder / "sent", self._sent.pop(repository.top, None)
         snapshot = await take_snapshot(
-            self._context.own_git, repository, sent, yes=run_request.yes, ref=run_request.ref, earlier=earlier
+            self._context.own_git,
+            repository,
+            sent,
+            yes=run_request.yes,
+            ref=run_request.ref,
+            earlier=earlier,
+            history=run_request.history,
         )
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:
@@ -329,6 +338,7 @@ class TaskSubmitter:
             folder,
             partition_s,
             setup=setup,
+            boundary=snapshot.boundary,
         )
 
     def _new_task(self, key: Key, run_request: RunRequest, spec: TaskSpec, snapshot: Snapshot | None) -> Task:

@@ -39,7 +39,7 @@ from node.base.messages.tasks import (
     TaskReport,
     TaskUnknown,
 )
-from node.base.messages.transfer import ResultChunk, ResultTaken, WantPack
+from node.base.messages.transfer import BOUNDARY, ResultChunk, ResultTaken, WantPack
 from node.base.messages.workspace import WORKSPACE
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import closing, receive_message
@@ -520,6 +520,10 @@ def _not_understood(task: Task, first_reply: WantPack) -> OfferRefused | None:
     """Return the refusal for a task of which an older worker would ignore a part."""
     if task.spec.step is not None:
         return OfferRefused("kind", "that machine is too old for jobs; update hivemesh there")
+    if task.spec.boundary and BOUNDARY not in first_reply.understood:
+        return OfferRefused(
+            "version", "that machine is too old for --history N; update hivemesh there, or use --history none"
+        )
     if task.spec.auto_setup is not None and AUTO_SETUP not in first_reply.understood:
         return OfferRefused("version", f"{too_old('that machine')}; update hivemesh there, or add --no-setup")
     if task.spec.workspace and task.spec.workspace.is_fresh and WORKSPACE not in first_reply.understood:

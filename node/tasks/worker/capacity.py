@@ -130,7 +130,7 @@ def _caches(mirror: Mirror) -> tuple[bool, bool]:
     """Return whether a repository has a tree in its mirror, and whether it has a setup cache."""
     try:
         return not mirror.damaged and any(mirror.marks.iterdir()), any(
-            mirror.folder.parent.glob(f"{mirror.folder.stem}-*.env/files")
+            mirror.folder.parent.glob(f"{mirror.name}-*.env/files")
         )
     except OSError:
         return False, False

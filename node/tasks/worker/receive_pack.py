@@ -15,7 +15,7 @@ from mesh.base.ports import Channel
 from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.tasks import TASK_MESSAGES
-from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
+from node.base.messages.transfer import BOUNDARY, PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
 from node.base.messages.workspace import WORKSPACE
 from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -57,7 +57,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
         known = await mirror.commits(git, commit) if mirror else ()
         chunks = await _ask(context, channel, task, known)
         try:
-            await take_tree_untrusted(git, folder, commit, chunks, mirror)
+            await take_tree_untrusted(git, folder, commit, chunks, mirror, task.spec.boundary)
         except Refused as refused:
             if not known or mirror is None or refused.reason != "bad_tree":
                 raise
@@ -72,13 +72,13 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
                 continue
             await remove_parts(folder, ("repo",))
             chunks = await _ask(context, channel, task, ())
-            await take_tree_untrusted(git, folder, commit, chunks)
+            await take_tree_untrusted(git, folder, commit, chunks, None, task.spec.boundary)
     with suppress(OSError):
         create_tree_refs(folder / "repo", chunks.end, commit)
 
 
 async def _ask(context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...]) -> _PackStream:
-    parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace}
+    parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace, BOUNDARY: task.spec.boundary}
     await channel.send(TASK_MESSAGES.encode(WantPack(known, tuple(name for name, part in parts.items() if part))))
     return _PackStream(context, channel)
 

@@ -116,7 +116,7 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     mirror = context.mirror_of(task)
     if mirror is None:
         return SetupState(None, False, key=key)
-    entry = mirror.folder.with_name(f"{mirror.folder.stem}-{key}.env")
+    entry = mirror.folder.with_name(f"{mirror.name}-{key}.env")
     if task.spec.workspace and task.spec.workspace.is_fresh:
         set_aside(entry)
     elif await _copy_from_cache(context, entry, folder / "kept"):

@@ -242,3 +242,21 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     assert [line.split()[:2] for line in table[1:3]] == [[first["task"][:12], word] for word in ("done", "failed")]
     assert ["(attempt 2)" in line for line in table[1:3]] == [True, False]
     assert fleet.mini.fault("retry", first["task"], code=2)["kind"] == "usage"
+
+
+@pytest.mark.parametrize(("history", "commits"), [("none", 1), ("2", 3), ("all", 4)])
+def test_the_result_of_a_task_with_less_history_is_applied(fleet: Fleet, history: str, commits: int) -> None:
+    laptop, shop = fleet.laptop, repository(fleet.laptop, f"history-{history}")
+    for message in ("two", "three"):
+        git(laptop, shop, "commit", "-q", "--allow-empty", "-m", message)
+    (shop / "a.txt").write_text("edited\n")
+    script = "git rev-list --count HEAD >>a.txt"
+    task = last(sh(laptop, "mini", script, "--json", "--history", history, cwd=shop))
+    laptop.run("apply", task["task"], cwd=shop)
+    assert (shop / "a.txt").read_text() == f"edited\n{commits}\n"
+    git(laptop, shop, "fsck")
+
+
+def test_a_mistake_with_history_is_named(fleet: Fleet) -> None:
+    assert "none, all or a number" in sh(fleet.laptop, "mini", "true", "--history", "some", code=None).err
+    assert "sends no history" in sh(fleet.laptop, "mini", "true", "--history", "1", "--no-tree", code=None).err
