@@ -454,6 +454,14 @@ class Database:
         assert entry.result is not None
         return entry.result.unwrap()  # type: ignore[no-any-return]
 
+    def release_cache(self) -> None:
+        """Free the writer's cached pages, unless it is at work. The reader drops its own after each write."""
+        if self._turn.acquire(blocking=False):
+            try:
+                self._writer.release_memory()
+            finally:
+                self._turn.release()
+
     async def compact(self) -> None:
         """Give the space of deleted rows back to the file system; writes wait meanwhile.
 

@@ -21,6 +21,8 @@ class KindWatchers:
     def watch(self, kinds: Collection[int]) -> trio.MemoryReceiveChannel[None]:
         """Subscribe to changes of these kinds; at most one notification waits."""
         send, receive = trio.open_memory_channel[None](1)
+        # Some kinds never change, so ``wake`` alone would keep their closed channels for ever.
+        self._watchers = [one for one in self._watchers if one[1].statistics().open_receive_channels]
         self._watchers.append((frozenset(kinds), send))
         return receive
 

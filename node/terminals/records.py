@@ -111,27 +111,30 @@ class TerminalRecords:
     records: Records
     sealer: Sealer
     redact: Callable[[str], str]
-    _decoded: dict[tuple[NodeId, bytes], TerminalBody | AccessBody | None] = field(default_factory=dict)
+    _decoded: dict[int, dict[tuple[NodeId, bytes], TerminalBody | AccessBody | None]] = field(default_factory=dict)
 
     def _read(
         self, kind: int, shape: type[_Body], author: NodeId | None = None
     ) -> list[tuple[NodeId, bytes, _Body, int]]:
         """List author, key, body and time of arrival of the readable records of a kind."""
         found = []
-        if len(self._decoded) > 4096:
-            self._decoded.clear()
+        known, decoded = self._decoded.get(kind, {}), {}
         for entry in self.records.entries(kind, author):
             # With the author, so that a body which another machine copied is not taken for its own.
-            if (sealed := (entry.author, entry.body)) not in self._decoded:
+            if (sealed := (entry.author, entry.body)) in known:
+                decoded[sealed] = known[sealed]
+            else:
                 try:
                     plain = self.sealer.unseal(entry.body, entry.author)
                     if plain is None:
                         continue
-                    self._decoded[sealed] = decode_untrusted(shape, plain, bytes_max=2 * BODY_BYTES_MAX)
+                    decoded[sealed] = decode_untrusted(shape, plain, bytes_max=2 * BODY_BYTES_MAX)
                 except Malformed:
-                    self._decoded[sealed] = None
-            if isinstance(body := self._decoded[sealed], shape):
+                    decoded[sealed] = None
+            if isinstance(body := decoded[sealed], shape):
                 found.append((entry.author, entry.key, body, entry.received_ms))
+        if author is None:
+            self._decoded[kind] = decoded
         return found
 
     def remote(self) -> list[Terminal]:

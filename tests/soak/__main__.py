@@ -1,6 +1,4 @@
-"""Real nodes under steady work, to find leaks: ``python -m tests.soak --minutes 60``. Exits with 1 if a
-goal is missed.
-"""
+"""Real nodes under steady work, to find leaks: ``python -m tests.soak``. Exits with 1 if it finds one."""
 
 from __future__ import annotations
 
@@ -16,7 +14,7 @@ from tests.soak.run import soak
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
     parser.add_argument(
-        "--minutes", type=float, default=60, help="time of work in all, of which the first sixth is the warm-up"
+        "--minutes", type=float, default=120, help="time of work in all, of which the first half is the warm-up"
     )
     parser.add_argument("--nodes", type=int, default=8, choices=range(3, 13))
     parser.add_argument("--pace", type=float, default=1, help="2 is twice as much work in the same time")
@@ -31,7 +29,7 @@ def main() -> int:
     print(f"samples: {folder / 'samples.jsonl'}", flush=True)
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     report = soak(
-        folder, nodes=options.nodes, warm_up_s=10 * options.minutes, work_s=50 * options.minutes, pace=options.pace
+        folder, nodes=options.nodes, warm_up_s=30 * options.minutes, work_s=30 * options.minutes, pace=options.pace
     )
     (folder / "report.txt").write_text(report.text() + "\n")
     print(report.text())

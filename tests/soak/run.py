@@ -159,6 +159,8 @@ class _Driver:
                 "failed": self._report.failed,
             }
             print(json.dumps(row), file=file)
+        memory = " ".join(f"{one.resident_kb / 1024:.1f}" for one in found.values())
+        print(f"{row['at_s']:>5} s  {phase}  private MiB: {memory}", flush=True)
 
     def _count(self, what: str, counts: Counter[str] | None = None) -> None:
         with self._lock:

@@ -339,7 +339,9 @@ def _run_loop(
     import trio
 
     from node.app import run_node
+    from node.base.system.heap import use_one_heap
 
+    use_one_heap()
     gc.freeze()
     # Closed links and finished requests leave cycles among old objects. By default those pile up for a quarter of an
     # hour or more; now a full collection is due as soon as the old objects have grown by a quarter, which still keeps

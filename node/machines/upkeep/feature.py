@@ -10,10 +10,11 @@ from node.machines.upkeep.databases import Upkeep
 
 
 def _open(node: Node, nursery: Supervisor) -> None:
-    upkeep = Upkeep(node.home, [*node.databases.values(), node.get(SPEND).ledger.database])
+    databases = [*node.databases.values(), node.get(SPEND).ledger.database]
+    upkeep = Upkeep(node.home, databases)
     node.warnings.append(upkeep.warnings)
     nursery.keep_running("upkeep", upkeep.run)
-    nursery.keep_running("upkeep", run_releases)
+    nursery.keep_running("upkeep", lambda: run_releases(databases))
 
 
 UPKEEP: Feature[None] = Feature("upkeep", _open)

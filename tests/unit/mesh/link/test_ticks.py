@@ -49,3 +49,11 @@ async def test_loops_of_one_period_wake_together(autojump_clock: trio.testing.Mo
             nursery.start_soon(loop, later_s)
     assert len(set(woken)) == 3
     assert len(woken) == 9
+
+
+async def test_closed_watches_of_a_kind_that_never_changes_do_not_pile_up():
+    wakes = KindWatchers()
+    for _ in range(10):
+        wakes.watch([1]).close()
+    with wakes.watch([1]):
+        assert len(wakes) == 1
