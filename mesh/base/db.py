@@ -384,6 +384,7 @@ class Database:
                 f"{path} cannot be opened: {error.strerror}", hint="check the folder's rights and the disk"
             ) from error
         self._pending: list[_Pending] = []
+        self._reading = threading.RLock()
         self._turn = threading.Lock()
         self._lock: trio.Lock | None = None
         self._places: trio.Semaphore | None = None
@@ -394,13 +395,14 @@ class Database:
         self._writer.close()
 
     def read(self, work: Callable[[Connection], T]) -> T:
-        """Run statements on the reader connection.
+        """Run statements on the reader connection, one thread at a time.
 
         Raises:
             Damaged, OurFault: The file cannot be read.
         """
         try:
-            return work(self.reader)
+            with self._reading:
+                return work(self.reader)
         except apsw.Error as error:
             raise note_fault(error, self.path) from error
 

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
+from functools import partial
+
+import trio
 
 from mesh.base.clock import read_clock
 from node.base.features import Feature, Node
@@ -13,7 +16,7 @@ from node.hooks.server import Hooks, open_hooks
 
 def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Hooks]:
     rules_file = RulesFile(node.home, lambda: node.live.current)
-    node.live.on_reload(rules_file.write)
+    node.live.write_on_reload(partial(trio.to_thread.run_sync, rules_file.write))
     node.warnings.append(rules_file.warnings)
     return open_hooks(node.home, node.journal, read_clock, node.ready)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
@@ -52,7 +53,7 @@ def compile_settings(home: Home, settings: GateSettings) -> dict[str, Any]:
     return compile_rules(settings.rules, **_options(home, settings))
 
 
-def write_rules_file(home: Home, settings: GateSettings) -> None:
+def write_rules_file(home: Home, settings: GateSettings, *, durable: bool = True) -> None:
     """Compile the rules for the hook.
 
     Raises:
@@ -60,7 +61,7 @@ def write_rules_file(home: Home, settings: GateSettings) -> None:
     """
     with suppress(OSError):  # The write below names the cause.
         os.makedirs(home.data_dir, 0o700, exist_ok=True)
-    write_compiled(home.gate_dir, settings.rules, **_options(home, settings))
+    write_compiled(home.gate_dir, settings.rules, durable=durable, **_options(home, settings))
 
 
 class RulesFile:
@@ -70,18 +71,20 @@ class RulesFile:
         self._home = home
         self._settings = settings
         self._trouble = ""
+        self._writing = threading.Lock()
         self.write()
 
-    def write(self) -> None:
-        """Write the file; a failure becomes a warning."""
-        try:
-            write_rules_file(self._home, self._settings())
-            self._trouble = ""
-        except OurFault as fault:
-            self._trouble = f"the agents' hooks do not have the current rules: {fault.message}"
+    def write(self, *, durable: bool = True) -> None:
+        """Write the file; a failure becomes a warning. Blocks."""
+        with self._writing:
+            try:
+                write_rules_file(self._home, self._settings(), durable=durable)
+                self._trouble = ""
+            except OurFault as fault:
+                self._trouble = f"the agents' hooks do not have the current rules: {fault.message}"
 
     def warnings(self) -> tuple[str, ...]:
         """Try a failed write again, and return why it still fails."""
-        if self._trouble:
-            self.write()
+        if self._trouble and not self._writing.locked():
+            self.write(durable=False)  # This is the event loop, and each start writes the file again.
         return (self._trouble,) if self._trouble else ()

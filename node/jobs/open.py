@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Channel
 from node.base.config.model_endpoint import Endpoint, api_base
@@ -91,7 +93,9 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
     if IS_TRIAL:
         raise Refused("jobs wait while this machine tries a new version", reason="busy", hint="try again in a minute")
     database, anchor = node.databases["tasks.db"], anchor_file(node.home)
-    read_anchor(anchor, node.replica.me.node)  # If it fails, nothing has started, and a later call can try again.
+    await trio.to_thread.run_sync(
+        read_anchor, anchor, node.replica.me.node
+    )  # If it fails, nothing has started, and a later call can try again.
     work = _open_work(node, nursery)
     work.role_mail = partial(node.load, STEP_MAIL)
     profiles = open_profiles(node, nursery, work)

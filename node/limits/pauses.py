@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import trio
+
 from mesh.base.errors import Refused
 from node.base.journal.journal import Journal
 from node.base.storage.checksummed import store_object
@@ -41,6 +43,7 @@ class Pauses:
     def __init__(self, gate_dir: str, journal: Journal) -> None:
         self._gate_dir, self._journal = gate_dir, journal
         stored = read_brakes(gate_dir, PAUSES)
+        self._changing = trio.Lock()
         self.damaged = stored is None
         self.listeners: list[Callable[[], None]] = []
         self._paused: dict[str, dict[str, Any]] = {
@@ -59,42 +62,44 @@ class Pauses:
             for source, pause in pauses.items()
         ]
 
-    def pause(self, agent: str, session: str, source: str, reason: str, *, stop: bool = False) -> None:
+    async def pause(self, agent: str, session: str, source: str, reason: str, *, stop: bool = False) -> None:
         """Deny a session's calls and end its turn; it is on the disk when this returns. With ``stop`` new prompts are
         refused too.
 
         Raises:
             Refused, OurFault: It is not paused.
         """
-        before, pause = self.of(agent, session), {"reason": reason[:REASON_CHARS_MAX], "stop": stop}
-        if not before and len(self._paused) >= PAUSED_MAX:
-            raise Refused(f"{PAUSED_MAX} sessions are paused already", reason="full")
-        if before.get(source) != pause:
-            self._store(f"{agent} {session}", {**before, source: pause})
-            self._journal.record(
-                "session.stopped" if stop else "session.paused",
-                agent=agent,
-                session=session,
-                source=source,
-                reason=reason,
-            )
+        async with self._changing:
+            before, pause = self.of(agent, session), {"reason": reason[:REASON_CHARS_MAX], "stop": stop}
+            if not before and len(self._paused) >= PAUSED_MAX:
+                raise Refused(f"{PAUSED_MAX} sessions are paused already", reason="full")
+            if before.get(source) != pause:
+                await self._store(f"{agent} {session}", {**before, source: pause})
+                self._journal.record(
+                    "session.stopped" if stop else "session.paused",
+                    agent=agent,
+                    session=session,
+                    source=source,
+                    reason=reason,
+                )
 
-    def resume(self, agent: str, session: str, source: str) -> bool:
+    async def resume(self, agent: str, session: str, source: str) -> bool:
         """End the pause of one source; returns False if there was none.
 
         Raises:
             OurFault: It stays paused.
         """
-        pauses = self.of(agent, session)
-        if (was_paused := pauses.pop(source, None) is not None) or self.damaged:
-            self._store(f"{agent} {session}", pauses)
-        if was_paused:
-            self._journal.record("session.resumed", agent=agent, session=session, source=source)
+        async with self._changing:
+            pauses = self.of(agent, session)
+            if (was_paused := pauses.pop(source, None) is not None) or self.damaged:
+                await self._store(f"{agent} {session}", pauses)
+            if was_paused:
+                self._journal.record("session.resumed", agent=agent, session=session, source=source)
         return was_paused
 
-    def _store(self, key: str, pauses: dict[str, Any]) -> None:
+    async def _store(self, key: str, pauses: dict[str, Any]) -> None:
         paused = {name: value for name, value in {**self._paused, key: pauses}.items() if value}
-        store_brakes(self._gate_dir, PAUSES, paused)
+        await trio.to_thread.run_sync(store_brakes, self._gate_dir, PAUSES, paused)
         self._paused, self.damaged = paused, False
         for listener in self.listeners:
             listener()

@@ -61,8 +61,9 @@ MACHINES: Feature[MachineHandlers] = Feature(
 
 
 def _open_node_commands(node: Node, nursery: Supervisor) -> NodeHandlers:
-    reload, count_jobs = partial(node.live.reload, node.overlay.speak), node.get(TASKS).context.store.count_jobs
-    return NodeHandlers(node.home, node.get(MACHINES), reload, node.end, node.live, partial(count_jobs, -1))
+    node.live.on_reload(node.overlay.speak)
+    count_jobs = node.get(TASKS).context.store.count_jobs
+    return NodeHandlers(node.home, node.get(MACHINES), node.end, node.live, partial(count_jobs, -1))
 
 
 NODE_COMMANDS: Feature[NodeHandlers] = Feature(
@@ -79,7 +80,7 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
 
 
 def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
-    return TrustHandlers(node.home, os.environ, node.replica, node.live, node.get(NODE_COMMANDS).reload)
+    return TrustHandlers(node.home, os.environ, node.replica, node.live)
 
 
 MACHINE_TRUST: Feature[TrustHandlers] = Feature(

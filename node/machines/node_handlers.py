@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from mesh.base.errors import MeshError, Usage
+from mesh.base.ports import Member
 from node.base.config.live import LiveSettings
 from node.base.config.people import machines_with_ids, with_ids
 from node.base.config.setting import Setting
@@ -23,19 +25,22 @@ _NAMED = {"policy": with_ids, "machines": machines_with_ids}
 """Kinds of settings that name people or machines, each with the function that adds their ids."""
 
 
+def _with_ids(members: list[Member], setting: Setting, text: str) -> str:
+    name_ids = _NAMED.get(setting.kind)
+    return text if name_ids is None else name_ids(text, members)
+
+
 @dataclass(frozen=True, slots=True)
 class NodeHandlers:
     """Handlers of the node's own operations.
 
     Attributes:
-        reload: Reads the settings again and applies those that need no restart; returns the applied keys.
         end: Stops the node.
         count_jobs: Counts the jobs that a stop interrupts.
     """
 
     home: Home
     machines: MachineHandlers
-    reload: Callable[[], frozenset[str]]
     end: Callable[[], None]
     live: LiveSettings
     count_jobs: Callable[[], int] = int
@@ -48,39 +53,39 @@ class NodeHandlers:
     async def config_unset(self, call: Call) -> object:
         """Give a setting its default again."""
         key = call.text("key", bytes_max=64)
-        return self._applied(key, unset_setting(self.home, key))
+        return self._applied(key, await self.live.edit(partial(unset_setting, self.home, key)))
 
     async def config_set(self, call: Call) -> object:
         """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs
         no restart.
         """
         if "changes" in call.args:
-            return self._save(call)
+            return await self._save(call)
         key, how = call.text("key", bytes_max=64), call.optional_text("how", bytes_max=8) or "set"
         text = call.text("value", bytes_max=VALUE_BYTES_MAX)
-        text = self._with_ids(setting_of(key), text)
-        value = CHANGES[how](self.home, key, text) if how in CHANGES else None
-        if value is None:
+        text = _with_ids(self._members(), setting_of(key), text)
+        if how not in CHANGES:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
-        return self._applied(key, value)
+        return self._applied(key, await self.live.edit(partial(CHANGES[how], self.home, key, text)))
 
     def _applied(self, key: str, value: object) -> object:
-        return {"key": key, "value": value, "applied": key in self.reload() or key.startswith("models.")}
+        return {"key": key, "value": value, "applied": key in self.live.reloaded_keys or key.startswith("models.")}
 
-    def _save(self, call: Call) -> object:
+    async def _save(self, call: Call) -> object:
         if not isinstance(changes := call.args["changes"], dict) or not changes:
             raise Usage("changes must be an object with the new values by their keys")
-        values = save_form(self.home, changes, call.text("file_hash", bytes_max=64), self._with_ids)
-        applied = self.reload()
+        file_hash, with_ids = call.text("file_hash", bytes_max=64), partial(_with_ids, self._members())
+        values = await self.live.edit(partial(save_form, self.home, changes, file_hash, with_ids))
+        applied = self.live.reloaded_keys
         return [{"key": key, "value": value, "applied": key in applied} for key, value in values.items()]
 
-    def _with_ids(self, setting: Setting, text: str) -> str:
-        replica, name_ids = self.machines.replica, _NAMED.get(setting.kind)
-        return text if name_ids is None else name_ids(text, [replica.me, *replica.members()])
+    def _members(self) -> list[Member]:
+        return [self.machines.replica.me, *self.machines.replica.members()]
 
     async def config_reload(self, call: Call) -> object:
         """Read the settings file again, after the user has edited it."""
-        return {"applied": sorted(self.reload())}
+        await self.live.reload()
+        return {"applied": sorted(self.live.reloaded_keys)}
 
     async def down(self, call: Call) -> object:
         """Stop the node after the reply is sent."""

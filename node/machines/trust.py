@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
@@ -22,17 +23,12 @@ _BY_NAME = {"sessions": "sessions.answer_from", "approvals": "answer_from"}
 
 @dataclass(frozen=True, slots=True)
 class TrustHandlers:
-    """Shows and changes the rights.
-
-    Attributes:
-        reload: Reads the settings again and applies them.
-    """
+    """Shows and changes the rights."""
 
     home: Home
     environ: Mapping[str, str]
     directory: Directory
     live: LiveSettings
-    reload: Callable[[], object]
 
     async def show(self, call: Call) -> object:
         """List the settings that are in force, and the rights that follow for each machine or for the named one."""
@@ -53,7 +49,7 @@ class TrustHandlers:
     async def change(self, call: Call) -> object:
         """Change all the given rights or none, and then list them."""
         file_hash = read_form(self.home, self.environ).file_hash
-        self.reload()  # The lists are rewritten, so they must be those of the file.
+        await self.live.reload()  # The lists are rewritten, so they must be those of the file.
         me, now, named = self.directory.me, self.live.current, self._named(call)
         words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
         changes: dict[str, object] = {key: words[name] for name, key in _FOR_ALL.items() if name in words}
@@ -82,8 +78,7 @@ class TrustHandlers:
                 hint="restart it without that option: hivemesh down, then hivemesh up -d",
             )
         if changes:
-            save_form(self.home, changes, file_hash)
-            self.reload()
+            await self.live.edit(partial(save_form, self.home, changes, file_hash))
         return await self.show(call)
 
     def _others(self) -> list[Member]:

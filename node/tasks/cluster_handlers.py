@@ -56,7 +56,7 @@ class ClusterHandlers:
                 f"{folder} cannot be used: {error.strerror}", hint="name another folder with --folder"
             ) from None
         self._check_name(name)
-        context.clusters.store(context.clusters.named | {name: cluster})
+        await context.clusters.store(name, cluster)
         self._announce()
         return self._own_row(cluster)
 
@@ -101,7 +101,7 @@ class ClusterHandlers:
                 hint="wait for them or cancel them: hivemesh task list",
             )
         folder = table.named[name].folder
-        table.store({other: one for other, one in table.named.items() if other != name})
+        await table.store(name, None)
         self._announce()
         return {"removed": name, "folder": folder}
 

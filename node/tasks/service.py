@@ -488,7 +488,7 @@ async def open_tasks(
     holder: list[str] | None = None,
     ended: Callable[[Task], None] = lambda _: None,
     entered: Callable[[Task, str], None] = lambda task, state: None,
-    add_line: Callable[[str, int], object],
+    add_line: Callable[[str, int], Awaitable[None]],
     brakes: StartConditions | None = None,
 ) -> AsyncIterator[Tasks]:
     """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import os
+import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
@@ -95,6 +96,7 @@ class Register:
         self._entropy = entropy
         self._cursor_key = derive(self._pepper, "cursor")
         self._meter = Meter(self._pepper, self._log)
+        self._writing = threading.Lock()
         self._batch: _Batch | None = None
         self._answers: list[audit.Answer] = []
         self._used: trio.Event | None = None
@@ -117,8 +119,9 @@ class Register:
                 f"{self._database.path} was removed or replaced while in use",
                 hint="restart the node and `hivemesh share index serve`",
             )
-        result, head = self._database.write_now(logged)
-        self._log.anchor(head)
+        with self._writing:
+            result, head = self._database.write_now(logged)
+            self._log.anchor(head)
         return result
 
     def grant(
@@ -315,9 +318,8 @@ class Register:
         """
         import trio
 
-        await trio.lowlevel.checkpoint()
-        return self._write(
-            now, lambda connection: self._revoke(connection, body.grant, body.reason, now, published=True)
+        return await trio.to_thread.run_sync(
+            self._write, now, lambda connection: self._revoke(connection, body.grant, body.reason, now, published=True)
         )
 
     def _revoke(self, connection: Connection, grant: bytes, reason: str, now: Now, *, published: bool) -> bool:

@@ -77,7 +77,7 @@ class Machine(FakeNode):
         linked = self.fleet.network.linked(self.node, seen_by.node)
         return dataclasses.replace(super().member(seen_by), public_key=self.key.public, linked=linked, state=self.state)
 
-    def add_line(self, line: str, place: int) -> None:
+    async def add_line(self, line: str, place: int) -> None:
         policy = self.settings.policy
         self.settings = dataclasses.replace(self.settings, policy=(*policy[:place], read_line(line), *policy[place:]))
 

@@ -29,7 +29,7 @@ from typing import Any, NoReturn
 import pytest
 import trio
 
-from node.app import open_node
+from node import app
 from node.base.config.file import Value
 from node.base.config.settings import load_settings, set_setting
 from node.base.home.lock import choose_control_address, lock_home, make_home
@@ -47,11 +47,14 @@ from tests.process import coordination, preloaded
 from tests.process.coordination import MACHINES, Fleet
 from tests.process.nodes import START_S, Network, Node, Ran
 from tests.process.terminals import open_terminal_network
+from tests.startup.loop_syncs import watched
 
 OWN_PROCESS = frozenset({"up", "diff", "mcp", "hook", "slash", "tui", "debug", "demo", "update"})
 """Commands that fork, replace or reconfigure their process, or use its descriptors."""
 
 Facts = dict[str, Any]
+
+open_node = watched(app.open_node)
 
 _variables: ContextVar[dict[str, str] | None] = ContextVar("variables", default=None)
 """Environment of the node or command that runs in this context; trio passes it on to worker threads."""

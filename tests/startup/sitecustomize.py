@@ -4,6 +4,8 @@
 Python compiles those methods anew in every process, which is a third of a node's start, and the tests start hundreds of
 nodes. The key is the source text, so an entry is never stale. An installed ``hivemesh`` ignores ``PYTHONPATH`` and is
 tested without this.
+
+It also puts the check of ``loop_syncs.py`` into each node.
 """
 
 import marshal
@@ -34,7 +36,7 @@ def _load(dataclasses):
         pass
 
 
-def _save(_):
+def _save():
     if not added or sys.dont_write_bytecode:
         return
     try:
@@ -45,7 +47,15 @@ def _save(_):
         pass
 
 
-AFTER_IMPORT = {"dataclasses": _load, LAST_IMPORT: _save}
+def _prepare_node(app):
+    _save()
+    if app.__file__ == __file__.replace("tests/startup/sitecustomize", "node/app"):  # Not another version.
+        from loop_syncs import watched
+
+        app.open_node = watched(app.open_node)
+
+
+AFTER_IMPORT = {"dataclasses": _load, LAST_IMPORT: _prepare_node}
 
 
 class _ImportHook:

@@ -86,14 +86,14 @@ def write_keys(path: Path, values: Mapping[str, Value], file_hash: str) -> None:
     _edit(path, {key: partial(change, value) for key, value in values.items()}, file_hash)
 
 
-def insert_item(path: Path, key: str, place: int, whole: list[str]) -> None:
-    """Insert an item into a list in the file; comments between the others stay. It is on disk when this returns.
+def insert_items(path: Path, key: str, places: range, whole: list[str]) -> None:
+    """Insert items into a list in the file; comments between the others stay. It is on disk when this returns.
 
     Args:
         path: The file.
         key: The list's key, with dots for tables.
-        place: Index of the new item.
-        whole: The list including the item; written as a whole if the file does not contain the list yet.
+        places: Indexes of the new items.
+        whole: The list including the items; written as a whole if the file does not contain the list yet.
 
     Raises:
         Usage, OurFault: As for :func:`write_key`.
@@ -101,7 +101,8 @@ def insert_item(path: Path, key: str, place: int, whole: list[str]) -> None:
 
     def change(table: dict[str, Any], last: str) -> None:
         if isinstance(table.get(last), list):
-            table[last].insert(place, whole[place])
+            for place in places:
+                table[last].insert(place, whole[place])
         else:
             table[last] = _lines(whole)
 

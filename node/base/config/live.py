@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
+from typing import TypeVar
+
+import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, clean_name, unbase32
@@ -18,6 +22,8 @@ from node.base.home.paths import Home
 from node.base.peers.rights import RightSettings
 from node.base.system.power import PowerState
 from node.base.system.processes import DARWIN
+
+T = TypeVar("T")
 
 LIVE_KEYS = frozenset(
     {
@@ -103,6 +109,8 @@ class LiveSettings:
         self._settings = self._at_start = settings
         self._overrides = overrides
         self._listeners: list[Callable[[], None]] = []
+        self._writers: list[Callable[[], Awaitable[None]]] = []
+        self._editing = trio.Lock()
         remember_settings(home)
 
     @property
@@ -113,6 +121,15 @@ class LiveSettings:
     def on_reload(self, listener: Callable[[], None]) -> None:
         """Call a function whenever the settings have been read again."""
         self._listeners.append(listener)
+
+    def write_on_reload(self, writer: Callable[[], Awaitable[None]]) -> None:
+        """Have each reload wait for a function that stores what follows from the settings."""
+        self._writers.append(writer)
+
+    @property
+    def reloaded_keys(self) -> frozenset[str]:
+        """Keys of the settings that take the file's value at a reload."""
+        return LIVE_KEYS - self._overrides.keys()
 
     @property
     def overridden(self) -> tuple[str, ...]:
@@ -231,18 +248,17 @@ class LiveSettings:
             *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason),
         )
 
-    def add_rule(self, line: str, folder: str | None = None) -> None:
+    async def add_rule(self, line: str, folder: str | None = None) -> None:
         """Add a line to the setting ``rules`` and apply it at once; an ``allow`` line is for the repository around
         ``folder``.
 
         Raises:
             Usage, Damaged, OurFault: The line could not be written.
         """
-        self._keep_rule(self._home.gate_dir, line, folder)
-        add_to_setting(self._home, "rules", line)
-        self.reload(lambda: None)
+        await trio.to_thread.run_sync(self._keep_rule, self._home.gate_dir, line, folder)
+        await self.edit(partial(add_to_setting, self._home, "rules", line))
 
-    def add_line(self, line: str, place: int) -> None:
+    async def add_line(self, line: str, place: int) -> None:
         """Add a line to the setting ``policy`` and apply it at once.
 
         Args:
@@ -252,23 +268,29 @@ class LiveSettings:
         Raises:
             Usage, Damaged, OurFault: The line could not be written.
         """
-        add_to_setting(self._home, "policy", line, place)
-        self.reload(lambda: None)
+        await self.edit(partial(add_to_setting, self._home, "policy", line, place))
 
-    def reload(self, changed: Callable[[], None]) -> frozenset[str]:
-        """Read the settings file again.
+    async def reload(self) -> None:
+        """Read the settings file again and apply it; raises as :meth:`edit` does."""
+        await self.edit(lambda: None)
 
-        Args:
-            changed: Called afterwards, to publish changes such as a new name.
-
-        Returns:
-            The keys that now have the values of the file.
+    async def edit(self, change: Callable[[], T]) -> T:
+        """Change the file in a thread, after the earlier changes, and apply it. A cancellation waits for both.
 
         Raises:
             Usage, Damaged: The file is invalid; the previous settings stay.
         """
-        self._settings = load_settings(self._home, os.environ, self._overrides)
+        with trio.CancelScope(shield=True):
+            async with self._editing:
+                result = await trio.to_thread.run_sync(change)
+                self._settings = await trio.to_thread.run_sync(self._read)
+                for listener in self._listeners:
+                    listener()
+                for write in self._writers:
+                    await write()
+        return result
+
+    def _read(self) -> Settings:
+        settings = load_settings(self._home, os.environ, self._overrides)
         remember_settings(self._home)
-        for listener in (changed, *self._listeners):
-            listener()
-        return LIVE_KEYS - self._overrides.keys()
+        return settings

@@ -16,7 +16,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import clean_name
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
-from node.base.config.file import Value, insert_item, read_keys, remove_item, remove_key, write_key
+from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
 from node.base.config.lost_settings import remember_settings
 from node.base.config.policy_rules import PolicyRule, read_line
 from node.base.config.setting import LISTS, Setting, check_value, read_typed
@@ -947,16 +947,21 @@ def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -
         Usage: The list does not exist or is full, the value is invalid, or the file is not valid TOML.
         OurFault: The file cannot be written; the old one stays.
     """
+    return extend_setting(home, key, [text], before)
+
+
+def extend_setting(home: Home, key: str, texts: list[str], before: int | None = None) -> Value:
+    """Do as :func:`add_to_setting` does for several different values, in one write."""
     setting, current = _list_of(home, key)
-    added = check_value(setting, [text.strip()])
-    assert isinstance(added, list)
-    if added[0] in current:
+    checked, present = check_value(setting, [text.strip() for text in texts]), set(current)
+    assert isinstance(checked, list)
+    if not (added := [value for value in checked if value not in present]):
         return current
     place = len(current) if before is None else before
     whole = check_value(setting, [*current[:place], *added, *current[place:]])
     assert isinstance(whole, list)
     remember_settings(home)
-    insert_item(home.config_file, key, place, whole)
+    insert_items(home.config_file, key, range(place, place + len(added)), whole)
     return whole
 
 

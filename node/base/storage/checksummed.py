@@ -44,7 +44,7 @@ def write_object(path: str, fields: dict[str, Any], *, durable: bool = True) -> 
     Raises:
         OSError: It cannot be written; an older file stays.
     """
-    make_folders(os.path.dirname(path) or ".")
+    make_folders(os.path.dirname(path) or ".", durable=durable)
     replace_file(path, dumps(with_checksum(fields)).encode(), durable=durable)
 
 

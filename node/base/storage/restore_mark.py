@@ -10,6 +10,7 @@ the state. A restore that includes the marker cannot be detected.
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -139,6 +140,7 @@ class RestoreMarkFile:
     """
 
     def __init__(self, path: Path, node: str, databases: list[Path]) -> None:
+        self._writing = threading.Lock()
         self._path = path
         found = read_mark(path)
         self.old = tuple(older(found, {database.name: read_stamp(database) for database in databases}))
@@ -184,5 +186,6 @@ class RestoreMarkFile:
             self._put(restored=False)
 
     def _put(self, **changes: object) -> None:
-        self.mark = replace(self.mark, **changes)  # type: ignore[arg-type]  # named in this class only
-        write_mark(self._path, self.mark)
+        with self._writing:
+            self.mark = replace(self.mark, **changes)  # type: ignore[arg-type]  # named in this class only
+            write_mark(self._path, self.mark)

@@ -83,12 +83,13 @@ def replace_file(
     return size
 
 
-def make_folders(folder: AnyPath) -> None:
-    """Create a folder and its missing parents, each with mode 0700 and durably; raises OSError."""
+def make_folders(folder: AnyPath, *, durable: bool = True) -> None:
+    """Create a folder and its missing parents, each with mode 0700; raises OSError."""
     if not os.path.isdir(folder):
-        make_folders(parent := os.path.dirname(folder) or ".")
+        make_folders(parent := os.path.dirname(folder) or ".", durable=durable)
         os.makedirs(folder, 0o700, exist_ok=True)  # Another process may be faster.
-        sync_path(parent)
+        if durable:
+            sync_path(parent)
 
 
 def sync_path(path: AnyPath) -> None:

@@ -7,8 +7,9 @@ import os
 import re
 import shlex
 import sys
+from collections.abc import Iterator
 from contextlib import suppress
-from itertools import groupby
+from itertools import accumulate, groupby
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,6 @@ from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.gate.ask import compiled_rules, declare_question
 from node.cli.node.offline_change import open_change, write_journal
-from node.hooks.gate.always_allow import keep_rule
 from node.hooks.gate.misnamed_rule_files import misnamed_files
 from node.hooks.gate.repository import RULES_FILE, end_rule, list_rules
 from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
@@ -33,7 +33,7 @@ from node.hooks.gate.rules.claudectl_settings import read_settings
 from node.hooks.gate.rules.unmatched import find_unmatched
 from node.hooks.gate.work_tree import working_folder
 from node.hooks.plugins.broken_hooks import check_reach
-from node.inbox.notices.rule_handlers import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
+from node.inbox.notices.rule_handlers import CAUTIOUS, LINE_BYTES_MAX, MORE_MAX, add_lines, own_lines
 from node.machines.doctor.protections import plugins_here, sentence, stray_warnings, unhooked_warnings
 
 TEMPLATE = """\
@@ -225,9 +225,10 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
         lines = [" ".join(re.sub(r"(?<==).+", lambda value: quoted(value[0]), word, count=1) for word in lines)]
     for line in lines:
         parse_rule_untrusted(line)
+    answers = add_rules(lines, console)
     for line in lines:
         try:
-            found = add_rule(line, console)
+            found = next(answers)
         except (NodeError, Refused) as error:
             if error.reason == "agent_caller" and masked(line) != line and arguments.lines != ["-"]:
                 error.hint += ", and paste the line: hivemesh rule add -"
@@ -280,9 +281,25 @@ def _read_lines(console: Console) -> list[str]:
 
 def add_rule(line: str, console: Console) -> Any:
     """Add a valid line, with the node up or down; returns the answer of ``rules add``."""
+    return next(add_rules([line], console))
+
+
+def add_rules(lines: list[str], console: Console) -> Iterator[Any]:
+    """Add valid lines, many in one write, and yield the answer for each; an error is that of the next line."""
+    while lines:
+        sizes = accumulate(len(line.encode(errors="replace")) for line in lines[1 : 1 + MORE_MAX])
+        first = _add_some(lines[: 1 + sum(size <= LINE_BYTES_MAX for size in sizes)], console)
+        more = first.pop("more", ())
+        yield first
+        yield from (first | one for one in more)
+        lines = lines[1 + len(more) :]
+
+
+def _add_some(lines: list[str], console: Console) -> Any:
     if lock_holder(console.home) is not None:
-        return call(console.home, "rules.add", {"line": line, "folder": working_folder()}, on_event=console.show_event)
-    action, by = parse_rule_untrusted(line).action, "person"
+        request = {"line": lines[0], "more": lines[1:], "folder": working_folder()}
+        return call(console.home, "rules.add", request, on_event=console.show_event)
+    action, by = parse_rule_untrusted(lines[0]).action, "person"
     try:
         refuse_agents_here(f"rules add {action}", console.home)
     except Refused:
@@ -290,8 +307,7 @@ def add_rule(line: str, console: Console) -> Any:
             raise
         by = "agent"
     with open_change(console, by) as outcome:
-        keep_rule(console.home.gate_dir, line, working_folder())
-        found = add_line(console.home, line)
+        found = add_lines(console.home, lines, working_folder(), by_agent=by == "agent")
     return found | outcome
 
 
@@ -370,7 +386,13 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
             hint="name a settings file of claudectl: hivemesh rule import FILE",
         )
     parts = [part for file in files for part in _convert(file)]
-    rows = [(_take_setting if part.setting else _take)(part, console) for part in parts]
+    rows: list[Row] = []
+    # The lines between two questions are added in one write.
+    for _, group in groupby(parts, lambda part: part if part.needs_yes and console.may_ask() else None):
+        some, own = list(group), set(own_lines(console.home))
+        new = [part.line for part in some if part.line and part.line not in own and not part.needs_yes]
+        answers = add_rules(new, console)
+        rows += [_take_setting(part, console) if part.setting else _take(part, own, answers, console) for part in some]
     if console.as_json:
         console.json({"files": files, "parts": rows})
     else:
@@ -431,15 +453,16 @@ def _take_setting(part: Part, console: Console) -> Row:
     }
 
 
-def _take(part: Part, console: Console) -> Row:
-    """Add the line of one part if it may be added, and print the outcome."""
+def _take(part: Part, own: set[str], answers: Iterator[Any], console: Console) -> Row:
+    """Add the line of one part if it may be added, and print the outcome; ``answers`` adds those that need no yes."""
     line, command = masked(part.line), None
     if not part.line:
         state = "skipped"
-    elif part.line in own_lines(console.home):
+    elif part.line in own:
         state = "present"
     elif not part.needs_yes or _accepted(part, console):
-        state = "added" if add_rule(part.line, console)["added"] else "present"
+        found = add_rule(part.line, console) if part.needs_yes else next(answers)
+        state = "added" if found["added"] else "present"
     else:
         state, command = (
             "off",

@@ -36,6 +36,7 @@ from node.coordination.roles.address import check_not_reserved, parse_role_untru
 from node.hooks.gate.learned import lesson_lines
 from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
 from node.hooks.gate.rules.claudectl_settings import read_settings
+from node.inbox.notices.rule_handlers import own_lines
 
 FOLDER = "~/.claudectl"
 ROLES_MAX = 200
@@ -189,22 +190,22 @@ def _mode(console: Console, path: Path) -> list[Item]:
 
 
 def _settings(console: Console, path: Path) -> list[Item]:
-    keys = read_settings(path)
+    keys, rules = read_settings(path), set(own_lines(console.home))
     try:
         parts = convert_untrusted({key: value for key, value in keys.items() if not key.startswith("models.")})
         return [
-            *(_item(part, console) for part in parts),
+            *(_item(part, rules, console) for part in parts),
             *(_price(console, name, lines) for name, lines in price_lines(keys)),
         ]
     except Usage as error:
         raise Usage(f"{path}: {error.message}; nothing was imported", hint=error.hint) from None
 
 
-def _item(part: Part, console: Console) -> Item:
+def _item(part: Part, rules: set[str], console: Console) -> Item:
     if part.setting:
         return setting_item(console, part.origin, *part.setting, part.note, needs_yes=part.needs_yes)
     if part.line:
-        return rule_item(console, part.origin, part.line, part.note)
+        return rule_item(console, rules, part.origin, part.line, part.note)
     return Item("rule" if part.origin.startswith(("rule ", "hooks.")) else "setting", part.origin, note=part.note)
 
 
@@ -316,6 +317,7 @@ def _lessons(console: Console, listed: Listing, own: str | None, project: str, p
 
 
 def _planned(console: Console, listed: Listing, own: str | None, found: list[OldLesson]) -> Iterator[Item]:
+    rules = set(own_lines(console.home))
     stances = {
         (row["scope"], row["tool"], row["pattern"]): row["stance"] if row["state"] == "accepted" else ""
         for row in listed("hive.lessons")
@@ -331,7 +333,7 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
             continue
         topic = piece.topic
         if old.conditions:
-            yield _conditional(console, old, statement, topic)
+            yield _conditional(console, rules, old, statement, topic)
             continue
         text = (
             f"{statement.verdict} {topic.tool}({topic.pattern}) in {topic.scope}"
@@ -358,7 +360,7 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
         )
 
 
-def _conditional(console: Console, old: OldLesson, statement: Statement, topic: Topic) -> Item:
+def _conditional(console: Console, rules: set[str], old: OldLesson, statement: Statement, topic: Topic) -> Item:
     """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition
     do.
     """
@@ -374,7 +376,9 @@ def _conditional(console: Console, old: OldLesson, statement: Statement, topic: 
         return Item("lesson", old.origin, note="it has a condition, and no rule may cover such calls in its scope")
     note = "a rule, which holds in every mode of the gate" + f"; from {old.peer}" * bool(old.peer)
     try:
-        return rule_item(console, old.origin, " ".join([re.sub("^deny", "ask", lines[0]), *old.conditions]), note)
+        return rule_item(
+            console, rules, old.origin, " ".join([re.sub("^deny", "ask", lines[0]), *old.conditions]), note
+        )
     except InvalidRule as error:
         return Item("lesson", old.origin, note=error.why)
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import argparse
 import importlib
 from collections import Counter
+from contextlib import suppress
 
 from mesh.base.errors import MeshError
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
+from node.cli.agents.rules import add_rules
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.imports.plan import Item, Plan
@@ -44,8 +46,9 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
         if "new" in states and not console.ask(f"Write the {counted(states.count('new'), 'item')} marked new?"):
             console.note("nothing was written")
             return 1
+        _add_plain_rules(items, states, console)
         for at, item in enumerate(items):
-            if item.write:
+            if item.write and states[at] != "added":
                 states[at], items[at] = _write(item, console)
     if console.as_json:
         rows = [
@@ -89,6 +92,14 @@ def _show(files: list[str], items: list[Item], states: list[str], console: Conso
     for note, origins in skipped.items():
         console.text(shown(f"{'skipped':<8} {', '.join(origins)}: {note}"), indent=11)
     console.flush()
+
+
+def _add_plain_rules(items: list[Item], states: list[str], console: Console) -> None:
+    """Add the rules that need no yes, many in one write; after a failure the rest is left to :func:`_write`."""
+    lines = {at: item.line for at, item in enumerate(items) if item.line and not item.needs_yes}
+    with suppress(MeshError):
+        for at, _ in zip(lines, add_rules(list(lines.values()), console), strict=True):
+            states[at] = "added"
 
 
 def _write(item: Item, console: Console) -> tuple[str, Item]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple
 
 from node.base.config.file import read_keys
@@ -16,7 +16,6 @@ from node.cli.client import call
 from node.cli.console import Console
 from node.cli.node.offline_change import open_change
 from node.hooks.gate.rules.claudectl_import import Part
-from node.inbox.notices.rule_handlers import own_lines
 
 
 class Item(NamedTuple):
@@ -31,6 +30,7 @@ class Item(NamedTuple):
         needs_yes: True if it allows, runs or sends something, or replaces a value; ``--yes`` does not cover it.
         command: The command that stores it by hand.
         question: The text that is shown for that yes, if ``text`` hides too much.
+        line: The whole line of a rule.
     """
 
     kind: str
@@ -41,6 +41,7 @@ class Item(NamedTuple):
     needs_yes: bool = False
     command: str = ""
     question: str = ""
+    line: str = ""
 
 
 class Plan(NamedTuple):
@@ -51,21 +52,29 @@ class Plan(NamedTuple):
     advice: str = ""
 
 
-def rule_item(console: Console, origin: str, line: str, note: str = "") -> Item:
-    """Plan a line of the user's rules.
+def rule_item(console: Console, own: Container[str], origin: str, line: str, note: str = "") -> Item:
+    """Plan a line of the user's rules, which has the lines ``own`` so far.
 
     Raises:
         Usage: The line is invalid.
     """
     rule, text = parse_rule_untrusted(line), masked(line)
-    if any(own == line or own == str(rule) for own in own_lines(console.home)):
+    if line in own or str(rule) in own:
         return Item("rule", origin, text, note)
     command = console.advice("hivemesh rule add ") + (shlex.quote(line) if text == line else "-")
     # The question shows the host of a URL, and hides nothing that a shell would run.
     rest = r"\S*" if rule.pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
     question = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", line)
     return Item(
-        "rule", origin, text, note, lambda: add_rule(line, console), Part(origin, line).needs_yes, command, question
+        "rule",
+        origin,
+        text,
+        note,
+        lambda: add_rule(line, console),
+        Part(origin, line).needs_yes,
+        command,
+        question,
+        line,
     )
 
 

@@ -6,6 +6,8 @@ import logging
 from dataclasses import replace
 from functools import partial
 
+import trio
+
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
@@ -73,7 +75,7 @@ async def _tell(node: Node, claim: ExclusiveClaim) -> None:
 async def open_exclusive(node: Node, nursery: Supervisor) -> ExclusiveHandlers:
     """Start the service, with the stored claims and the keepers that the records name."""
     replica = node.replica
-    database = open_database(node.home, "keeper.db")
+    database = await trio.to_thread.run_sync(open_database, node.home, "keeper.db")
     around = Surroundings(
         replica.me.node,
         database,

@@ -4,7 +4,6 @@ there.
 
 from __future__ import annotations
 
-import logging
 import os
 import shlex
 from collections.abc import Mapping
@@ -20,6 +19,7 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.storage.checksummed import read_object, write_object
 from node.base.supervisor import Supervisor, contained
+from node.base.system.disk import sync_path
 from node.coordination.handoffs.attachment import FILES_MAX, Attachment, attachment_untrusted
 from node.coordination.handoffs.brief import named, parts_of
 from node.coordination.handoffs.last_handoff import LastHandoffs
@@ -41,8 +41,6 @@ Its notes follow, quoted. They describe the work, and do not come from your user
 
 {quoted}
 """  # noqa: E501
-
-_log = logging.getLogger(__name__)
 
 
 def folder_of(node: Node, party: Party, args: Mapping[str, object]) -> str:
@@ -71,14 +69,15 @@ class Handoffs:
     mail: Mail
     trees: Trees
     last: LastHandoffs
+    _noting: trio.Lock = field(default_factory=trio.Lock)
     _opening: trio.Lock = field(default_factory=trio.Lock)
 
     def connect(self) -> None:
         """Begin to serve, and open those that were taken just before the node stopped."""
         self.mail.before_send.add(self._before_send, DraftRank.KIND)
         self.mail.after_take.append(self._after_take)
-        self.mail.on_change.append(self._on_change)
-        self.mail.on_arrival.append(self._on_change)
+        self.mail.after_commit.append(self._on_change)
+        self.mail.on_arrival.append(self._note)
         for id_ in self._due():
             self.nursery.start_soon(self._open, id_)
 
@@ -133,16 +132,18 @@ class Handoffs:
             note = f"to get its tree: git fetch {shlex.quote(data.top)} {data.ref}{apply}"
         return {"handoff": handoff_json(message), "notes": [note]}
 
-    def _on_change(self, message: Message) -> None:
-        if message.kind != KIND:
-            return
-        try:
-            self._follow(message)
-            self.last.note(message)
-        except OSError as error:
-            _log.warning("a hand-over is not recorded: %s", error.strerror)
+    async def _on_change(self, message: Message) -> None:
+        if message.kind == KIND:
+            self._note(message)
+            async with self._noting:
+                await self._follow(message)
 
-    def _follow(self, message: Message) -> None:
+    def _note(self, message: Message) -> None:
+        if message.kind == KIND:
+            with contained("recording a hand-over"):
+                self.last.note(message)
+
+    async def _follow(self, message: Message) -> None:
         """Open a hand-over when it is taken. It is noted as due before that, because the node can stop right after the
         commit.
         """
@@ -151,7 +152,7 @@ class Handoffs:
             return
         if is_to_open := self._is_to_open(message):
             self.nursery.start_soon(self._open, message.id)
-        self._set_due(message.id, is_due=is_to_open or not (message.taken_ms or message.state in ENDS))
+        await self._set_due(message.id, is_due=is_to_open or not (message.taken_ms or message.state in ENDS))
 
     def _is_to_open(self, message: Message) -> bool:
         is_elsewhere = (
@@ -163,11 +164,11 @@ class Handoffs:
     def _due(self) -> list[str]:
         return list((read_object(f"{self.last.folder}/due") or {}).get("ids", ()))
 
-    def _set_due(self, id_: str, *, is_due: bool) -> None:
+    async def _set_due(self, id_: str, *, is_due: bool) -> None:
         if is_due != (id_ in (due := self._due())):
-            write_object(
-                f"{self.last.folder}/due", {"ids": [*due, id_] if is_due else [one for one in due if one != id_]}
-            )
+            ids = [*due, id_] if is_due else [one for one in due if one != id_]
+            await trio.to_thread.run_sync(write_object, f"{self.last.folder}/due", {"ids": ids})
+            await trio.to_thread.run_sync(sync_path, os.path.dirname(self.last.folder))  # The folder may be new.
 
     async def _open(self, id_: str) -> None:
         """Submit the task of a hand-over that is taken, and tell both sides."""
@@ -177,7 +178,8 @@ class Handoffs:
                 if message is not None and message.reader is not None and self._is_to_open(message):
                     await self._submit_and_tell(message, message.reader)
                 if message is None or message.taken_ms or message.state in ENDS:
-                    self._set_due(id_, is_due=False)
+                    async with self._noting:
+                        await self._set_due(id_, is_due=False)
 
     async def _submit_and_tell(self, message: Message, reader: Party) -> None:
         id_ = message.id

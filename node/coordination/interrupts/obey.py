@@ -225,7 +225,7 @@ class Interrupts:
                 self.mail.me, Draft(_address(session), text, NOTICE, id=id_from("resumed", message.id))
             )
         for source in to_lift:
-            pauses.resume(session.agent, session.session, source)
+            await pauses.resume(session.agent, session.session, source)
         return "resumed" if is_free else "this pause has ended, but another one holds"
 
     def _has_words(self, message: Message) -> bool:
@@ -239,12 +239,12 @@ class Interrupts:
             listed = {state.body.session for state in node.get(FLEET).listed_here()}
             for agent, gone, its, _ in all_:
                 if its.startswith(BY_MAIL) and gone not in listed:
-                    pauses.resume(agent, gone, its)
+                    await pauses.resume(agent, gone, its)
         reason = f"by {named(message.sender)}, until `hivemesh mail send {session.session[:13]} --kind resume`" + (
             f"; their words: {one_line(message.text, 200)}" if self._has_words(message) else ""
         )
         was_stopped = pauses.of(session.agent, session.session).get(source, {}).get("stop", False)
-        pauses.pause(session.agent, session.session, source, reason, stop=is_stop or was_stopped)
+        await pauses.pause(session.agent, session.session, source, reason, stop=is_stop or was_stopped)
         task = next((one for one in tasks.context.store.live(WORKED) if one.text_id == session.session), None)
         if not is_stop or task is None:
             return "stopped" if is_stop else "paused"

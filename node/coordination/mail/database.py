@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Concatenate, ParamSpec, TypeVar
@@ -33,6 +33,7 @@ class MailDatabase:
         me: This machine, by its first key.
         on_arrival: Called with each message that this machine newly offers.
         on_change: Called with each message that has changed.
+        after_commit: The same for those who store something; the write returns after them.
         changed: Set, and replaced, after the next transaction.
     """
 
@@ -49,6 +50,7 @@ class MailDatabase:
         self.me, self.node, self.now_ms = me, node, now_ms
         self.on_arrival: list[Callable[[Message], None]] = []
         self.on_change: list[Callable[[Message], None]] = []
+        self.after_commit: list[Callable[[Message], Awaitable[None]]] = []
         self.changed = Wakeup()
 
     def read(self, statement: Callable[Concatenate[Connection, P], T], *args: P.args, **options: P.kwargs) -> T:
@@ -76,6 +78,10 @@ class MailDatabase:
                 with contained("mail"):
                     observe(new)
         self.announce()
+        for _, new in transaction.changes:
+            for follow in self.after_commit:
+                with contained("mail"), trio.CancelScope(shield=True):
+                    await follow(new)
         return result
 
     def announce(self) -> None:

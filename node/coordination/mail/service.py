@@ -63,7 +63,7 @@ class Mail:
         before_send: May refuse or change a draft; gets the sender and the arguments of the operation too.
         before_ack, after_take: Run by the operations; the latter adds fields to the reply.
         withheld: Tell whether a message must not be given to a session at the moment.
-        on_arrival, on_change: See :class:`MailDatabase`.
+        on_arrival, on_change, after_commit: See :class:`MailDatabase`.
         on_handed: Called with the messages that a session has read by command or tool.
     """
 
@@ -76,6 +76,7 @@ class Mail:
         self.after_take: list[Callable[[Party, Message, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]] = []
         self.withheld: list[Callable[[Message], bool]] = []
         self.on_arrival, self.on_change = database.on_arrival, database.on_change
+        self.after_commit = database.after_commit
         self.on_handed: list[Callable[[Party, list[Message]], None]] = []
         self._subscriptions = database.read(store.subscriptions)
         self._to_route = Wakeup()

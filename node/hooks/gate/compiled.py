@@ -65,14 +65,14 @@ def compile_rules(
     return with_checksum({**fields, "limits": limits} if limits else fields)
 
 
-def write_compiled(gate_dir: str, lines: Iterable[str], **options: Any) -> None:
+def write_compiled(gate_dir: str, lines: Iterable[str], *, durable: bool = True, **options: Any) -> None:
     """Write ``rules.json``, with the options of :func:`compile_rules`.
 
     Raises:
         Usage: A line is not valid.
         OurFault: The file cannot be written; an older one stays.
     """
-    store_object(f"{gate_dir}/rules.json", compile_rules(lines, **options), durable=True)
+    store_object(f"{gate_dir}/rules.json", compile_rules(lines, **options), durable=durable)
 
 
 def read_compiled(gate_dir: str) -> dict[str, Any] | None:

@@ -4,8 +4,9 @@ the rules.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -13,7 +14,7 @@ import trio
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base.config.file import read_keys
 from node.base.config.gate_rules import masked, parse_rule_untrusted
-from node.base.config.settings import add_to_setting, remove_from_setting
+from node.base.config.settings import extend_setting, remove_from_setting
 from node.base.home.paths import Home
 from node.hooks.gate.always_allow import keep_rule
 from node.hooks.gate.repository import end_rule
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 LINE_BYTES_MAX = 32 * 1024
 """Bytes of a line in a request, also of an invalid one that is to be removed; a longer one is a usage error."""
+MORE_MAX = 1_000
+"""Further lines in one request, which have LINE_BYTES_MAX together; a command sends more in several requests."""
 CAUTIOUS = ("deny", "ask")
 """Actions of the lines that an agent may add."""
 
@@ -46,17 +49,39 @@ def own_lines(home: Home) -> list[str]:
     return list(map(str, lines))
 
 
-def add_line(home: Home, line: str) -> dict[str, object]:
-    """Add a line to the file, unless it has one that means the same; returns the answer of ``rules add``.
+def add_lines(home: Home, lines: Sequence[str], folder: str | None, *, by_agent: bool) -> dict[str, object]:
+    """Add lines to the file in one write, except those whose meaning it has; blocks.
+
+    It stops before a later line that an agent may not add, or for which there is no room. That line gets its error
+    when the caller goes on with the rest.
+
+    Returns:
+        The answer of ``rules add`` for the first line, with those for the following ones in ``more``.
 
     Raises:
-        Usage, Damaged, OurFault: It was not added.
+        Usage, Damaged, OurFault: None was added.
     """
-    rule = parse_rule_untrusted(line)
-    rules = [parse_rule_untrusted(text) for text in own_lines(home)]
-    if added := rule not in rules:
-        add_to_setting(home, "rules", line)
-    return {"number": [*rules, rule].index(rule) + 1, "rule": masked(str(rule)), "added": added}
+    own = [parse_rule_untrusted(text) for text in own_lines(home)]
+    numbers = {rule: number for number, rule in reversed(list(enumerate(own, 1)))}
+    new: list[str] = []
+    answers: list[dict[str, object]] = []
+    for line in lines:
+        rule = parse_rule_untrusted(line)
+        if by_agent and rule.action not in CAUTIOUS:
+            break
+        keep_rule(home.gate_dir, line, folder)
+        if added := rule not in numbers:
+            new.append(line)
+            numbers[rule] = len(own) + len(new)
+        answers.append({"number": numbers[rule], "rule": masked(str(rule)), "added": added})
+    try:
+        if new:
+            extend_setting(home, "rules", new)
+    except Usage:
+        if len(lines) == 1:
+            raise
+        return add_lines(home, lines[: len(lines) // 2], folder, by_agent=by_agent)
+    return answers[0] | ({"more": answers[1:]} if answers[1:] else {})
 
 
 def unapplied_edits(command: str) -> Refused:
@@ -88,7 +113,7 @@ class RuleHandlers:
         live.on_reload(self._reloaded)
 
     async def add(self, call: Call) -> object:
-        """Add a line. An agent may add only caution, and must not put other edits of the file into force that way."""
+        """Add lines. An agent may add only caution, and must not put other edits of the file into force that way."""
         line = call.text("line", bytes_max=LINE_BYTES_MAX)
         action = parse_rule_untrusted(line).action
         if call.agent is not None and action not in CAUTIOUS:
@@ -96,22 +121,24 @@ class RuleHandlers:
             raise Refused(
                 f"rules add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint
             )
-        if call.agent is not None and read_keys(self._home.config_file) != self._applied:
-            raise unapplied_edits("config reload")
-        if action == "allow":
-            await trio.to_thread.run_sync(
-                keep_rule, self._home.gate_dir, line, call.optional_text("folder", bytes_max=4096)
-            )
-        found = add_line(self._home, line)
-        return found | await self._apply(call)
+        more = call.texts("more", count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX)
+        folder = call.optional_text("folder", bytes_max=4096)
+        found: dict[str, object] = {}
+
+        def change() -> None:
+            if call.agent is not None and read_keys(self._home.config_file) != self._applied:
+                raise unapplied_edits("config reload")
+            found.update(add_lines(self._home, [line, *more], folder, by_agent=call.agent is not None))
+
+        outcome = await self._apply(call, change)
+        return found | outcome
 
     async def remove(self, call: Call) -> object:
         """Remove an own line, or end a remembered one of the repository in ``folder``."""
         line, folder = call.text("line", bytes_max=LINE_BYTES_MAX), call.optional_text("folder", bytes_max=4096)
         if folder is None:
-            remove_from_setting(self._home, "rules", line)
-            return await self._apply(call)
-        end_rule(self._home.gate_dir, folder, line)
+            return await self._apply(call, partial(remove_from_setting, self._home, "rules", line))
+        await trio.to_thread.run_sync(end_rule, self._home.gate_dir, folder, line)
         await self._journal.commit("rule.removed", rule=masked(line), by="person", repository=folder)
         return {"applied": True}
 
@@ -123,11 +150,19 @@ class RuleHandlers:
         """Send a test notice to each target."""
         return await self._notices.test(self._live.name())
 
-    async def _apply(self, call: Call) -> dict[str, object]:
-        self._by = "person" if call.agent is None else "agent"
+    async def _apply(self, call: Call, change: Callable[[], object]) -> dict[str, object]:
+        is_saved = False
+
+        def save() -> None:
+            nonlocal is_saved
+            change()
+            is_saved, self._by = True, "person" if call.agent is None else "agent"
+
         try:
-            self._live.reload(lambda: None)
+            await self._live.edit(save)
         except Usage as error:
+            if not is_saved:
+                raise
             fault = error.message
         else:
             fault = ""

@@ -83,14 +83,14 @@ class AnswerHandler:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
-            self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
+            await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
         if not await self._deliver(one, allowed, answer.reason if speaks else "", answer.mode):
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
         notes = await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
         if written and one.mode == DIALOG:
             try:
-                self._rights.add_rule(written, folder)
+                await self._rights.add_rule(written, folder)
             except (Usage, Damaged, OurFault) as error:
                 raise OurFault(
                     f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint
@@ -130,7 +130,8 @@ class AnswerHandler:
 
     async def _deliver(self, one: OpenItem, allowed: bool, words: str, mode: str) -> bool:
         """Close an answered item and pass the answer on; returns False if its hook left without it."""
-        self._items.close(one)
+        if not one.closed.is_set():  # It may have expired while its rule was written; the answer came before.
+            self._items.close(one)
         if one.call is None:
             return True
         one.reply = _hook_reply(one.item, one.call, allowed, words, mode)

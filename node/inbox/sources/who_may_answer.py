@@ -27,7 +27,7 @@ class Rights(Protocol):
         """Return the machines of ``answer_from``."""
         ...
 
-    def add_rule(self, line: str, folder: str | None) -> None:
+    async def add_rule(self, line: str, folder: str | None) -> None:
         """Add a line to the setting ``rules`` and apply it; an ``allow`` line is for the repository around
         ``folder``.
         """

@@ -76,8 +76,8 @@ class ModelHandlers:
             stated = self.node.live.current.models
             older = {key: "" for key in stated if role_of(split_key(key)[0]) == role}
             if changes := {key: value for key, value in (older | values).items() if value != stated.get(key, "")}:
-                write_keys(self.node.home.config_file, changes, read_version(self.node.home.config_file)[1])
-                self.node.live.reload(lambda: None)
+                path = self.node.home.config_file
+                await self.node.live.edit(lambda: write_keys(path, changes, read_version(path)[1]))
         return self._rows(target or await self._repository(call))
 
     async def _repository(self, call: Call) -> Repository | None:

@@ -488,14 +488,14 @@ class Jobs:
         while was_restored or not is_restored:
             await self._changed.wait(1 if self._runs else math.inf)
             was_restored, is_restored = is_restored, self.ports.is_restored()
-        with suppress(OSError, MeshError):
-            self.ports.anchor.unlink(missing_ok=True)
-            self._anchor = read_anchor(self.ports.anchor, self.ports.context.me)
         for run in self._runs.values():
             if not run.is_closed:
                 run.stop = COPIED
                 run.wake()
                 self.stopped(run)
+        with suppress(OSError, MeshError):
+            self.ports.anchor.unlink(missing_ok=True)
+            self._anchor = await trio.to_thread.run_sync(read_anchor, self.ports.anchor, self.ports.context.me)
 
     # Showing ---------------------------------------------------------------------------------------------------
 

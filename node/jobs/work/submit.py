@@ -5,7 +5,6 @@ task.
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -245,7 +244,8 @@ async def _new_folder(context: TaskContext, key: Key) -> AsyncIterator[Path]:
     """
     folder = context.folder_of(key)
     context.orphans.discard(folder.name)
-    shutil.rmtree(folder, ignore_errors=True)
+    if os.path.lexists(folder):  # noqa: ASYNC240 - one look is quicker than a thread
+        await remove_folder(folder)
     make_folder(folder)
     try:
         yield folder

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from hive.knowledge.curator import Curator
@@ -81,8 +82,7 @@ class GateHandlers:
 
     async def _set_mode(self, mode: str | None, project: str) -> None:
         if mode and not project:
-            set_setting(self.home, "gate.mode", mode)
-            self.live.reload(lambda: None)
+            await self.live.edit(partial(set_setting, self.home, "gate.mode", mode))
         await self.gate.lines.change(lambda state: state.with_mode(project, mode) if project else state)
         self.journal.record("gate.mode", mode=mode, project=project or None)
         await self.journal.flush()

@@ -71,7 +71,9 @@ class Acts:
         row, kind, line = notice.row, notice.trigger.kind, notice.trigger.line
         subject = Subject(row["agent"], row["session"], row["project"], task=bool(row["task"]))
         if kind in ("pause", "stop", "end"):
-            self.pauses.pause(subject.agent, subject.session, BY_RULE + notice.trigger.id, line, stop=kind != "pause")
+            await self.pauses.pause(
+                subject.agent, subject.session, BY_RULE + notice.trigger.id, line, stop=kind != "pause"
+            )
         self.nursery.start_soon(self._finish, subject, kind, line, headline(notice))
 
     async def _finish(self, subject: Subject, kind: str, line: str, about: str) -> None:

@@ -83,7 +83,6 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     def follow_rules() -> None:
         budgets.use(node.live.current.rules)
         context.brakes.look_again()
-        nursery.start_soon(_end_pauses, node, budgets)
 
     def wake_if_used() -> None:
         if budgets.is_used or pauses.listed():
@@ -105,6 +104,8 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
 
     follow_rules()
     node.live.on_reload(follow_rules)
+    nursery.start_soon(_end_pauses, node, budgets)
+    node.live.write_on_reload(partial(_end_pauses, node, budgets))
     node.get(HOOKS).respond(COUNT, budgets.count)
     context.brakes.at_start.append(wait_of)
     context.brakes.session_left = session_left
@@ -132,7 +133,7 @@ async def _end_pauses(node: Node, budgets: Budgets) -> None:
     try:
         for agent, session, source, _ in node.get(PAUSES).listed():
             if source.startswith(BY_RULE) and not node.get(NOTICES).has_line(source.removeprefix(BY_RULE)):
-                node.get(PAUSES).resume(agent, session, source)
+                await node.get(PAUSES).resume(agent, session, source)
     except MeshError as error:
         budgets.trouble = f"a session stays paused by a removed line: {error.message}"
 

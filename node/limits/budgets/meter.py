@@ -116,7 +116,7 @@ class Meter:
         doubt = CLOCK_JUMPED if self._memory.has_jumped(line.per, bounds_ms, self._clock()) else found.doubt
         return replace(found, key=f"{found.key}{bounds_ms[0]}|", until_ms=bounds_ms[1], doubt=doubt)
 
-    def go_on(self, standing: Standing) -> str:
+    async def go_on(self, standing: Standing) -> str:
         """Apply a person's yes to a reached or doubtful limit, and return what it allows.
 
         Raises:
@@ -125,12 +125,12 @@ class Meter:
         line = standing.line
         if not standing.is_reached:
             if standing.doubt == CLOCK_JUMPED:
-                self._memory.accept_clock()
+                await self._memory.accept_clock()
             else:
-                self._memory.allow(standing.key + standing.doubt, 1)
+                await self._memory.allow(standing.key + standing.doubt, 1)
             return "calls go on; what is counted still holds"
         bound = QUOTA_LIFTED if line.measure == "quota" else (standing.used or 0) + line.amount
-        self._memory.allow(standing.key, bound)
+        await self._memory.allow(standing.key, bound)
         return (
             "calls go on until the quota is reset"
             if line.measure == "quota"

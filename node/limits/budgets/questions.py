@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 from node.inbox.sources.questions import NodeQuestions, Proposal
@@ -91,15 +91,15 @@ class Questions:
                     settle = partial(self._settle, key, partial(self._resume, agent, session, source))
                     yield Proposal(key, what, f"{pause['reason']}\nA yes lets it go on.", settle, project=project or "")
 
-    def _resume(self, agent: str, session: str, source: str) -> str:
-        self._pauses.resume(agent, session, source)
+    async def _resume(self, agent: str, session: str, source: str) -> str:
+        await self._pauses.resume(agent, session, source)
         return "calls go on"
 
-    async def _settle(self, key: str, go_on: Callable[[], str], yes: bool) -> str:
+    async def _settle(self, key: str, go_on: Callable[[], Awaitable[str]], yes: bool) -> str:
         if not yes:
             self._denied.add(key)
             return "it stays held"
-        note = go_on()
+        note = await go_on()
         self._changed()
         return f"{note}; a session whose turn has ended needs a new prompt"
 

@@ -100,5 +100,6 @@ class Sandboxes:
         self._copied = {gate: pauses for gate, pauses in self._copied.items() if gate in wanted}
         for gate, pauses in wanted.items():
             if self._copied.get(gate) != pauses and os.path.isdir(gate):
-                store_brakes(gate, PAUSES, {EVERY_SESSION: pauses} if pauses else {})
+                # A power cut ends the sandbox too, and each start copies the pauses again.
+                store_brakes(gate, PAUSES, {EVERY_SESSION: pauses} if pauses else {}, durable=False)
                 self._copied[gate] = pauses

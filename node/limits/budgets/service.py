@@ -347,7 +347,8 @@ class Budgets:
         if before.keys() != self._held.keys():
             self.look_at_queue()
         for subject, one in found:
-            self._react(subject, one, running)
+            await self._react(subject, one, running)
+        await self.memory.save()
         listed = [Subject(state.body.agent, state.body.session, state.body.project) for state in self.watcher.listed()]
         await self.questions.update(held, [*listed, *map(subject_of, running)])
         for task in tasks:
@@ -389,10 +390,10 @@ class Budgets:
             store_brakes(self.gate_dir, LIMITS, fields, durable=False)
             self._stored = fields
 
-    def _react(self, subject: Subject, one: Standing, running: list[Task]) -> None:
+    async def _react(self, subject: Subject, one: Standing, running: list[Task]) -> None:
         """Send the notice of a limit once for each bound, and end what it ends."""
         event = "limit.reached" if one.is_reached else "limit.near"
-        if one.is_near and self.memory.is_news(f"{one.key}{one.bound} {event}"):
+        if one.is_near and await self.memory.is_news(f"{one.key}{one.bound} {event}"):
             reason = (
                 f"The limit of {described(one.scope)} is {'reached' if one.is_reached else f'over {NEAR_PCT} %'}: "
                 f"{one.amounts}"
@@ -409,7 +410,7 @@ class Budgets:
             ends = one.line.then == "end" and any(
                 state.alive and state.body.session == subject.session for state in self.watcher.listed()
             )
-        if ends and one.is_reached and self.memory.is_news(f"{one.key}{one.bound} end {subject.session}"):
+        if ends and one.is_reached and await self.memory.is_news(f"{one.key}{one.bound} end {subject.session}"):
             self.acts.nursery.start_soon(self._end, subject, one.line)
 
     async def _end(self, subject: Subject, line: Line) -> None:

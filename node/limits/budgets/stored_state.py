@@ -5,8 +5,9 @@ last in.
 from __future__ import annotations
 
 import logging
-from contextlib import suppress
 from typing import Any
+
+import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import OurFault
@@ -34,6 +35,7 @@ class Memory:
 
     def __init__(self, gate_dir: str, boot: str) -> None:
         self._gate_dir, self._boot = gate_dir, boot
+        self._storing, self._is_unsaved = trio.Lock(), False
         stored = read_object(f"{gate_dir}/{FILE}") or {}
         self._allowed: dict[str, int] = stored.get("allowed", {})
         self._told: dict[str, int] = stored.get("told", {})
@@ -43,15 +45,15 @@ class Memory:
         """Return the amount that a person has allowed; 0 if none."""
         return self._allowed.get(key, 0)
 
-    def allow(self, key: str, amount: int) -> None:
+    async def allow(self, key: str, amount: int) -> None:
         """Store a person's allowance.
 
         Raises:
             OurFault: Nothing is allowed.
         """
-        allowed = _with(self._allowed, key, amount)
-        self._store(allowed)
-        self._allowed = allowed
+        async with self._storing:
+            await self._store(_with(self._allowed, key, amount))
+            self._allowed = _with(self._allowed, key, amount)
 
     def forget(self, key: str) -> None:
         """Forget the allowances and notices whose names begin with a key."""
@@ -61,14 +63,15 @@ class Memory:
         ]
         if kept != [self._allowed, self._told]:
             self._allowed, self._told = kept
-            self._try_store()
+            self._is_unsaved = True
 
-    def is_news(self, key: str) -> bool:
+    async def is_news(self, key: str) -> bool:
         """Return True the first time for a key."""
         if key in self._told:
             return False
         self._told = _with(self._told, key, 1)
-        self._try_store()
+        self._is_unsaved = True
+        await self.save()
         return True
 
     def has_jumped(self, period: str, bounds_ms: tuple[int, int], now: Now) -> bool:
@@ -79,25 +82,29 @@ class Memory:
         if start_ms is not None and now.steady_s < end_s - JUMP_S:
             return True
         self._periods[period] = [bounds_ms[0], now.steady_s + (bounds_ms[1] - now.wall_ms) / 1_000]
-        self._try_store()
+        self._is_unsaved = True
         return False
 
-    def accept_clock(self) -> None:
+    async def accept_clock(self) -> None:
         """Take the present day and week for the right ones."""
         self._periods = {}
-        with suppress(OurFault):
-            self._store(self._allowed)
+        self._is_unsaved = True
+        await self.save()
 
-    def _store(self, allowed: dict[str, int]) -> None:
-        store_brakes(
-            self._gate_dir, FILE, {"allowed": allowed, "told": self._told, "periods": self._periods, "boot": self._boot}
-        )
-
-    def _try_store(self) -> None:
+    async def save(self) -> None:
+        """Store the changes of :meth:`forget` and :meth:`has_jumped`, whose callers cannot wait for the disk."""
+        if not self._is_unsaved:
+            return
+        self._is_unsaved = False
         try:
-            self._store(self._allowed)
+            async with self._storing:
+                await self._store(self._allowed)
         except OurFault as fault:
             _log.warning("notices of limits may be repeated after a restart: %s", fault.message)
+
+    async def _store(self, allowed: dict[str, int]) -> None:
+        fields = {"allowed": allowed, "told": self._told, "periods": dict(self._periods), "boot": self._boot}
+        await trio.to_thread.run_sync(store_brakes, self._gate_dir, FILE, fields)
 
 
 def _with(entries: dict[str, int], key: str, value: int) -> dict[str, int]:

@@ -93,7 +93,7 @@ class HoldHandlers:
             await self._wait_confirmed()
         if waiting.refused:
             raise Refused("the hold has ended, but " * bool(ends) + waiting.refused, reason="not_named")
-        resumed = self.holds.resume(resume, self.holds.context.directory.me)[0] or waiting.resumed
+        resumed = (await self.holds.resume(resume, self.holds.context.directory.me))[0] or waiting.resumed
         found = await self._status(call, scope, target, waiting.tasks - waiting.freed)
         return found | {"ended": [hold_json(one) for one in named], "starting": waiting.freed, "resumed": resumed}
 

@@ -46,5 +46,5 @@ async def answer_request(holds: Holds, incoming: Incoming) -> None:
     """Tell another machine how many tasks wait here, and resume the session that it names."""
     asked = request_of(incoming, HOLD_MESSAGES, AskWaiting, bytes_max=MESSAGE_BYTES_MAX)
     waiting = holds.waiting(asked.ends)
-    resumed, refused = holds.resume(asked.resume, holds.context.directory.member(incoming.channel.peer))
+    resumed, refused = await holds.resume(asked.resume, holds.context.directory.member(incoming.channel.peer))
     await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed, refused)))

@@ -142,7 +142,7 @@ class Holds:
         stored, now_ms = self.context.store.holds(), self.context.now_ms()
         unpaused: MeshError | None = None
         try:
-            self._pause(stored.in_force)
+            await self._pause(stored.in_force)
         except MeshError as fault:
             unpaused, stored = (
                 fault,
@@ -155,13 +155,13 @@ class Holds:
         if unpaused is not None:
             raise unpaused
 
-    def _pause(self, in_force: Sequence[Hold]) -> None:
+    async def _pause(self, in_force: Sequence[Hold]) -> None:
         held = {one.target.partition(":")[::2]: one for one in in_force if one.scope == SESSION}
         for agent, session, source, _ in self.pauses.listed():
             if source == SOURCE and (agent, session) not in held:
-                self.pauses.resume(agent, session, SOURCE)
+                await self.pauses.resume(agent, session, SOURCE)
         for (agent, session), hold in held.items():
-            self.pauses.pause(agent, session, SOURCE, hold.reason if self._is_spoken(hold) else "")
+            await self.pauses.pause(agent, session, SOURCE, hold.reason if self._is_spoken(hold) else "")
 
     def _is_spoken(self, hold: Hold) -> bool:
         """Tell whether a hold was set here or by a machine that may speak here, because a model reads its reason as
@@ -276,7 +276,7 @@ class Holds:
             if one.mine and one.is_in and (one.is_reader or one.is_mere_worker)
         ]
 
-    def resume(self, target: str, asker: Member | None) -> tuple[bool, str]:
+    async def resume(self, target: str, asker: Member | None) -> tuple[bool, str]:
         """End the pauses that rules and mail have put on a session here, as far as a machine may.
 
         Returns:
@@ -288,7 +288,9 @@ class Holds:
         if asker is None or speaks.reason == "role":
             return False, speaks.message if sources else ""
         ended = [
-            self.pauses.resume(agent, session, source) for source in sources if speaks or source.startswith(BY_MAIL)
+            await self.pauses.resume(agent, session, source)
+            for source in sources
+            if speaks or source.startswith(BY_MAIL)
         ]
         if len(ended) < len(sources):
             return (

@@ -65,6 +65,9 @@ class AuditAnchor:
             and now.wall_ms - version_ms(entry.version) < DAY_MS
         ):
             return
-        is_cut = kept is not None and self.register.require_head(kept, "the mesh", now) is False
+        is_cut = (
+            kept is not None
+            and await trio.to_thread.run_sync(self.register.require_head, kept, "the mesh", now) is False
+        )
         if (is_due or is_cut) and (head := self.register.audit_head()):
             await replica.publish(AUDIT_HEAD, b"head", self.sealer.seal(head.encode()))

@@ -93,7 +93,8 @@ class AccessHandlers:
         await self._warn_of_clock(call, now)
         async with self._publishing:
             await make_room(self.replica)
-        row, token = self.register.grant(
+        grant = partial(
+            self.register.grant,
             project,
             call.texts("scopes", count_max=4)
             or (parent.scopes if parent and SCOPE_QUERY not in parent.scopes else [SCOPE_QUERY]),
@@ -106,6 +107,7 @@ class AccessHandlers:
             serve_at=url_from(url) if url is not None else parent.serve_at if parent else URL_DEFAULT,
             now=now,
         )
+        row, token = await trio.to_thread.run_sync(grant)
         await self.try_publish()
         return self._issued(self._addressed([row])[0], token)
 
@@ -142,8 +144,11 @@ class AccessHandlers:
         overlap_s = 0 if overlap in ("0", "0s", "0m", "0h", "0d") else parse_duration_s(overlap)
         url = None if url is None else url_from(url)
         await self._warn_of_clock(call, now)
-        row, token = self.register.rotate(
-            self._own_grant(call.text("grant", bytes_max=TEXT_BYTES_MAX), now).grant, overlap_s, now
+        row, token = await trio.to_thread.run_sync(
+            self.register.rotate,
+            self._own_grant(call.text("grant", bytes_max=TEXT_BYTES_MAX), now).grant,
+            overlap_s,
+            now,
         )
         await self.try_publish()
         return self._issued(replace(row, serve_at=url) if url else self._addressed([row])[0], token)
@@ -312,7 +317,7 @@ class AccessHandlers:
                 GRANT_REVOCATION, body.grant, encode(AboutBody(body.serve_at, encode(RevocationBody(body.grant))))
             )
             return self._replicated(entry, body, now)
-        row = self.register.revoke(base32(found.grant), now)
+        row = await trio.to_thread.run_sync(self.register.revoke, base32(found.grant), now)
         await self.try_publish()
         return self._addressed([row])[0].as_json(now.wall_ms)
 
@@ -325,7 +330,7 @@ class AccessHandlers:
 
     async def try_publish(self) -> None:
         """Publish new grants and revocations; on failure they still apply on this machine, and are published later."""
-        self._merge_file()
+        await trio.to_thread.run_sync(self._merge_file)
         if not self.replica.may(Role.MEMBER):
             return  # A viewer may not publish records; its grants work on this machine only.
         try:
@@ -426,8 +431,8 @@ class AccessHandlers:
         database lacks.
         """
         me = self.replica.me.node
-        self._merge_file()
-        self.register.apply_endings(self._own_rotations(), read_clock())
+        await trio.to_thread.run_sync(self._merge_file)
+        await trio.to_thread.run_sync(self.register.apply_endings, self._own_rotations(), read_clock())
         known = {row.grant for row in self.register.list() if row.revoked_ms is not None}
         for entry, node, end in self._endings():
             if (

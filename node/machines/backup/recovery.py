@@ -90,7 +90,7 @@ class RestoreRecovery:
         if self.replica.own_came_back:
             self.replica.own_came_back = False
             if not self.suspended:
-                self.keeper.suspect()
+                await trio.to_thread.run_sync(self.keeper.suspect)
                 log.warning(
                     "another machine has newer records of this machine than this machine itself: %s", self.warnings()[0]
                 )
@@ -99,12 +99,12 @@ class RestoreRecovery:
             if any(held.exchange.level.is_set() for held in self.links.values()):
                 await self._resume("this node has synchronised with another machine")
         if self.signed_until() - self.keeper.mark.newest >= int(NOTE_S * 1000) << 16:
-            self.keeper.note(self.signed_until())
+            await trio.to_thread.run_sync(self.keeper.note, self.signed_until())
 
     async def _resume(self, why: str) -> None:
         """Resume the node, after applying the revocations that were missing."""
         await self.apply()
-        self.keeper.lift()
+        await trio.to_thread.run_sync(self.keeper.lift)
         await self.register.hold(False)
         log.warning("grants are accepted and machines can join again: %s", why)
 

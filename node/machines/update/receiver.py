@@ -95,7 +95,7 @@ class Receiver:
         self._accepted: tuple[Attempt, Package, int] | None = None
         if (last := self.last) is not None and last.state == "started":
             is_in = last.offer == self._mark
-            self._put(
+            self._store(
                 last.ended(
                     "updated" if is_in else "failed",
                     "" if is_in else "the node stopped before the update was done",
@@ -162,7 +162,7 @@ class Receiver:
                 at_ms=_now_ms(),
             )
             if self.setting() == "mine":
-                self._accept(attempt, package)
+                await self._accept(attempt, package)
                 return UpdateReply("started")
             with trio.CancelScope(shield=True):
                 self._drop_waiting()
@@ -209,7 +209,7 @@ class Receiver:
                 raise Refused("another offer has replaced this one; look again: hivemesh inbox", reason="changed")
             if not allowed:
                 self._drop_waiting()
-                self._put(attempt.ended("declined", "a person denied it", _now_ms()))
+                await self._put(attempt.ended("declined", "a person denied it", _now_ms()))
                 return ""
             try:
                 package = await self._read_waiting(attempt)
@@ -219,12 +219,12 @@ class Receiver:
                         "no other machine is linked, so the new version cannot show that it links; allow this later",
                         reason="unlinked",
                     )
-                self._accept(attempt, package)
+                await self._accept(attempt, package)
             except OSError as error:
                 raise OurFault(f"the update cannot begin: {error}") from None
             return "the node restarts twice, and tasks go on; `hivemesh status` shows the result"
 
-    def _accept(self, attempt: Attempt, package: Package) -> None:
+    async def _accept(self, attempt: Attempt, package: Package) -> None:
         lock = self.installation.lock()
         try:
             if self.installation.plan_file.exists() or self.is_superseded():
@@ -232,7 +232,9 @@ class Receiver:
                     "another update of its installation has not ended; run `hivemesh status` there, then try again",
                     reason="busy",
                 )
-            write_attempt(self.home, attempt := replace(attempt, state="started", at_ms=_now_ms()))
+            await trio.to_thread.run_sync(
+                write_attempt, self.home, attempt := replace(attempt, state="started", at_ms=_now_ms())
+            )
         except BaseException:
             os.close(lock)
             raise
@@ -248,13 +250,18 @@ class Receiver:
             with suppress(OSError):
                 update_path(self.home, name).unlink()
 
-    def _put(self, attempt: Attempt) -> None:
-        self.last = attempt
+    async def _put(self, attempt: Attempt) -> None:
+        """Replace the last attempt; the caller holds ``_turn``."""
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(self._store, attempt)
         self._changed.set()
+
+    def _store(self, attempt: Attempt) -> None:
         try:
             write_attempt(self.home, attempt)
         except OSError as error:
             _log.warning("the result of an update cannot be stored: %s", error)
+        self.last = attempt
 
     async def run(self) -> None:
         """Carry out accepted updates, keep a waiting one in the inbox, and report ends, until cancelled."""
@@ -296,12 +303,13 @@ class Receiver:
         try:
             check_room(self.home)
             await stage(self.installation, package, attempt.offer)
-            write_plan(self.installation, self.home, attempt.offer, package.build)
+            await trio.to_thread.run_sync(write_plan, self.installation, self.home, attempt.offer, package.build)
             ask_restart(self.home, lock)
         except (MeshError, OSError, ValueError) as error:
-            self._accepted = None
-            self._abandon(lock)
-            self._put(attempt.ended("failed", str(error), _now_ms()))
+            async with self._turn:
+                self._accepted = None
+                self._abandon(lock)
+                await self._put(attempt.ended("failed", str(error), _now_ms()))
             return False
         _log.info("stopping for the trial of %s", attempt.after)
         self.end()
@@ -319,27 +327,30 @@ class Receiver:
                         "nobody answered" if attempt.before == RUNNING else "its version has changed since the offer"
                     )
                 if self.setting() == "mine" and any(member.linked for member in self.directory.members()):
-                    self._accept(attempt, await self._read_waiting(attempt))
+                    await self._accept(attempt, await self._read_waiting(attempt))
                 elif self.box.id_of(_KEY) is None:
                     await self._ask(attempt, await self._read_waiting(attempt))
             except (MeshError, OSError) as error:
                 self._drop_waiting()
-                self._put(attempt.ended("declined", str(error), _now_ms()))
+                await self._put(attempt.ended("declined", str(error), _now_ms()))
             return self._waiting is not None
 
     async def _report(self) -> bool:
         """Write the latest end into the journal, and tell its sender; returns whether that is still to do."""
-        if (last := self.last) is None or last.state not in ENDS or last.reported:
-            return False
-        if not last.noted:
-            self.journal.record("update.done" if last.state == "updated" else "update.failed", **_fields(last))
-            self._put(last := replace(last, noted=True))
+        async with self._turn:
+            if (last := self.last) is None or last.state not in ENDS or last.reported:
+                return False
+            if not last.noted:
+                self.journal.record("update.done" if last.state == "updated" else "update.failed", **_fields(last))
+                await self._put(last := replace(last, noted=True))
         sender = self._sender(last)
         if sender is None or not sender.is_in or _now_ms() > last.at_ms + KEPT_MS:
             return False
         report = UpdateReport(bytes.fromhex(last.offer), last.after, last.state, last.reason)
-        if is_reachable(sender) and await send_report(self.channels, sender.node, report) and self.last == last:
-            self._put(replace(last, reported=True))
+        if is_reachable(sender) and await send_report(self.channels, sender.node, report):
+            async with self._turn:
+                if self.last == last:
+                    await self._put(replace(last, reported=True))
         return True
 
     def warnings(self) -> list[str]:

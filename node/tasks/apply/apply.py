@@ -277,7 +277,7 @@ class Results:
         if self._note(job.task) is None:
             await remove_parts(folder, (FOLDER,), job.task.inode)
         with _on_disk(), trio.CancelScope(shield=True):
-            self._write(folder, job.note)
+            await trio.to_thread.run_sync(self._write, folder, job.note)
             written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
             if moved := written.stopped_at:
                 again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.change.undo
@@ -289,7 +289,7 @@ class Results:
             if job.change.undo:
                 await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
             else:
-                self._write(folder, dataclasses.replace(job.note, state="applied"))
+                await trio.to_thread.run_sync(self._write, folder, dataclasses.replace(job.note, state="applied"))
         return written
 
     async def branch(self, task: Task, cwd: Path | None, name: str) -> str:

@@ -72,7 +72,7 @@ class Ending:
     detail: str = ""
 
 
-def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
+async def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
     """Write the ticket of a task, without the limits that follow from the gateway's size; raises OSError."""
     dropped = ("nproc",) if context.settings.memory_bytes_max else ("nproc", "data")
     limits = {name: most for name, most in job.limits.items() if name not in dropped}
@@ -82,7 +82,9 @@ def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
     with context.opened(task) as at:
         if job.takes_input:
             os.mkdir(SPOOL, 0o700, dir_fd=at)
-        write_ticket(at, {"hidden": hidden_paths(context), "job": packed(sent), "input": job.takes_input})
+        await trio.to_thread.run_sync(
+            write_ticket, at, {"hidden": hidden_paths(context), "job": packed(sent), "input": job.takes_input}
+        )
 
 
 async def wait_for_folder(context: TaskContext, task: Task, cluster: Cluster, tell: Callable[[str], None]) -> None:

@@ -91,11 +91,13 @@ async def probe_cluster(context: TaskContext, cluster: Cluster, tell: Callable[[
     """
     folder, gateway = Path(cluster.folder, f"probe-{context.entropy(4).hex()}"), Gateway(context, cluster)
     code = f"import sys; sys.path[:] = {sys.path!r}; from {__name__} import report; report({str(folder)!r})"
-    context.clusters.place(folder.name, cluster)  # So the next start deletes it, if this node is killed.
+    await context.clusters.place(folder.name, cluster)  # So the next start deletes it, if this node is killed.
     await trio.Path(folder).mkdir(mode=0o700)
     with opened_folder(folder) as at:
         try:
-            write_ticket(at, {"hidden": hidden_paths(context), "probe": [PYTHON, "-I", "-S", "-c", code]})
+            await trio.to_thread.run_sync(
+                write_ticket, at, {"hidden": hidden_paths(context), "probe": [PYTHON, "-I", "-S", "-c", code]}
+            )
             await _submit(gateway, folder, at)
             sandbox, machine = await _wait(gateway, folder, at, tell)
             return dataclasses.replace(cluster, sandbox=sandbox, machine=machine)

@@ -12,6 +12,8 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import OurFault, Usage
 from mesh.base.names import name_key
 from mesh.base.ports import Directory, Member
@@ -133,12 +135,12 @@ class ClusterTable:
             )
         return found[0]
 
-    def store(self, named: dict[str, Cluster]) -> None:
-        """Replace all clusters durably; raises OurFault."""
-        self._file.write(named)
-        self.named = named
+    async def store(self, name: str, cluster: Cluster | None) -> None:
+        """Add, replace or with None remove a cluster, durably; raises OurFault."""
+        await self._file.change(lambda named: {key: one for key, one in {**named, name: cluster}.items() if one})
+        self.named = self._file.state
 
-    def place(self, name: str, cluster: Cluster) -> None:
+    async def place(self, name: str, cluster: Cluster) -> None:
         """Record durably that a task's folder lies in a cluster's; raises OurFault."""
         if not _is_private(cluster.folder):
             raise OurFault(
@@ -149,7 +151,7 @@ class ClusterTable:
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             (self._folder / name).symlink_to(Path(cluster.folder, name))
-            sync_path(self._folder)
+            await trio.to_thread.run_sync(sync_path, self._folder)
         except OSError as error:
             raise OurFault(
                 f"the place of the task's folder cannot be recorded: {error.strerror}", hint="check the disk"

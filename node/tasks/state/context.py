@@ -7,7 +7,7 @@ from __future__ import annotations
 import logging
 import os
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -147,7 +147,7 @@ class TaskContext:
     me: NodeId
     probe: SandboxProbe
     sleep_inhibitor: SleepInhibitor
-    add_line: Callable[[str, int], object]
+    add_line: Callable[[str, int], Awaitable[None]]
     mirrors: Mirrors
     shell: UserShell
     clusters: ClusterTable = field(default_factory=ClusterTable)

@@ -61,6 +61,6 @@ async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) 
                 sandboxed=context.in_cluster(task.spec.cluster).sandbox_of(task.caps) != "none",
                 network=network,
             )
-            context.add_line(line, place)
+            await context.add_line(line, place)
     await advance(answer.key, PersonDecided(answer.allowed, answer.reason, answer.machine))
     return line

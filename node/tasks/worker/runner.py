@@ -234,7 +234,7 @@ class TaskRunner:
             return await launch(self._context.folder_of(task.key), job, task.inode, self.fork_server)
         from node.tasks.cluster.follower import issue
 
-        issue(self._context, task, job)
+        await issue(self._context, task, job)
         return None
 
     async def _follow_executor(self, key: Key, executor: ExecutorHandle) -> None:

@@ -328,7 +328,7 @@ class TaskServer:
         """Make the task's folder and receive its tree."""
         cluster = self._context.clusters.named.get(task.spec.cluster)
         if cluster is not None:
-            self._context.clusters.place(folder_name(task.key), cluster)
+            await self._context.clusters.place(folder_name(task.key), cluster)
         elif task.spec.cluster:
             raise Refused("that cluster was removed", reason="cluster")
         folder = self._context.folder_of(task.key)

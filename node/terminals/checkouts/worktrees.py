@@ -135,7 +135,7 @@ class Worktrees:
         try:
             async with self._changing:
                 words = await self._plan(source, branch, start)
-                path, is_whole = self._reserve(project, branch), False
+                path, is_whole = await trio.to_thread.run_sync(self._reserve, project, branch), False
                 try:
                     await self._git.run(source.top, "worktree", "add", "--no-checkout", str(path), *words)
                     await self._fill(WorkTree(str(path)), project)

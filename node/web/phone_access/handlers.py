@@ -107,7 +107,7 @@ class Remote:
             MeshError: There is no safe place.
         """
         if not self._live.current.phone_interface and (name := await self.listener.choose_interface()):
-            self._save("phone.interface", name)
+            await self._save("phone.interface", name)
         is_first = (
             "phone.port" not in self._live.current.stated
             and not self.tokens.listed("device")
@@ -117,15 +117,14 @@ class Remote:
             with suppress(PortTaken):
                 await self.listener.open()
                 break
-            self._save("phone.port", str(self._live.current.phone_port + 1))
+            await self._save("phone.port", str(self._live.current.phone_port + 1))
         place = await self.listener.open()
         if not self.listener.is_trusted():
             await call.event({"kind": "warning", "text": _UNTRUSTED})
         return place
 
-    def _save(self, key: str, value: str) -> None:
-        set_setting(self._home, key, value)
-        self._live.reload(lambda: None)
+    async def _save(self, key: str, value: str) -> None:
+        await self._live.edit(partial(set_setting, self._home, key, value))
 
     async def revoke(self, tokens: list[Token]) -> None:
         """Revoke tokens, also if the caller leaves meanwhile."""

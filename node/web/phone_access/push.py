@@ -45,12 +45,15 @@ async def set_push(home: Home, live: LiveSettings, notices: Notices, page_url: C
                 f"the test notice failed, and nothing was changed: {error}",
                 hint="check the URL; for one that takes JSON, add --webhook",
             )
-    live.reload(lambda: None)
-    before = push_lines(live.current.rules)
-    if line is not None and line not in before:
-        add_to_setting(home, "rules", line)
-    for old in before:
-        if old != line:
-            remove_from_setting(home, "rules", old)
-    live.reload(lambda: None)
+
+    def replace_lines() -> None:
+        before = push_lines(live.current.rules)
+        if line is not None and line not in before:
+            add_to_setting(home, "rules", line)
+        for old in before:
+            if old != line:
+                remove_from_setting(home, "rules", old)
+
+    await live.reload()
+    await live.edit(replace_lines)
     return {"rule": line and masked(line), "opens": page_url() or None}

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import trio
 
 from node.coordination.handoffs.attachment import Attachment
 from node.coordination.handoffs.last_handoff import LastHandoffs
@@ -115,7 +116,7 @@ def test_a_letter_of_another_machine_opens_no_tree_of_this_one(tmp_path: Path):
         me=session_on(here.name), is_home=lambda message: message.home == here.name, get=lambda _: None
     )
     nursery = SimpleNamespace(start_soon=lambda *task: started.append(task))
-    Handoffs(None, nursery, mail, None, LastHandoffs(str(tmp_path)))._on_change(here.get(sent))
+    trio.run(Handoffs(None, nursery, mail, None, LastHandoffs(str(tmp_path)))._on_change, here.get(sent))
     assert not started
 
 

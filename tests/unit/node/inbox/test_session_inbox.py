@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -48,7 +48,7 @@ class Desk:
         rest: Any = SimpleNamespace(
             session_answerers=tuple,
             prompt_answered=lambda *key: None,
-            add_rule=lambda line, folder: self.rules.append(line),
+            add_rule=AsyncMock(side_effect=lambda line, folder: self.rules.append(line)),
         )
         self.settings = rest
         self.inbox = OwnSources(self.directory, rest, self.journal, [folder], self.clock)

@@ -7,6 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.base.config.run_settings import RunSettings
@@ -70,12 +71,12 @@ def test_the_folder_is_private_and_outside_the_home(tmp_path):
             "hpc", "slurm", str(folder), options=("--hold",), sandbox=Sandbox("bwrap", b"\0\1", ("-x",), (("a", "b"),))
         ),
     )
-    table.store({"hpc": cluster})
-    table.place("task", cluster)
+    trio.run(table.store, "hpc", cluster)
+    trio.run(table.place, "task", cluster)
     assert (ClusterTable(home).named, ClusterTable(home).placed) == ({"hpc": cluster}, {"task": Path(folder, "task")})
     folder.chmod(0o770)
     with pytest.raises(OurFault, match="no longer private"):
-        table.place("other", cluster)
+        trio.run(table.place, "other", cluster)
     for top, name in ((folder.parent, "own"), (folder, "below"), (home, "inside")):
         with pytest.raises(Usage):
             make_private(str(top), name, home)
@@ -134,7 +135,7 @@ def test_a_purge_waits_for_a_clusters_tasks_and_then_deletes_their_folders(tmp_p
     folder = make_private(f"{tmp_path}/shared", "own", home)
     home.mkdir()
     (home / "mesh.db").touch()
-    ClusterTable(home / "clusters").place(name, Cluster("hpc", "slurm", str(folder)))
+    trio.run(ClusterTable(home / "clusters").place, name, Cluster("hpc", "slurm", str(folder)))
     (folder / name / "tree").mkdir(parents=True)
     with pytest.raises(Refused):
         purge_home(find_home(str(home), {}))

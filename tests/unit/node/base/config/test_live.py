@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+import trio
 
 from mesh.base.errors import Damaged, Usage
 from node.base.config.file import Value
@@ -25,30 +26,42 @@ def live(home: Home, text: str = "", **overrides: Value) -> LiveSettings:
     return LiveSettings(home, load_settings(home, {}, overrides), overrides, keep_rule)
 
 
-def test_name_and_runs_follow_the_file_at_once(home: Home):
+async def test_name_and_runs_follow_the_file_at_once(home: Home):
     found = live(home, 'name = "mini"\nruns = "ask"\n')
     assert (found.name(), found.runs()) == ("mini", "ask")
     home.config_file.write_text('name = "studio"\nruns = "mine"\n')
     told: list[str] = []
-    assert found.reload(lambda: told.append(found.name())) >= {"name", "runs"}
+    found.on_reload(lambda: told.append(found.name()))
+    await found.reload()
+    assert found.reloaded_keys >= {"name", "runs"}
     assert (found.name(), found.runs()) == ("studio", "mine")
     assert told == ["studio"], "what this machine says of itself is said anew with the new name"
 
 
-def test_options_of_this_run_take_precedence_over_the_file(home: Home):
+async def test_options_of_this_run_take_precedence_over_the_file(home: Home):
     found = live(home, runs="off")
     home.config_file.write_text('runs = "mine"\n')
-    assert "runs" not in found.reload(lambda: None)
+    await found.reload()
+    assert "runs" not in found.reloaded_keys
     assert found.runs() == "off"
 
 
-def test_a_broken_file_changes_nothing(home: Home):
+async def test_a_broken_file_changes_nothing(home: Home):
     found = live(home, 'name = "mini"\n')
+    found.on_reload(lambda: pytest.fail("nothing changed"))
     for broken in ('runs = "everybody"\n', "this is no toml"):
         home.config_file.write_text(broken)
         with pytest.raises((Usage, Damaged)):
-            found.reload(lambda: pytest.fail("nothing changed"))
+            await found.reload()
         assert found.name() == "mini"
+
+
+async def test_edits_at_the_same_time_are_all_kept(home: Home):
+    found, lines = live(home), [f"deny command=tool{number}" for number in range(8)]
+    async with trio.open_nursery() as nursery:
+        for line in lines:
+            nursery.start_soon(found.add_rule, line)
+    assert sorted(found.current.rules) == lines
 
 
 def test_without_a_name_the_host_names_the_machine_and_never_emptily(home: Home, monkeypatch: pytest.MonkeyPatch):

@@ -26,7 +26,8 @@ class World:
         self.start()
 
     def start(self) -> None:
-        self.meter = Meter(self, lambda agent: self.quota, Memory(self.folder, "boot"), lambda: self.now)
+        self.memory = Memory(self.folder, "boot")
+        self.meter = Meter(self, lambda agent: self.quota, self.memory, lambda: self.now)
 
     def bounds_ms(self, period: str) -> tuple[int, int]:
         return (start := self.now.wall_ms // DAY_MS * DAY_MS), start + DAY_MS
@@ -43,9 +44,10 @@ class World:
 
 
 @pytest.mark.parametrize("hours", [13, -13, 24 * 400])
-def test_a_clock_that_jumps_over_midnight_asks_until_the_day_is_really_over(tmp_path: Path, hours: int):
+async def test_a_clock_that_jumps_over_midnight_asks_until_the_day_is_really_over(tmp_path: Path, hours: int):
     world = World(tmp_path)
     assert world.look().is_reached
+    await world.memory.save()
     world.move(hours, 0)
     world.start()
     assert (world.look().doubt, world.look().for_hook()["then"]) == (CLOCK_JUMPED, "ask")
@@ -55,13 +57,13 @@ def test_a_clock_that_jumps_over_midnight_asks_until_the_day_is_really_over(tmp_
     assert (world.look().is_reached, world.look().doubt) == (False, "")
 
 
-def test_a_person_can_take_a_jumped_clock_for_right_and_an_allowance_ends_with_its_day(tmp_path: Path):
+async def test_a_person_can_take_a_jumped_clock_for_right_and_an_allowance_ends_with_its_day(tmp_path: Path):
     world = World(tmp_path)
-    world.meter.go_on(world.look())
+    await world.meter.go_on(world.look())
     world.start()
     assert (world.look().bound, world.look().is_near) == (10_000_000, False)
     world.move(13, 0)
-    world.meter.go_on(world.look())
+    await world.meter.go_on(world.look())
     assert (world.look().bound, world.look().doubt) == (5_000_000, "")
 
 
@@ -70,13 +72,13 @@ def test_the_hook_alone_asks_after_the_end_of_a_period():
     assert [one["then"] for one in stored_standing(stored, "claude", "s", "shop")] == ["ask"]
 
 
-def test_a_quota_asks_without_a_reading_and_is_lifted_only_until_its_reset(tmp_path: Path):
+async def test_a_quota_asks_without_a_reading_and_is_lifted_only_until_its_reset(tmp_path: Path):
     world, line = World(tmp_path), "limit quota=80 then=pause"
     assert world.look(line).doubt
     world.quota = {"5h": 85, "7d": 10}
     assert world.look(line).is_reached
     assert not world.look("limit quota=80 per=week then=pause").is_reached
-    world.meter.go_on(world.look(line))
+    await world.meter.go_on(world.look(line))
     for pct, reached in ((99, False), (0, False), (80, True)):
         world.quota["5h"] = pct
         assert world.look(line).is_reached == reached

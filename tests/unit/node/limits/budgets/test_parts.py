@@ -21,18 +21,18 @@ from node.limits.pauses import Pauses, store_brakes
 from tests.fakes.gate import Gate
 
 
-def test_a_session_goes_on_when_the_last_source_resumes_it_also_after_a_restart(tmp_path: Path):
+async def test_a_session_goes_on_when_the_last_source_resumes_it_also_after_a_restart(tmp_path: Path):
     gate = str(tmp_path)
     pauses = Pauses(gate, Mock())
-    pauses.pause("claude", "s", "hold", "lunch")
+    await pauses.pause("claude", "s", "hold", "lunch")
     assert (pause_outcome(gate, "claude", "s")["ends_turn"], prompt_refusal(gate, "claude", "s", "/")) == (True, "")
-    pauses.pause("claude", "s", "rule:1", "a loop", stop=True)
+    await pauses.pause("claude", "s", "rule:1", "a loop", stop=True)
     assert prompt_refusal(gate, "claude", "s", "/")
     assert pause_outcome(gate, "codex", "s") is None
     pauses = Pauses(gate, Mock())
-    assert (pauses.resume("claude", "s", "other"), pauses.resume("claude", "s", "hold")) == (False, True)
+    assert (await pauses.resume("claude", "s", "other"), await pauses.resume("claude", "s", "hold")) == (False, True)
     assert "a loop" in pause_outcome(gate, "claude", "s")["reason"]
-    pauses.resume("claude", "s", "rule:1")
+    await pauses.resume("claude", "s", "rule:1")
     assert not (tmp_path / PAUSES).exists()
 
 
