@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import re
 
+from hive.redaction.prefilter import Prefiltered
+
 _WORD = (
     r"(?P<word>[Pp]assw(?:or)?d|PASSW(?:OR)?D|[Pp]assphrase|PASSPHRASE|[Ss]ecret|SECRET|[Tt]oken|TOKEN|[Cc]redential|"
     r"CREDENTIAL"
     r"|(?:[Aa]pi|API|[Aa]ccess|ACCESS|[Pp]rivate|PRIVATE|[Ss]igning|SIGNING|[Ee]ncryption|ENCRYPTION|[Aa]uth|AUTH)[_-]?"
     r"(?:[Kk]ey|KEY)|[A-Za-z0-9]_(?:KEY|AUTH|PAT|PWD|CREDS|DSN|COOKIE|SALT)(?![A-Za-z])|\b[Pp]wd(?=\s?=\s?[^/~\s]))"
 )
+_KEYWORDS = "passw passphrase secret token credential key _auth _pat pwd _creds _dsn _cookie _salt"
 _SHORT_NAME = (
     r"(?<![A-Za-z0-9])(?:\w{0,24}_)?(?:pass|pw)=|(?<![A-Z0-9])[A-Z0-9_]{0,24}(?<!BY)(?<!COM)(?:PASS|PW)=|"
     r"(?<![A-Za-z0-9_])(?:KEY|PIN)="
@@ -27,32 +30,37 @@ _VALUE = (
     rf"]++(?![\"'`])|&?{_BARE})(?:{_BARE}|{_JOINED})*+|{_QUOTES})"
 )
 
-_ASSIGNED = re.compile(
-    _WORD + r"(?P<suffix>[\w.-]{0,24})[\\\"'\]]{0,4}(?P<sign>\s{0,4}(?::=|=>|={1,2}|:)\s{0,4})" + _VALUE
+_ASSIGNED = Prefiltered(
+    _KEYWORDS, _WORD + r"(?P<suffix>[\w.-]{0,24})[\\\"'\]]{0,4}(?P<sign>\s{0,4}(?::=|=>|={1,2}|:)\s{0,4})" + _VALUE
 )
-_FLAG = re.compile(r"(?<![\w-])--?[\w-]{0,24}?" + _WORD + r"(?P<suffix>[\w-]{0,24})(?P<sign>\s{1,4})(?!-)" + _VALUE)
-_SHORT = re.compile(rf"(?:{_SHORT_NAME}|(?<![\w-])--?(?:pass|pw)(?:=|\s{{1,4}}(?!-)))" + _VALUE)
-_PHRASE = re.compile(
+_FLAG = Prefiltered(
+    _KEYWORDS, r"(?<![\w-])--?[\w-]{0,24}?" + _WORD + r"(?P<suffix>[\w-]{0,24})(?P<sign>\s{1,4})(?!-)" + _VALUE
+)
+_SHORT = Prefiltered("pass pw key= pin=", rf"(?:{_SHORT_NAME}|(?<![\w-])--?(?:pass|pw)(?:=|\s{{1,4}}(?!-)))" + _VALUE)
+_PHRASE = Prefiltered(
+    "password passphrase identified",
     r"(?<![\w-])(?:[Pp]assword|PASSWORD|[Ii]dentified\s{1,4}[Bb]y|IDENTIFIED\s{1,4}BY)\s{1,4}"
     r"(?P<value>\\{0,3}(?P<quote>[\"'])[^\"'\n<>]++\\{0,3}(?P=quote))"
     r"|(?<!\w)(?:login|user)\s{1,8}\S{1,64}\s{1,8}password\s{1,8}(?P<netrc>[^\s\"'`<>]++)"
     r"|(?<![\w-])(?:password|passphrase)\s{1,4}(?!sha|md5|base|argon|oauth|utf)(?P<said>(?=[a-z]*+[A-Z0-9])(?=\D{0,"
-    r"40}\d)[A-Za-z0-9]{6,64}+)(?![\w(./=-])"
+    r"40}\d)[A-Za-z0-9]{6,64}+)(?![\w(./=-])",
 )
 _QUERY = re.compile(
     r"[?&](?:key|sig|signature|token|access_token|auth|secret|password|pw|api_?key)=(?P<value>[^\s&\"'`<>#{}$]++)"
 )
-_HEADER = re.compile(
+_HEADER = Prefiltered(
+    "authorization bearer cookie: x-",
     r"(?:[Aa]uthorization|AUTHORIZATION)[\\\"'\]]{0,4}\s{0,4}[:=]\s{0,4}[\\\"']{0,4}(?:(?:[Bb]earer|[Bb]asic|[Tt]oken|"
     r"[Dd]igest|ApiKey)\s{1,4})?+"
     r"(?P<bare>[^\s\"'`<>]++(?:\s{1,3}[A-Za-z]{2,24}=[^\s\"'`<>]++)*+)"
     r"|(?:[Bb]earer|BEARER)\s{1,4}(?P<bearer>[\w.~+/=-]{12,}+)"
     r"|(?:[Cc]ookie|COOKIE):\s{0,4}+(?P<cookie>[^\n\"'`<>]++)"
-    r"|(?<![\w-])[Xx]-[\w-]{0,24}?(?:[Aa]uth|[Kk]ey)(?:-[\w-]{0,16})?:\s{0,4}(?P<own>[^\s\"'`<>]++)"
+    r"|(?<![\w-])[Xx]-[\w-]{0,24}?(?:[Aa]uth|[Kk]ey)(?:-[\w-]{0,16})?:\s{0,4}(?P<own>[^\s\"'`<>]++)",
 )
 
 _REST = r"[^\n;|&]{0,160}?\s"
-_TOOLS = re.compile(
+_TOOLS = Prefiltered(
+    "sshpass mysql mariadb login redis-cli mongo ldap zip 7z smbclient htpasswd aws secret heroku kubectl curl",
     r"(?<![\w./-])(?:sshpass\s{1,4}-p\s{0,4}"
     rf"|(?:mysql|mysqldump|mysqladmin|mariadb){_REST}-p"
     rf"|(?:docker|podman|helm|oc|buildah|skopeo){_REST}{{0,1}}login{_REST}-p\s{{0,4}}"
@@ -64,17 +72,19 @@ _TOOLS = re.compile(
     rf"|gh\s{{1,4}}secret\s{{1,4}}set{_REST}(?:--body|-b)[\s=]{{1,4}}|heroku\s{{1,4}}config:set\s{{1,4}}\w{{1,40}}="
     rf"|kubectl{_REST}--from-literal[\s=]{{1,4}}[\w.-]{{1,64}}=|curl{_REST}(?:-b|--cookie)[\s=]{{1,4}}(?=[\"']?\w{{1,"
     rf"40}}=)"
-    r")(?!<)(?=[^\s-])" + _VALUE
+    r")(?!<)(?=[^\s-])" + _VALUE,
 )
 _FRAGMENT = re.compile(r"(?:--from-literal[\s=]{1,4}[\w.-]{1,64}=|-pass(?:in|out)?\s{1,4}pass:)(?!<)" + _VALUE)
-_PIPED = re.compile(
+_PIPED = Prefiltered(
+    "passw",
     r"(?<!\w)(?:echo|printf)\s{1,4}(?:-n\s{1,4})?(?!<)(?P<value>\"[^\"\n<>]{1,200}+\"|'[^'\n"
     r"<>]{1,200}+'|[^\s\"'|<>;&]{1,200}+)"
-    r"\s{0,4}\|\s{0,4}(?:sudo\s{1,4})?(?:chpasswd|passwd|[a-z][^\n|;&]{0,120}--password-stdin)"
+    r"\s{0,4}\|\s{0,4}(?:sudo\s{1,4})?(?:chpasswd|passwd|[a-z][^\n|;&]{0,120}--password-stdin)",
 )
-_LOGIN = re.compile(
+_LOGIN = Prefiltered(
+    "-u",
     r"(?<![\w-])(?:-u|--user)(?:\s{1,4}|=)?[\"']?"
-    r"(?P<login>[^\s:\"'<>/-][^\s:\"'<>/]{0,63}:(?!\d{1,5}(?:[\s\"'/]|\Z)|\s|//)[^\s\"'<>]++)"
+    r"(?P<login>[^\s:\"'<>/-][^\s:\"'<>/]{0,63}:(?!\d{1,5}(?:[\s\"'/]|\Z)|\s|//)[^\s\"'<>]++)",
 )
 _INVITE = re.compile(r"(?:(?<=hivemesh join )|(?<=hivemesh machine join )|(?<=relay join ))[^\s<>-][^\s<>]{11,}+")
 
@@ -105,9 +115,9 @@ def drop_headers(text: str) -> str:
 
 def drop_typed(text: str) -> str:
     """Replace passwords and logins in commands that take them as arguments or input, and HiveMesh invites."""
-    for rule in (_TOOLS, _FRAGMENT, _PIPED):
-        text = rule.sub(_replace_value, text)
-    return _INVITE.sub("<invite>", _LOGIN.sub(lambda found: _replace_group(found, "login", "<login>"), text))
+    text = _PIPED.sub(_replace_value, _FRAGMENT.sub(_replace_value, _TOOLS.sub(_replace_value, text)))
+    text = _LOGIN.sub(lambda found: _replace_group(found, "login", "<login>"), text)
+    return _INVITE.sub("<invite>", text) if " join " in text else text
 
 
 def _replace_group(found: re.Match[str], group: str, placeholder: str) -> str:

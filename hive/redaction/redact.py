@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from hive.redaction.named_values import drop_headers, drop_named, drop_typed
+from hive.redaction.prefilter import Prefiltered
 
 TEXT_CHARS_MAX = 128 * 1024
 """Characters of a text that is searched for secrets; a longer one is replaced as a whole by ``<too-long>``."""
@@ -114,7 +115,10 @@ _PEM_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+
 
 # Keys and tokens with a known prefix; a project's name has them in lower case.
 
-_PREFIXED = re.compile(
+_PREFIXED = Prefiltered(
+    "akia asia agpa aida aroa anpa anva abia acca ghp_ gho_ ghu_ ghs_ ghr_ "
+    "github_pat_ glp gldt glrt glcbt gls xox xapp- sk k_live k_test "
+    "aiza ya29. npm_ pypi- hf_ dop_v1_ sg. key- fq_ shp dapi eaa dckr_ hv atatt3 sq0 :// ntfy lin_api_ :aa hm eyj",
     r"(?P<aws>(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA|ANVA|ABIA|ACCA)[A-Z0-9]{16}|akia[a-z0-9]{16}(?![a-z0-9]))"
     r"|(?P<github>(?:gh[pousr]_|github_pat_)\w{6,}+)"
     r"|(?P<gitlab>gl(?:pat|ptt|dt|rt|cbt|soat)-[\w-]{8,}+)"
@@ -130,7 +134,7 @@ _PREFIXED = re.compile(
     r"ntfy\.sh/[\w-]++"
     r"|lin_api_\w{20,}+|(?<!\d)\d{8,10}:AA[\w-]{30,36}+|(?<![A-Za-z0-9])hm[a-hj-z]_[\w-]{16,}+)"
     r"|(?P<invite>(?<![A-Za-z0-9])hmi_[\w-]{12,}+)"
-    r"|(?P<jwt>eyJ[\w-]{12,}+(?:\.[\w-]++){0,4})"
+    r"|(?P<jwt>eyJ[\w-]{12,}+(?:\.[\w-]++){0,4})",
 )
 _TYPE_OF = {
     "aws": "<aws-key>",
