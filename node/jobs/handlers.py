@@ -218,7 +218,8 @@ class JobHandlers:
                     return row
                 with trio.move_on_after(REFRESH_S):
                     await changed.wait()
-                await trio.sleep(FOLLOW_S)
+                # Each event has the whole job, so a large one is sent less often.
+                await trio.sleep(FOLLOW_S * max(1, len(row["steps"]) / 10))
         finally:
             here.followers[id_] -= 1
             if not here.followers[id_]:

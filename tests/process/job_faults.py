@@ -28,7 +28,7 @@ def _described(written: Any) -> str:
         for ids in (written.removed, [action.id for action in written.added])
     )
     return (
-        f"{'end of ' + ended if ended else 'a task has started' if written.task else written.summary['state']}"
+        f"{'end of ' + ended if ended else 'a task has started' if written.task else written.summary.get('state')}"
         f"{' -> ' + begun if begun else ''}"
     )
 

@@ -36,6 +36,7 @@ from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin,
 from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Ended, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
+from node.jobs.steps.budget import reserved_usd
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.context import TaskContext
@@ -163,6 +164,7 @@ class Jobs:
             try:
                 await run.run()
             finally:
+                await run.fold_deltas()
                 del self._runs[run.id]
 
         self._runs[run.id] = run
@@ -402,7 +404,8 @@ class Jobs:
                     *(one for one in self._uncounted if now_s < one[0]),
                     (now_s + UNCOUNTED_S, event.cost_usd),
                 ]
-            self.wake()
+            if (run.reserved_usd, run.job.cost_usd) != (reserved_usd(before), before.cost_usd):
+                self.wake()
         self._notify()
 
     def stopped(self, run: JobRun) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Protocol
 
@@ -19,6 +20,7 @@ from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.jobs import engine
 from node.jobs.plan.profile import Profile
+from node.jobs.service.delta import Delta, delta_of
 from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, decode_job
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
@@ -31,6 +33,8 @@ RETRY_S = 2.0
 """Pause after a write that the disk refused."""
 TICK_S = 0.05
 """Least pause between two ticks."""
+STEPS_PER_DELTA = 8
+"""For so many steps a job may store one delta before its whole row again, so the cost of an event does not grow."""
 
 _log = logging.getLogger(__name__)
 
@@ -96,6 +100,7 @@ class JobRun:
         self.items: dict[str, str] = {}
         self.users = 0
         self._body, self._store, self._around, self._is_new = stored.body, store, around, is_new
+        self._deltas = stored.deltas
         self._lock = trio.Lock()
         self._woken = Wakeup()
         self._scopes: dict[str, trio.CancelScope] = {}
@@ -162,6 +167,7 @@ class JobRun:
                     added=added,
                     removed=removed,
                     task=event.task if isinstance(event, Started) else "",
+                    delta=self._delta_to(draft),
                 )
                 before, self.job, self._body = None if self._is_new else self.job, draft, body
             finally:
@@ -170,6 +176,19 @@ class JobRun:
             self.is_closed, self._is_new, self.trouble = False, False, ""
             self.wake()
             self._around.committed(self, before, event)
+
+    def _delta_to(self, job: Job) -> Delta | None:
+        """Choose a delta only while the job simply runs, because others read its state from its row."""
+        is_running = not self._is_new and self.job.state == job.state == "running"
+        return delta_of(self.job, job) if is_running and self._deltas < len(job.steps) // STEPS_PER_DELTA else None
+
+    async def fold_deltas(self) -> None:
+        """Bring the job's row up to date, for the metrics and for older versions; a failure loses nothing."""
+        if self._deltas:
+            with suppress(MeshError), trio.CancelScope(shield=True):
+                async with self._lock:
+                    if not (self.stop or self.is_closed):  # A job that was given up must stay so.
+                        await self._write(self.job, self.origin, self._body)
 
     async def _write(
         self,
@@ -181,6 +200,7 @@ class JobRun:
         removed: list[str] | None = None,
         task: str = "",
         is_closed: bool = False,
+        delta: Delta | None = None,
     ) -> None:
         ended_ms = int(self._around.now() * 1000) if is_closed else None
         change = Change(
@@ -188,14 +208,16 @@ class JobRun:
             int(job.created * 1000),
             origin,
             body,
-            self._around.summary(job, origin),
+            {} if delta else self._around.summary(job, origin),
             added or (),
             removed or (),
             task,
             ended_ms,
+            delta,
         )
         with trio.CancelScope(shield=True):  # Else the disk could be ahead of the memory.
             await self._store.put(change)
+        self._deltas = self._deltas + 1 if delta else 0
 
     async def insist(self, write: Callable[[], Awaitable[None]]) -> None:
         """Repeat a commit until the disk takes it."""
@@ -251,7 +273,9 @@ class JobRun:
             found = self._around.conditions(self)
             if (found.held, found.left_usd, found.machines) != (self.job.held, self.job.left_usd, self.job.machines):
                 await self.insist(partial(self.apply, None))
-            await self._woken.wait(LOOK_S if due is None else min(LOOK_S, max(TICK_S, due - self._around.now())))
+            wait_s = LOOK_S if due is None else min(LOOK_S, max(TICK_S, due - self._around.now()))
+            if not await self._woken.wait(wait_s):
+                await self.fold_deltas()
 
     async def _close(self) -> None:
         async with self._lock:

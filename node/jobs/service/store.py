@@ -1,10 +1,11 @@
-"""The tables of jobs in ``tasks.db``: each job with its outbox and its tasks. Contains only SQL and encoding."""
+"""The tables of jobs in ``tasks.db``: each job with its deltas, outbox and tasks. Contains only SQL and encoding."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import reduce
 from typing import Any, TypeVar
 
 import msgspec
@@ -12,6 +13,7 @@ from msgspec import Struct
 
 from mesh.base.db import Connection, Database
 from node.jobs.branch.base import Base
+from node.jobs.service.delta import Delta, apply_delta
 from node.jobs.state.actions import Action
 from node.jobs.state.job import Job
 from node.jobs.state.stack import Stack
@@ -27,6 +29,11 @@ ALL_MAX = 2_000
 Json = dict[str, Any]
 _Value = TypeVar("_Value")
 _JOBS, _ACTIONS = msgspec.json.Decoder(Job), msgspec.json.Decoder(Action)
+_DELTAS = msgspec.json.Decoder(Delta)
+_IS_DELTA = "id GLOB 'delta *'"
+"""Deltas share the outbox's table. A new table would keep older versions from opening the database; this way they only
+leave a job with deltas alone, as one that they cannot read.
+"""
 
 
 class UnreadableJob(ValueError):
@@ -60,12 +67,13 @@ class Origin(Struct, frozen=True, omit_defaults=True):
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """A job as it is on disk."""
+    """A job as it is on disk, after its ``deltas`` were applied."""
 
     origin: Origin
     body: bytes
     outbox: tuple[Action, ...] = ()
     is_closed: bool = False
+    deltas: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +85,7 @@ class Change:
         removed: Ids of the actions that leave the outbox.
         task: A task that is kept as long as the job is unfinished.
         ended_ms: Set once nothing is left to do.
+        delta: Is stored in place of the whole row, which stays as it is.
     """
 
     id: str
@@ -88,6 +97,7 @@ class Change:
     removed: Sequence[str] = ()
     task: str = ""
     ended_ms: int | None = None
+    delta: Delta | None = None
 
 
 def decode_job(body: bytes) -> Job:
@@ -111,7 +121,7 @@ def job_origins(connection: Connection) -> dict[str, str]:
     return found
 
 
-def _put(connection: Connection, change: Change) -> None:
+def _put_row(connection: Connection, change: Change) -> None:
     encode = msgspec.json.encode
     connection.execute(
         "INSERT INTO job (id, created_ms, ended_ms, format, origin, summary, body) VALUES (?, ?, ?, ?, ?, ?, "
@@ -128,6 +138,19 @@ def _put(connection: Connection, change: Change) -> None:
             change.body,
         ),
     )
+    connection.execute(f"DELETE FROM job_action WHERE job = ? AND {_IS_DELTA}", (change.id,))
+
+
+def _put(connection: Connection, change: Change) -> None:
+    encode = msgspec.json.encode
+    if change.delta is None:
+        _put_row(connection, change)
+    else:
+        connection.execute(
+            "INSERT INTO job_action SELECT ?1, 'delta ' || count(*), ?2"
+            f" FROM job_action WHERE job = ?1 AND {_IS_DELTA}",
+            (change.id, encode(change.delta)),
+        )
     connection.executemany(
         "INSERT INTO job_action (job, id, body) VALUES (?, ?, ?)",
         [(change.id, one.id, encode(one)) for one in change.added],
@@ -193,9 +216,20 @@ class JobStore:
                 raise UnreadableJob("it was given up")
             outbox = tuple(
                 _decoded(_ACTIONS, data)
-                for (data,) in self._rows("SELECT body FROM job_action WHERE job = ? ORDER BY rowid", id_)
+                for (data,) in self._rows(
+                    f"SELECT body FROM job_action WHERE job = ? AND NOT {_IS_DELTA} ORDER BY rowid", id_
+                )
             )
-            return Stored(_decoded(msgspec.json.Decoder(Origin), origin), body, outbox, ended_ms is not None)
+            deltas = [
+                _decoded(_DELTAS, data)
+                for (data,) in self._rows(
+                    f"SELECT body FROM job_action WHERE job = ? AND {_IS_DELTA} ORDER BY rowid", id_
+                )
+            ]
+            state = msgspec.json.encode(reduce(apply_delta, deltas, decode_job(body))) if deltas else body
+            return Stored(
+                _decoded(msgspec.json.Decoder(Origin), origin), state, outbox, ended_ms is not None, len(deltas)
+            )
         raise UnreadableJob("it has been deleted")
 
     def origin(self, id_: str) -> Origin | None:

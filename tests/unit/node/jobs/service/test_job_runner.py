@@ -17,7 +17,7 @@ from node.jobs.branch.base import Base
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.service import runner
 from node.jobs.service.runner import JobRun
-from node.jobs.service.store import LISTED_MAX, Change, JobStore, Json, Origin, Stored
+from node.jobs.service.store import LISTED_MAX, Change, JobStore, Json, Origin, Stored, decode_job
 from node.jobs.state.actions import Action, Inspect, Merge, RunCommand
 from node.jobs.state.events import Conditions, Done, Ended, Event, Inspected, Merged, Order
 from node.jobs.state.job import Job
@@ -29,12 +29,13 @@ ORIGIN = Origin(Base("/shop", "/shop/.git/objects", "0" * 40))
 class Disk(JobStore):
     """A store that can be full."""
 
-    refusals = 0
+    refusals = written_bytes = 0
 
     async def put(self, change: Change) -> None:
         if self.refusals:
             self.refusals -= 1
             raise StorageFull("the disk is full")
+        self.written_bytes += len(msgspec.json.encode(change.delta) if change.delta else change.body)
         await super().put(change)
 
 
@@ -46,8 +47,14 @@ class World:
         self.act: Callable[[Action], object] = lambda action: None
         self.troubled = trio.Event()
 
-    async def new(self, id_: str = "job") -> JobRun:
-        plan = Plan((StepPlan("one", run="true"), StepPlan("two", run="true", after=("one",))))
+    async def new(self, id_: str = "job", more: int = 0) -> JobRun:
+        plan = Plan(
+            (
+                StepPlan("one", run="true"),
+                StepPlan("two", run="true", after=("one",)),
+                *(StepPlan(f"s{at}", run="true") for at in range(more)),
+            )
+        )
         job = engine.new_job(id_, project="shop", text="tasks", base=ORIGIN.base.commit, now=1, plan=plan)
         run = JobRun(Stored(ORIGIN, msgspec.json.encode(job)), self.store, self, is_new=True)
         await run.apply(None)
@@ -63,7 +70,7 @@ class World:
         return {"state": job.state}
 
     def committed(self, run: JobRun, before: Job | None, event: Event | None) -> None:
-        assert msgspec.json.encode(run.job) == self.store.get(run.id).body
+        assert run.job == decode_job(self.store.get(run.id).body)
 
     def stopped(self, run: JobRun) -> None:
         self.troubled.set()
@@ -111,6 +118,26 @@ async def test_a_runner_that_ends_in_an_action_leaves_it_to_the_next(world: Worl
         world.finished,
     ) == ("ready", 2, 2, ["job"])
     assert (world.store.unfinished(), world.store.get("job").outbox) == ([], ())
+
+
+async def test_a_large_job_reads_back_whole_after_each_event_and_writes_in_proportion(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(runner, "LOOK_S", 3_600)
+    monkeypatch.setattr("node.jobs.steps.turn.LOG_MAX", 50)
+    per_step = []
+    for steps in (24, 72):
+        world.store.written_bytes = 0
+        run = await world.new(f"job{steps}", steps - 2)
+        with trio.CancelScope() as scope:
+            world.act = lambda _, run=run, scope=scope: world.store.get(run.id).deltas > 1 and scope.cancel()
+            await run.run()
+        assert scope.cancelled_caught
+        world.act, again = lambda _: None, JobRun(world.store.get(run.id), world.store, world)
+        await again.run()
+        assert (again.job.state, len(again.job.landings), world.store.get(run.id).deltas) == ("ready", steps, 0)
+        per_step.append(world.store.written_bytes / steps)
+    assert per_step[1] < 1.5 * per_step[0]
 
 
 async def test_a_full_disk_delays_a_result_and_repeats_no_action(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
