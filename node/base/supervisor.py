@@ -250,6 +250,7 @@ class Supervisor:
         """Call ``Nursery.start``: an error before the start is the caller's, and the work must contain the
         later ones.
         """
+        self._spawn(trio.lowlevel.checkpoint, work)  # Tells a closed nursery from a RuntimeError of the work.
         return await self._nursery.start(work, *args)
 
     @asynccontextmanager

@@ -284,10 +284,12 @@ class LiveSettings:
             async with self._editing:
                 result = await trio.to_thread.run_sync(change)
                 self._settings = await trio.to_thread.run_sync(self._read)
-                for listener in self._listeners:
-                    listener()
-                for write in self._writers:
-                    await write()
+                try:
+                    for listener in self._listeners:
+                        listener()
+                finally:  # While the node stops a listener can fail, and the hook must still get the rules.
+                    for write in self._writers:
+                        await write()
         return result
 
     def _read(self) -> Settings:

@@ -14,8 +14,10 @@ import trio
 
 from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database, StorageFull
+from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId, base32
 from node.base.operations.caller import ProcessKey
+from node.base.supervisor import open_supervisor
 from node.base.system.processes import start_time
 from node.coordination.claims.claim import Claim
 from node.coordination.claims.exclusive import store
@@ -75,6 +77,16 @@ async def test_a_claim_outlasts_a_restart_but_no_reboot_and_tokens_go_on(tmp_pat
         assert service.core(held.repository).holder.periods.rows == {"one": HeldPeriod(held)}
     async with running(tmp_path, boot="second") as service:
         assert (await service.take(replace(WANTED, id="two"), "second", 60, 30)).token == held.token + 1
+
+
+async def test_an_event_after_the_end_of_its_tasks_is_told_that_the_node_stops(tmp_path: Path) -> None:
+    async with running(tmp_path) as service:
+        async with open_supervisor("exclusive claims") as ended:
+            await service.runner.start(ended)
+        with pytest.raises(Unreachable, match="the node is stopping"):
+            await service.take(WANTED, "late", 60)
+        with pytest.raises(Unreachable, match="the node is stopping"):
+            await ended.start(service.run)
 
 
 async def test_a_grant_that_was_not_committed_is_not_answered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
