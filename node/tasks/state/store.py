@@ -466,6 +466,7 @@ class TaskStore:
     def __init__(self, database: Database, entered: Callable[[Task, str], None] = lambda task, state: None) -> None:
         self._entered = entered
         self._database = database
+        self._last_read: tuple[tuple[Key, int], Task | None] | None = None
         self.damage: Damaged | None = None
         self.on_terminal: Callable[[Task], None] = lambda task: None
 
@@ -548,8 +549,11 @@ class TaskStore:
         await self._database.write(lambda connection: forget_tasks(connection, keys))
 
     def get(self, key: Key) -> Task | None:
-        """Read a task."""
-        return self._database.read(lambda connection: read_task(connection, key))
+        """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
+        asked = key, self._database.read(lambda connection: connection.execute("PRAGMA data_version").get)
+        if self._last_read is None or self._last_read[0] != asked:
+            self._last_read = asked, self._database.read(lambda connection: read_task(connection, key))
+        return self._last_read[1]
 
     def attempts(self, key: Key) -> list[Task]:
         """Read every attempt at a task on its side, first one first."""
