@@ -90,6 +90,7 @@ class JobSpec:
         takes_input: The command gets its input from the requester while it runs.
         before: Step that runs first, with its output in the same log; if it fails, the command does not run.
         after: Step that runs when the command has ended or was ended; its standard output becomes the file ``result``.
+            Its sandbox may be made as soon as the command starts.
         after_s: Time limit of the step ``after``.
         masked: Values to mask in the output.
         in_pane: The executor's standard output is a terminal, which the command and ``before`` get in place of pipes.

@@ -31,6 +31,7 @@ from node.tasks.executor.limits import ProcessLimits
 from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
 from node.tasks.executor.process_tree import ProcessTree, now_s
 from node.tasks.executor.received_job import Received
+from node.tasks.executor.sandbox_status import children_of
 from node.tasks.executor.spawn import uses_bwrap
 
 TYPE_CHECKING = False
@@ -96,6 +97,8 @@ class Executor:
             from node.tasks.executor.command_input import CommandInput
 
             self._input = CommandInput(folder)
+        self._collector: ProcessTree | None = None
+        self._result = -1
         self._exit = self._reserve_exit()
         self._limits = ProcessLimits(folder, job.memory_bytes_max, job.processes_max, job.disk_bytes_max, now_s())
 
@@ -135,6 +138,7 @@ class Executor:
             return
         self._write_birth(tree.pid)
         self._notify(b"s")
+        self._prepare_collector(tree)
         tree.wait(due_s)
         if self._pane is not None and tree.outcome == "exited" and self._pane.is_hung_up:
             tree.outcome = "hung_up"
@@ -166,6 +170,14 @@ class Executor:
             return error.errno or 1
         return tree.start(tty=tree.terminal.device)
 
+    def _prepare_collector(self, tree: ProcessTree) -> None:
+        """Make the collector's sandbox while the command runs. Its script begins only in :meth:`_collect`."""
+        after = self._job.after
+        # Only the list of children shows that the collector is the last one.
+        if after is not None and uses_bwrap(after) and uses_bwrap(self._job) and children_of(os.getpid()):
+            self._collector = self._start_collector(self._control)
+            tree.spared = self._collector.pid if self._collector else 0
+
     def _collect(self, tree: ProcessTree) -> bool:
         """Run the step that collects the result, however the command ended.
 
@@ -175,36 +187,42 @@ class Executor:
         Returns:
             True if there is a result.
         """
-        after, cancelled = self._job.after, tree.outcome == "cancelled"
-        if after is None or tree.unkillable:
+        cancelled, collector = tree.outcome == "cancelled", self._collector
+        if tree.unkillable:
             return False
+        if collector is not None and (cancelled or not tree.spared):
+            collector.close_hold()
+            collector = None
         try:
-            result = open_file(self._folder, "result.new", os.O_WRONLY | os.O_CREAT | os.O_EXCL)
-        except OSError:
-            return False
-        try:
-            job = self._job
-            # A command is ended some time after it exceeded the limit, and storing its changes takes up to their size
-            # twice more.
-            limits = ProcessLimits(
-                self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s()
-            )
-            control = os.pipe()[0] if cancelled else self._control
-            collector = ProcessTree(
-                after, job.limits, control, limits, job.term_s, 0, lambda stream, data: None, lambda: None
-            )
-            if collector.start(kept=result):
+            collector = collector or self._start_collector(os.pipe()[0] if cancelled else self._control)
+            if collector is None:
                 return False
-            collector.wait(now_s() + min(job.after_s, CANCELLED_AFTER_S if cancelled else job.after_s))
+            collector.wait(now_s() + (min(self._job.after_s, CANCELLED_AFTER_S) if cancelled else self._job.after_s))
             if collector.status != 0 or collector.outcome != "exited":
                 return False
-            sync_to_disk(result)
+            sync_to_disk(self._result)
             os.rename("result.new", "result", src_dir_fd=self._folder, dst_dir_fd=self._folder)
         except OSError:
             return False
-        finally:
-            os.close(result)
         return True
+
+    def _start_collector(self, control: int) -> ProcessTree | None:
+        """Start the step that collects the result; None if there is no such step, or it cannot start."""
+        job = self._job
+        if job.after is None:
+            return None
+        # A command is ended some time after it exceeded the limit, and storing its changes takes up to their size twice
+        # more.
+        limits = ProcessLimits(self._folder, job.memory_bytes_max, job.processes_max, 4 * job.disk_bytes_max, now_s())
+        collector = ProcessTree(
+            job.after, job.limits, control, limits, job.term_s, 0, lambda stream, data: None, lambda: None
+        )
+        try:
+            if self._result < 0:
+                self._result = open_file(self._folder, "result.new", os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+            return None if collector.start(kept=self._result) else collector
+        except OSError:
+            return None
 
     def _write_birth(self, main: int) -> None:
         """Record this process and the command's, for a node that finds this executor killed."""

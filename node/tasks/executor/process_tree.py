@@ -13,7 +13,7 @@ import time
 from node.base.system.optional_calls import open_pidfd
 from node.base.system.processes import LINUX, descendants, parents, send_signal
 from node.tasks.executor.limits import CHECK_S, ProcessLimits
-from node.tasks.executor.sandbox_status import open_command, read_status
+from node.tasks.executor.sandbox_status import children_of, open_command, read_status
 from node.tasks.executor.spawn import spawn, uses_bwrap
 
 TYPE_CHECKING = False
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 READ_BYTES = 240 * 1024
 PIPE_BYTES = 1 << 20
 CLOSE_LOOK_MS = 20
-LOOK_INSIDE_S = 30.0
-"""Longest search for the command in its sandbox; then only its exit code will be known."""
 LEFTOVER_TERM_S = 1.0
 """Processes that a command left running get SIGTERM, and are killed after this long."""
 UNKILLABLE_S = 30.0
@@ -72,6 +70,8 @@ class ProcessTree:
         unkillable: Processes that could not be ended.
         terminal: Terminal of the command that is served while it runs, and closed at its end; or None.
         pane: Controlling terminal of the executor, in whose foreground the command runs; or None.
+        spared: Another child of the executor, which is neither waited for nor signalled, and nor are its descendants; 0
+            for none, and once it has ended.
 
     Args:
         command: The command.
@@ -95,7 +95,7 @@ class ProcessTree:
         on_output: Callable[[int, bytes], None],
         on_progress: Callable[[], None],
     ) -> None:
-        self.pid = self._proxy = 0
+        self.pid = self.spared = self._proxy = 0
         self.status: int | None = None
         self.outcome = "exited"
         self.leftovers = self.unkillable = 0
@@ -112,19 +112,17 @@ class ProcessTree:
         self._on_progress = on_progress
         self._poll = select.poll()
         self._streams: dict[int, int] = {}
-        self._check_s = now_s() + CHECK_S
-        self._look_until_s = now_s() + LOOK_INSIDE_S
-        self._pidfd = self._sandboxed = -1
+        self._pidfd = self._sandboxed = self._hold = -1
         self._stage = RUNNING
-        self._look_ms = 1
-        self._due = 0.0
+        self._look_ms = 1.0
+        self._due = self._check_s = 0.0
         self._childless_s: float | None = None
         self._give_up_s = 0.0
         self._input: CommandInput | None = None
         self._on_tty = False
 
     def start(self, kept: int = -1, given: CommandInput | None = None, tty: int = -1) -> int:
-        """Start the command.
+        """Start the command. With ``bwrap`` this only makes its sandbox, and it begins in :meth:`wait`.
 
         Args:
             kept: Descriptor of a file for its standard output, in place of ``on_output``; -1 for none.
@@ -141,8 +139,11 @@ class ProcessTree:
         else:
             out, err = self._pipe(1) if kept < 0 else os.dup(kept), self._pipe(2)
             stdin = -1 if given is None else given.open(self._poll)
-        self.pid, self._proxy, error = spawn(self._command, self._limits, out, err, stdin, on_tty=self._on_tty)
-        for fd in (out, err, stdin):
+        hold = self._open_hold() if self._in_bwrap else -1
+        self.pid, self._proxy, error = spawn(
+            self._command, self._limits, out, err, stdin, on_tty=self._on_tty, hold=hold
+        )
+        for fd in (out, err, stdin, hold):
             if fd >= 0:
                 os.close(fd)
         if error:
@@ -161,6 +162,31 @@ class ProcessTree:
         self._poll.register(reading, select.POLLIN)
         return writing
 
+    def _open_hold(self) -> int:
+        """Open the socket at which a command waits in its sandbox, watch one end and return the other."""
+        import _socket
+
+        self._hold, other = (end.detach() for end in _socket.socketpair())
+        self._poll.register(self._hold, select.POLLIN)
+        return other
+
+    def _release(self) -> None:
+        """Open the pidfd of the command that waits in its sandbox, and let it begin unless it is being ended."""
+        try:
+            if os.read(self._hold, 1) and self._stage == RUNNING:
+                self._sandboxed = open_command(self.pid)
+                os.write(self._hold, b"\n")
+        except ConnectionError:
+            return
+        finally:
+            self.close_hold()
+
+    def close_hold(self) -> None:
+        """Close that socket; a command that still waits there ends without having begun."""
+        self._poll.unregister(self._hold)
+        os.close(self._hold)
+        self._hold = -1
+
     def _watch_main_process(self) -> None:
         """Wake the poll when the command's process ends, where the system supports it."""
         try:
@@ -175,7 +201,7 @@ class ProcessTree:
         Args:
             due_s: Time at which the command is ended, on the clock of :func:`now_s`.
         """
-        self._due = due_s
+        self._due, self._check_s = due_s, now_s() + CHECK_S
         self._poll.register(self._control, select.POLLIN)
         while not self._is_over():
             self._round()
@@ -194,6 +220,8 @@ class ProcessTree:
         ):
             if fd in self._streams:
                 grew = self._read_stream(fd) or grew
+            elif fd == self._hold:
+                self._release()
             elif (self._input is not None and self._input.handle(fd, events)) or (
                 terminal is not None and terminal.handle(fd)
             ):
@@ -202,8 +230,6 @@ class ProcessTree:
                 self._end("cancelled")
         if grew:
             self._on_progress()
-        if self._looks_inside:
-            self._sandboxed = open_command(self.pid)
         self._reap()
         if self.pane is not None and self.status is None:
             self.pane.pass_on_hang_up(self.pid)
@@ -221,18 +247,13 @@ class ProcessTree:
             self._stage, self._give_up_s = KILLING, now_s() + UNKILLABLE_S
             self._kill_all()
 
-    @property
-    def _looks_inside(self) -> bool:
-        """True until the command in the sandbox is found."""
-        return self._in_bwrap and self._sandboxed < 0 and self._stage == RUNNING and now_s() < self._look_until_s
-
     def _pause_ms(self) -> int:
         if self._stage != RUNNING:
             # Short at first: the last processes usually end right after the command.
-            self._look_ms = min(CLOSE_LOOK_MS, 2 * self._look_ms)
-            return self._look_ms
+            self._look_ms = min(CLOSE_LOOK_MS, 1.1 * self._look_ms)
+            return int(self._look_ms)
         left_ms = max(0, int((min(self._due, self._check_s) - now_s()) * 1000) + 1)
-        return left_ms if self._pidfd >= 0 and not self._looks_inside else min(left_ms, CLOSE_LOOK_MS)
+        return left_ms if self._pidfd >= 0 else min(left_ms, CLOSE_LOOK_MS)
 
     def _read_stream(self, fd: int) -> bool:
         """Pass on one read of a pipe, and return True if there was data."""
@@ -257,15 +278,19 @@ class ProcessTree:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG | (os.WUNTRACED if self.pane else 0))
             except ChildProcessError:
-                if self._childless_s is None:
-                    self._childless_s = now_s()
-                return
+                break
             if pid == 0:
+                if self.spared and self.status is not None and children_of(os.getpid()) == [self.spared]:
+                    break
                 return
-            if pid == self.pid and self.pane is not None and os.WIFSTOPPED(status):
+            if pid == self.spared:
+                self.spared = 0
+            elif pid == self.pid and self.pane is not None and os.WIFSTOPPED(status):
                 self.pane.on_stopped(pid, os.WSTOPSIG(status))
             elif pid == self.pid:
                 self._on_main_ended(status)
+        if self._childless_s is None:
+            self._childless_s = now_s()
 
     def _on_main_ended(self, status: int) -> None:
         own = read_status(self._sandboxed) if self._sandboxed >= 0 else None
@@ -312,6 +337,9 @@ class ProcessTree:
     def _signal_all(self, number: int) -> int:
         """Send a signal to all descendants and the command's process group, and return the number of descendants."""
         found = descendants(os.getpid())
+        if self.spared:
+            others = {self.spared, *descendants(self.spared)}
+            found = [pid for pid in found if pid not in others]
         if not self._in_bwrap and self.status is None and number in (_SIGHUP, _SIGTERM):
             found = [pid for pid in found if pid != self._proxy]
         if self._in_bwrap and number in (_SIGHUP, _SIGTERM):

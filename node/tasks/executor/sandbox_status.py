@@ -1,8 +1,8 @@
 """Exit status of a command in a sandbox, to tell a signal from an exit code above 128.
 
 ``bwrap`` reports signal n as exit code 128 + n, like a shell. Since Linux 6.15 the kernel keeps the command's own
-status for a process that holds its pidfd. On older systems, and for commands that end within milliseconds, only the
-exit code is known.
+status for a process that holds its pidfd, so the command waits until that is open (``spawn``). On older systems only
+the exit code is known.
 """
 
 from __future__ import annotations
@@ -29,17 +29,18 @@ def open_command(holder: int) -> int:
         The descriptor, or -1 if the command has not started, has ended or cannot be found.
     """
     try:
-        return open_pidfd(_first_child(_first_child(holder)))
+        return open_pidfd(children_of(children_of(holder)[0])[0])
     except (OSError, IndexError):
         return -1
 
 
-def _first_child(pid: int) -> int:
-    fd = os.open(f"/proc/{pid}/task/{pid}/children", os.O_RDONLY)
+def children_of(pid: int) -> list[int]:
+    """List the children of a process that has one thread, with zombies; none if the kernel does not report them."""
     try:
-        return int(os.read(fd, 64).split()[0])
-    finally:
-        os.close(fd)
+        with open(f"/proc/{pid}/task/{pid}/children", "rb", buffering=0) as file:
+            return [int(child) for child in file.read().split()]
+    except OSError:
+        return []
 
 
 def read_status(pidfd: int) -> int | None:

@@ -10,7 +10,9 @@ An executor imports this module at its start, so it imports little.
 from __future__ import annotations
 
 import errno
+import fcntl
 import os
+import resource
 import select
 
 from node.base.system.optional_calls import memory_file
@@ -26,7 +28,11 @@ _IGNORED = (1, 2, 3, 13, 22, 25)
 """Signals that Python or the executor may ignore, and a command must not: HUP, INT, QUIT, PIPE, TTOU and XFSZ."""
 _TAKE_TTY = (b"setsid", b"-c")
 """Words before a command in a sandbox, where ``bwrap`` leads the session and takes no controlling terminal."""
-_ARGUMENTS_FD, _SECCOMP_FD, _INFO_FD, _BLOCK_FD = 3, 4, 5, 6
+_ARGUMENTS_FD, _SECCOMP_FD, _INFO_FD, _BLOCK_FD, _HOLD_FD = 3, 4, 5, 6, 7
+_HOLD = (b"/bin/sh", b"-c", b'echo >&7 && read -r hivemesh_go <&7 && exec "$@" 7<&-', b"sh")
+"""Words before a command in a sandbox: its process reports that it exists, and waits for a line. ``--block-fd`` cannot
+do this: it waits before that process exists, and also goes on when the executor has died.
+"""
 _PR_SET_PDEATHSIG, _SIGKILL = 1, 9
 _CLOSED_FDS = 1 << 16
 _LINE_BYTES_MAX = 256
@@ -48,7 +54,14 @@ def uses_bwrap(command: JobSpec | JobStep) -> bool:
 
 
 def spawn(
-    command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1, *, on_tty: bool = False
+    command: JobSpec | JobStep,
+    limits: Mapping[str, int],
+    out: int,
+    err: int,
+    stdin: int = -1,
+    *,
+    on_tty: bool = False,
+    hold: int = -1,
 ) -> tuple[int, int, int]:
     """Start a command in a process group of its own.
 
@@ -59,19 +72,20 @@ def spawn(
         err: Descriptor for its standard error.
         stdin: Descriptor for its standard input; -1 for the input in the job, or none.
         on_tty: All three are a terminal, in whose foreground it runs.
+        hold: Socket that a command in ``bwrap`` needs; it sends a line there, and begins when it gets one back.
 
     Returns:
         The pid of the command, the pid of its egress proxy or 0, and 0. If it did not start: 0, 0 and the error number.
     """
     try:
         os.chdir(command.cwd)
-        return _spawn(command, limits, out, err, stdin, on_tty)
+        return _spawn(command, limits, out, err, stdin, on_tty, hold)
     except OSError as error:
         return 0, 0, error.errno or 1
 
 
 def _spawn(
-    command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool
+    command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool, hold: int
 ) -> tuple[int, int, int]:
     files = search(command.argv[0], os.fsencode(command.env.get("PATH", "")))
     sandbox = command.sandbox
@@ -84,7 +98,7 @@ def _spawn(
         if sandbox is not None and not sandbox.seccomp:
             return _spawn_with_profile(command, sandbox, limits, streams, on_tty)
         if sandbox is not None:
-            return _spawn_sandboxed(command, sandbox, limits, streams, _TAKE_TTY if on_tty else ())
+            return _spawn_sandboxed(command, sandbox, limits, streams | {_HOLD_FD: hold}, _TAKE_TTY if on_tty else ())
         pid, worst = _fork(limits, files, list(command.argv), command.env, streams, on_tty)
         return pid, 0, worst
     finally:
@@ -133,7 +147,7 @@ def _spawn_sandboxed(
         opened += [info_writing, block]
         fds |= {_INFO_FD: info_writing, _BLOCK_FD: block}
         argv += [b"--info-fd", b"%d" % _INFO_FD, b"--block-fd", b"%d" % _BLOCK_FD]
-    pid, worst = _fork(limits, [program], [*argv, b"--", *first, *command.argv], {}, fds)
+    pid, worst = _fork(limits, [program], [*argv, b"--", *_HOLD, *first, *command.argv], {}, fds)
     for fd in opened:
         os.close(fd)
     if worst and proxy:
@@ -340,7 +354,6 @@ def _take_terminal(tty: int) -> None:
     new session.
     """
     import _signal
-    import fcntl
     import termios
 
     try:
@@ -357,13 +370,13 @@ def _take_terminal(tty: int) -> None:
 def _apart(fds: dict[int, int]) -> dict[int, int]:
     """Duplicate descriptors that would otherwise be overwritten while the others are moved into place."""
     opened = {place: os.open(os.devnull, os.O_RDONLY) if fd < 0 else fd for place, fd in fds.items()}
-    return {place: os.dup(fd) if fd in fds else fd for place, fd in opened.items()}
+    return {
+        place: fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, max(fds) + 1) if fd in fds else fd for place, fd in opened.items()
+    }
 
 
 def _limit(limits: Mapping[str, int]) -> None:
     """Set kernel limits for this process and its children; lower limits of the machine stay in force."""
-    import resource
-
     for name, wanted in limits.items():
         if not LINUX and name in ("nproc", "data"):
             continue

@@ -9,9 +9,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.base.system.processes import descendants
+from node.base.system.processes import descendants, send_signal
+from node.tasks.executor.job import JobStep
+from node.tasks.executor.sandbox_status import children_of
+from node.tasks.launcher.bwrap import SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import ExecutorHandle
-from tests.fakes.launched import NeverEnded, processes_with, run_command
+from tests.fakes.launched import NeverEnded, processes_with, real_sandbox, run_command
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="what leaves its group is found on Linux only")
 WALLS = pytest.mark.parametrize("sandboxed", [False, True], ids=["bare", "walled"])
@@ -162,13 +165,46 @@ async def test_exit_codes_are_the_same_inside(tmp_path: Path, argv: list[str], c
 
 @pytest.mark.parametrize(("end", "status"), [("kill -9 $$", -9), ("exit 137", 137)])
 async def test_a_signal_in_a_sandbox_is_not_an_exit(tmp_path: Path, end: str, status: int):
-    """Since Linux 6.15; before, both are exits. The command writes more than its pipe holds, so it lives until the
-    executor has looked for it.
-    """
-    ran = await run_command(tmp_path, ["sh", "-c", f"head -c 2000000 /dev/zero; {end}"], sandboxed=True)
-    assert ran.exit.code == 137
+    """Since Linux 6.15; before, both are exits. Repeated, since a command that ends at once may be found by luck."""
     release = tuple(int(part) for part in os.uname().release.split("-")[0].split(".")[:2])
-    assert ran.exit.status == (status if release >= (6, 15) else 137)
+    for name in "abcde":
+        (tmp_path / name).mkdir()
+        ran = await run_command(tmp_path / name, end, sandboxed=True)
+        assert ran.exit.code == 137
+        assert ran.exit.status == (status if release >= (6, 15) else 137)
+
+
+@pytest.mark.parametrize("end", ["exit", "cancel", "collector killed", "executor killed"])
+async def test_the_collector_waits_in_its_sandbox_until_all_processes_have_ended(tmp_path: Path, end: str):
+    folder, env = tmp_path / "task", {"PATH": "/usr/bin:/bin"}
+    tree, word = folder / "tree", f"collector of {tmp_path}"
+    sandbox = build_launch(await real_sandbox(tmp_path), SandboxSpec(task_binds(str(folder)), env, str(tree)))
+    after = JobStep((b"sh", b"-c", b"echo once >>began; flock -n held cat began", word.encode()), env, tree, sandbox)
+    script = "setsid flock held sh -c 'touch locked; sleep 300' & until [ -e go ]; do sleep 0.02; done"
+
+    async def during(executor: ExecutorHandle) -> None:
+        # Two processes of bwrap, and the one that waits.
+        await until(lambda: (tree / "locked").exists() and len(processes_with(word)) == 3)
+        if end == "cancel":
+            executor.cancel()
+            return
+        if end != "exit":
+            (holder,) = set(children_of(executor.pid)).intersection(processes_with(word))
+            for pid in (holder, *descendants(holder)) if end == "collector killed" else (executor.pid,):
+                send_signal(pid, 9)
+            await until(lambda: not processes_with(word) and holder not in children_of(executor.pid))
+        (tree / "go").touch()
+
+    running = run_command(tmp_path, script, sandboxed=True, during=during, after=after, after_s=30, grace_s=30)
+    if end == "executor killed":
+        with pytest.raises(NeverEnded):
+            await running
+        assert not (tree / "began").exists()
+        return
+    ended = (await running).exit
+    assert (ended.outcome, ended.leftovers) == ("cancelled" if end == "cancel" else "exited", 0)
+    assert (folder / "result").read_bytes() == b"once\n"
+    assert not processes_with(word)
 
 
 @pytest.mark.parametrize("sandboxed", [pytest.param(False, id="bare"), pytest.param(True, id="walled")])
