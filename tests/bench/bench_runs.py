@@ -59,7 +59,7 @@ def queue(home: Path, name: str) -> None:
     print(
         f"  {TASKS} tasks of {TASK_S} s on {SLOTS} slots: {spent_s:.2f} s, ideal {ideal_s:.2f} s, "
         f"ratio {spent_s / ideal_s:.2f};"
-        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task (goal <= 40); "
+        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task; "
         f"asking took {asked_s / TASKS * 1000:.0f} ms each"
     )
 

@@ -181,6 +181,7 @@ class LogWriter:
         """Start a new segment if the present one is full or missing."""
         if self._fd >= 0 and self._segments[-1][1] + frame_bytes <= self._segment_bytes:
             return
+        self._start_writeback()
         self._leave()
         if self._folder < 0:
             self._make_folder()
@@ -189,6 +190,14 @@ class LogWriter:
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_EXCL
         self._fd = open_file(self._folder, segment_name(self.end), flags)
         self._segments.append([self.end, 0])
+
+    def _start_writeback(self) -> None:
+        """Let Linux begin to write a full segment to disk, without waiting, so that :meth:`sync` has little left."""
+        if self._fd >= 0 and hasattr(os, "posix_fadvise"):
+            try:
+                os.posix_fadvise(self._fd, 0, 0, os.POSIX_FADV_DONTNEED)
+            except OSError:
+                return
 
     def _make_folder(self) -> None:
         try:
