@@ -36,6 +36,7 @@ HANG_UP_S = 2.0
 """Time between SIGHUP and SIGTERM for the processes on a terminal."""
 
 _SIGHUP, _SIGTERM, _SIGKILL, _SIGSTOP = 1, 15, 9, 19 if LINUX else 17
+_SIGCONT = 18 if LINUX else 19
 _F_SETPIPE_SZ = 1031
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -95,7 +96,7 @@ class ProcessTree:
         on_output: Callable[[int, bytes], None],
         on_progress: Callable[[], None],
     ) -> None:
-        self.pid = self.spared = self._proxy = 0
+        self.pid = self.spared = self._proxy = self._init = 0
         self.status: int | None = None
         self.outcome = "exited"
         self.leftovers = self.unkillable = 0
@@ -230,6 +231,7 @@ class ProcessTree:
                 self._end("cancelled")
         if grew:
             self._on_progress()
+        self._continue_bwrap()
         self._reap()
         if self.pane is not None and self.status is None:
             self.pane.pass_on_hang_up(self.pid)
@@ -294,7 +296,7 @@ class ProcessTree:
 
     def _on_main_ended(self, status: int) -> None:
         own = read_status(self._sandboxed) if self._sandboxed >= 0 else None
-        self.status = status if own is None else own
+        self.status, self._init = status if own is None else own, 0
         if self.pane is not None:
             self.pane.on_ended()
         if self._proxy:
@@ -317,7 +319,18 @@ class ProcessTree:
         """Start to end all processes."""
         self.outcome = outcome
         self._stage, self._due = (HANGING_UP, now_s() + HANG_UP_S) if self._on_tty else (ENDING, now_s() + self._term_s)
+        if self._sandboxed >= 0 and (inits := children_of(self.pid)):
+            # bwrap would kill the sandbox at the command's end, while others still clean up: make deletes its
+            # half-written target. So it is stopped until the sandbox's init has no child left.
+            self._init = inits[0]
+            send_signal(self.pid, _SIGSTOP)
         self._signal_all(_SIGHUP if self._on_tty else _SIGTERM)
+
+    def _continue_bwrap(self) -> None:
+        """Let a stopped ``bwrap`` go on once its sandbox is empty."""
+        if self._init and not children_of(self._init):
+            self._init = 0
+            send_signal(self.pid, _SIGCONT)
 
     def _next_stage(self) -> None:
         """Move on to the next stage of ending the processes."""
@@ -330,9 +343,17 @@ class ProcessTree:
             self._stage, self._due = ENDING, now_s() + self._term_s - HANG_UP_S
             self._signal_all(_SIGTERM)
         elif self._stage == ENDING:
+            self.leftovers = self.leftovers or self._count_leftovers()
             self._stage, self._give_up_s = KILLING, now_s() + UNKILLABLE_S
         if self._stage == KILLING:
             self._kill_all()
+
+    def _count_leftovers(self) -> int:
+        """Count the processes that outlive the command; 0 while it runs."""
+        if not self._init:
+            return 0 if self.status is None else self._signal_all(0)
+        has_ended, _, _ = select.select([self._sandboxed], [], [], 0)
+        return len(descendants(self._init)) if has_ended else 0
 
     def _signal_all(self, number: int) -> int:
         """Send a signal to all descendants and the command's process group, and return the number of descendants."""

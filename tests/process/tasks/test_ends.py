@@ -174,13 +174,32 @@ async def test_a_signal_in_a_sandbox_is_not_an_exit(tmp_path: Path, end: str, st
         assert ran.exit.status == (status if release >= (6, 15) else 137)
 
 
+@WALLS
+@pytest.mark.parametrize("is_deaf", [False, True])
+async def test_a_cancel_lets_children_clean_up_or_counts_them(tmp_path: Path, sandboxed: bool, is_deaf: bool):
+    """As ``make`` below a shell deletes its half-written target."""
+    half = tmp_path / "task/tree/half"
+    handler = "" if is_deaf else "while kill -0 $PPID; do :; done; sleep 0.1; rm half; exit"
+    child = f"trap '{handler}' TERM; : >half; while :; do sleep 0.05; done"
+
+    async def cancel(executor: ExecutorHandle) -> None:
+        await until(half.exists)
+        executor.cancel()
+
+    words = ["sh", "-c", 'sh -c "$0" && true', child]
+    ran = await run_command(tmp_path, words, sandboxed=sandboxed, during=cancel, term_s=1 if is_deaf else 25)
+    assert ran.exit.outcome == "cancelled"
+    assert half.exists() == is_deaf
+    assert (ran.exit.leftovers > 0 or ran.exit.status in (-9, 137)) == is_deaf
+
+
 @pytest.mark.parametrize("end", ["exit", "cancel", "collector killed", "executor killed"])
 async def test_the_collector_waits_in_its_sandbox_until_all_processes_have_ended(tmp_path: Path, end: str):
     folder, env = tmp_path / "task", {"PATH": "/usr/bin:/bin"}
     tree, word = folder / "tree", f"collector of {tmp_path}"
     sandbox = build_launch(await real_sandbox(tmp_path), SandboxSpec(task_binds(str(folder)), env, str(tree)))
     after = JobStep((b"sh", b"-c", b"echo once >>began; flock -n held cat began", word.encode()), env, tree, sandbox)
-    script = "setsid flock held sh -c 'touch locked; sleep 300' & until [ -e go ]; do sleep 0.02; done"
+    script = "setsid flock held sh -c ': >locked; exec sleep 300' & until [ -e go ]; do sleep 0.02; done"
 
     async def during(executor: ExecutorHandle) -> None:
         # Two processes of bwrap, and the one that waits.
@@ -195,7 +214,9 @@ async def test_the_collector_waits_in_its_sandbox_until_all_processes_have_ended
             await until(lambda: not processes_with(word) and holder not in children_of(executor.pid))
         (tree / "go").touch()
 
-    running = run_command(tmp_path, script, sandboxed=True, during=during, after=after, after_s=30, grace_s=30)
+    running = run_command(
+        tmp_path, script, sandboxed=True, during=during, after=after, after_s=30, grace_s=30, term_s=25
+    )
     if end == "executor killed":
         with pytest.raises(NeverEnded):
             await running
