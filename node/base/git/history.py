@@ -93,9 +93,10 @@ def _stored_bytes(objects: Path, seen: set[Path]) -> int:
         return 0
     seen.add(objects)
     total = 0
-    for name in ("pack", *(f"{number:02x}" for number in range(256))):
-        with suppress(OSError), os.scandir(f"{objects}/{name}") as files:
-            total += sum(file.stat().st_size for file in files)
+    for folder, _, names in os.walk(objects):
+        for name in names:
+            with suppress(OSError):
+                total += os.path.getsize(f"{folder}/{name}")
     with suppress(OSError):
         total += sum(_stored_bytes(objects / path, seen) for path in read_alternates(objects))
     return total
