@@ -1,7 +1,7 @@
 """Watches the agents' hook events, transcripts and processes, and reports changes to the list of sessions.
 
 A hook event updates its session at once. Each pass checks the processes, reads what is new in the transcripts, and
-computes the state of every session. The processes come first, so that the last lines of one that has ended are read
+computes the states of the sessions. The processes come first, so that the last lines of one that has ended are read
 before it is judged.
 """
 
@@ -371,7 +371,12 @@ class Watcher:
     async def wait_due(self) -> None:
         """Wait until the next pass is due."""
         earliest_s = trio.current_time() + PAUSE_S_MIN
-        with trio.move_on_at(next_tick(PERIOD_S)):
+        due_s = next_tick(PERIOD_S)
+        if self._transcripts.is_watched and len(self.pids()) <= len(self._listing.resting):
+            # A pass before the next check of the processes would have nothing to do.
+            look_s = trio.current_time() + self._looked_s + PROCESS_PERIOD_S - PAUSE_S_MIN - self._clock().steady_s
+            due_s += PERIOD_S if due_s < look_s else 0
+        with trio.move_on_at(due_s):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._transcripts.cancel_on_change, nursery.cancel_scope)
                 await self._due.wait()
@@ -382,7 +387,7 @@ class Watcher:
     def _in_turn(self) -> list[SessionBody]:
         return [
             state.body
-            for state in self.listed()
+            for state in self._listing.listed()
             if state.alive and state.body.status in ("working", "needs_you", "stuck")
         ]
 
@@ -397,6 +402,7 @@ class Watcher:
         """Check the processes and the installed hooks."""
         self._looked_s = now.steady_s
         hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
+        resting = frozenset(self._listing.resting)
         thinking = [
             body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)
         ]
@@ -404,7 +410,7 @@ class Watcher:
         def look() -> tuple[ProcessLook, dict[str, int]]:
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
             retries = latest_retries(self._codex_dirs, thinking, now.wall_ms)
-            found = self._processes.look(now, hooked, by_folder=by_folder)
+            found = self._processes.look(now, hooked, by_folder=by_folder, resting=resting)
             return replace(found, retries=retries, openers=self._openers.read(found, now.wall_ms)), expected
 
         found, self._listing.guard.expected_ms = await trio.to_thread.run_sync(look)
@@ -441,15 +447,16 @@ class Watcher:
     def _note_running(self, look: ProcessLook, now: Now) -> None:
         self._running.update(look, self._session_of, now.wall_ms)
         found = self._running.processes
-        positions = (
-            store.main_position(self._database.reader, *key)
-            for key, process in found.items()
-            if process.life.state == "alive"
-        )
-        self._transcripts.follow(position.path for position in positions if position)
         self._listing.note_running(
             {key: (process.life, process.note) for key, process in found.items()}, self._clock().wall_ms
         )
+        resting = self._listing.resting if self._transcripts.is_watched else ()
+        positions = (
+            store.main_position(self._database.reader, *key)
+            for key, process in found.items()
+            if process.life.state == "alive" and key not in resting
+        )
+        self._transcripts.follow(position.path for position in positions if position)
 
     def _session_of(self, running: AgentProcess) -> Key | None:
         key = running.agent, running.session

@@ -9,8 +9,7 @@ from __future__ import annotations
 import os
 import time
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from node.base.system import processes
 from node.base.system.processes import LINUX, parents, stat_fields
@@ -26,8 +25,7 @@ ARGUMENTS_BYTES_MAX = 64 << 10
 _HERTZ = os.sysconf("SC_CLK_TCK")
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessFacts:
+class ProcessFacts(NamedTuple):
     """A running process.
 
     Attributes:

@@ -18,8 +18,20 @@ s.
 
 def is_typing(pid: int) -> bool:
     """Return True if a process has just read input from its terminal; False if it has none, or has ended."""
+    return is_typed_into(input_of(pid))
+
+
+def input_of(pid: int) -> str:
+    """Return the path from which a process reads its input; empty if that is unknown."""
     try:
-        path = os.readlink(f"/proc/{pid}/fd/0") if LINUX else tty_of(pid)
+        return os.readlink(f"/proc/{pid}/fd/0") if LINUX else tty_of(pid)
+    except OSError:
+        return ""
+
+
+def is_typed_into(path: str) -> bool:
+    """Return True if a path is a terminal from which input has just been read."""
+    try:
         return path.startswith(("/dev/pts/", "/dev/tty")) and abs(time.time() - os.stat(path).st_atime) < TYPING_S
     except OSError:
         return False

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Mapping
+import time
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from node.base.operations.caller import ProcessKey
 from node.base.system.files import read_plain
 from node.base.system.process_table import ProcessFacts, ProcessTable, process_table
 from node.base.system.processes import start_time
-from node.base.system.terminal_input import is_typing
+from node.base.system.terminal_input import input_of, is_typed_into, is_typing
 from node.sessions.processes.terminals import AgentTerminal
 from node.sessions.status.status_rules import Life
 from node.sessions.transcripts.store import Key
@@ -30,6 +31,8 @@ NOTES_MAX = 500
 RECHECK_S_MAX = 60.0
 """Longest time until a process that was not an agent is checked again, because it can start another program. The pause
 is as long as it has been something else."""
+STAMP_S = 3.0
+"""Age up to which a status file is read in every check: file times are too coarse to show a quick second change."""
 SAMPLE_S = 30.0
 QUIET_SHARE = 0.005
 """Share of a processor core below which a process counts as idle between two samples."""
@@ -58,6 +61,7 @@ class AgentProcess:
         served: The process is Codex's background server. It keeps a session open for some time after its terminal was
             closed, so the process alone does not show that the session is in use.
         server: The process is any server of Codex, also that of an editor.
+        input_path: Where the process reads its input (Claude Code), or empty.
     """
 
     agent: str
@@ -68,6 +72,7 @@ class AgentProcess:
     note: ProcessNote | None = None
     served: bool = False
     server: bool = False
+    input_path: str = ""
 
     @property
     def terminal_pid(self) -> int | None:
@@ -112,27 +117,40 @@ class AgentProcesses:
     """
 
     def __init__(self, claude_dirs: Iterable[Path], rollouts: Iterable[str], table: ProcessTable | None = None) -> None:
-        self._last_notes: dict[Path, ProcessNote] = {}
-        self._notes = [folder / "sessions" for folder in claude_dirs]
+        self._last_notes: dict[str, tuple[object, ProcessNote]] = {}
+        self._last_found: dict[int | None, AgentProcess] = {}
+        self._notes = [f"{folder}/sessions" for folder in claude_dirs]
         self._rollouts = tuple(folder + os.sep for folder in rollouts)
         self._table = table or process_table()
         self._others: dict[int, tuple[float, float]] = {}
         self._samples: dict[tuple[int, str], _Sample] = {}
         self._domain = _domain()
 
-    def look(self, now: Now, hooked: Mapping[Key, ProcessKey] | None = None, *, by_folder: bool = False) -> ProcessLook:
+    def look(
+        self,
+        now: Now,
+        hooked: Mapping[Key, ProcessKey] | None = None,
+        *,
+        by_folder: bool = False,
+        resting: Container[Key] = (),
+    ) -> ProcessLook:
         """Find the agents' processes; blocks for some milliseconds.
 
         Args:
             now: This machine's clocks.
             hooked: The processes that hook events have named.
             by_folder: There are sessions of the agents in BY_FOLDER.
+            resting: Sessions whose child processes and processor use do not matter. While nothing else changes, they
+                get the same object as in the last check.
         """
-        look = ProcessLook([running for folder in self._notes for running in self._claude(folder, now)])
+        look = ProcessLook([running for folder in self._notes for running in self._claude(folder, now, resting)])
+        self._last_found = {running.pid: running for running in look.found if running.life.state == "alive"}
         if by_folder or any(map(os.path.isdir, self._rollouts)):
             self._search(look, now)
         lives = {running.pid: running.life for running in look.found if running.life.state == "alive"}
         for key, (pid, start_ticks) in (hooked or {}).items():
+            if key in resting and pid in self._last_found and self._last_found[pid].session == key[1]:
+                continue
             if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
                 arguments = self._table.command(pid)[0]
                 life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None)
@@ -141,10 +159,10 @@ class AgentProcesses:
                 )
         pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
         self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
-        self._last_notes = {path: note for path, note in self._last_notes.items() if note.pid in pids}
+        self._last_notes = {path: last for path, last in self._last_notes.items() if last[1].pid in pids}
         return look
 
-    def _claude(self, folder: Path, now: Now) -> list[AgentProcess]:
+    def _claude(self, folder: str, now: Now, resting: Container[Key] = ()) -> list[AgentProcess]:
         try:
             names = [name for name in os.listdir(folder) if _NOTE.match(name)]
         except OSError:
@@ -152,22 +170,44 @@ class AgentProcesses:
         names = sorted(names, key=lambda name: -int(name[:-5]))[:NOTES_MAX]
         found: dict[str, AgentProcess] = {}
         for name in names:
-            note = self._read_note(folder / name)
+            note = self._read_note(f"{folder}/{name}")
             if note is None:
                 continue
-            running = AgentProcess("claude", note.session, note.pid, self._life(note, now), note=note)
+            running = self._last_found.get(note.pid)
+            if running is None or ("claude", note.session) not in resting or not self._is_same(running, note):
+                life = self._life(note, now)
+                path = input_of(note.pid) if life.terminal_pid else ""
+                running = AgentProcess("claude", note.session, note.pid, life, note=note, input_path=path)
             known = found.get(note.session)
             if known is None or (known.life.state != "alive" and running.life.state == "alive"):
                 found[note.session] = running
         return list(found.values())
 
-    def _read_note(self, path: Path) -> ProcessNote | None:
-        data = read_plain(path, NOTE_BYTES_MAX + 1)
-        # It is rewritten in place.
-        note = None if data is None else parse_note_untrusted(data) or self._last_notes.get(path)
-        if note is None or f"{note.pid}.json" != path.name:
+    def _is_same(self, running: AgentProcess, note: ProcessNote) -> bool:
+        """Check that the status file is unchanged, its process runs, and nobody has begun or ceased to type."""
+        return (
+            running.note is note
+            and (facts := self._table.facts(note.pid)) is not None
+            and facts.start == note.start
+            and running.life.typing == (facts.in_terminal and is_typed_into(running.input_path))
+        )
+
+    def _read_note(self, path: str) -> ProcessNote | None:
+        try:
+            status = os.lstat(path)
+        except OSError:
             return None
-        self._last_notes[path] = note
+        stamp = status.st_ino, status.st_size, status.st_ctime_ns
+        last_stamp, last = self._last_notes.get(path, (None, None))
+        if stamp == last_stamp:
+            return last
+        is_old = time.time() - status.st_ctime > STAMP_S
+        data = read_plain(Path(path), NOTE_BYTES_MAX + 1)
+        # It is rewritten in place.
+        note = None if data is None else parse_note_untrusted(data) or last
+        if note is None or f"{note.pid}.json" != os.path.basename(path):
+            return None
+        self._last_notes[path] = stamp if is_old else None, note
         return note
 
     def _life(self, note: ProcessNote, now: Now) -> Life:

@@ -109,6 +109,10 @@ class GuardCheck:
         self._last_ms.pop(key, None)
         self._missed.pop(key, None)
 
+    def suspects(self, key: Key) -> bool:
+        """Return whether a session is marked, or about to be."""
+        return key in self._missed
+
     def is_unguarded(self, key: Key, evidence: Evidence, now_ms: int) -> bool:
         """Check a session's latest calls, and return whether it is marked."""
         missed = self._missed.pop(key, None)

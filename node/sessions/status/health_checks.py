@@ -267,6 +267,11 @@ class Debounce:
             for one in recalled
         }
 
+    @property
+    def is_steady(self) -> bool:
+        """True if no check is about to turn on or off."""
+        return all(held.on and held.gone_ms is None for held in self._held.values())
+
     def look(self, symptoms: Sequence[Symptom], now_ms: int) -> tuple[Finding, ...]:
         """Take the symptoms of this moment, and return the checks that are on; the texts are neither
         redacted nor cut.

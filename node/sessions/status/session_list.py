@@ -1,7 +1,8 @@
 """List of the current sessions with their states, computed from hook events, transcripts and running processes.
 
-Some states change merely with time (unknown becomes ended, working becomes stuck), so all of them are computed
-regularly. The published fields are built and redacted again only if their input has changed.
+Some states change merely with time (unknown becomes ended, working becomes stuck), so they are computed regularly,
+except those of sessions that rest or ended long ago. The published fields are built and redacted again only if their
+input has changed.
 """
 
 from __future__ import annotations
@@ -160,11 +161,15 @@ class Listing:
     Attributes:
         kept_since_ms: Sessions that were active or ended after this time are listed beyond ``listed_h``, as
             ``overdue``.
+        resting: Sessions that wait for a prompt, and whose state only new evidence can change.
     """
 
     def __init__(self, prices: PriceTable, redact: Redact, listed_h: int) -> None:
         self.guard = GuardCheck()
         self.kept_since_ms: int | None = None
+        self.resting: set[Key] = set()
+        self._surroundings: object = None
+        self._updated_ms = 0
         self._prices = prices
         self._redact = redact
         self._listed_ms = listed_h * HOUR_MS
@@ -176,6 +181,7 @@ class Listing:
     def use_prices(self, prices: PriceTable) -> None:
         """Build all states again, at other prices."""
         self._prices = prices
+        self.resting.clear()
         for session in self._sessions.values():
             session.repriced, session.settled, session.symptoms = True, False, None
 
@@ -183,6 +189,7 @@ class Listing:
         """Add or update a session."""
         session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
         session.stored, session.settled, session.symptoms = stored, False, None
+        self.resting.discard((stored.agent, stored.session))
 
     def recall(self, key: Key, recalled: Recalled) -> None:
         """Restore what was known of a session before the node's start; if its process is not found again,
@@ -214,6 +221,7 @@ class Listing:
         session.log = session.log or HookLog()
         session.log.observe(event, self._redact)
         session.settled = False
+        self.resting.discard(key)
         if event.name == "PreToolUse":
             self.guard.hear(key, event.call_id, event.at_ms)
         if event.name in ("SessionEnd", "Interrupt") or event.at_ms <= (session.life.gone_ms or 0):
@@ -283,8 +291,11 @@ class Listing:
                 seen = TranscriptState(session=note.session, cwd=note.cwd, person=note.person)
                 self._add(key, seen, min(note.started_ms or now_ms, now_ms))
         for key, session in self._sessions.items():
-            life, session.note = running.get(key, (_NO_LIFE, None))
-            old = session.life
+            life, note = running.get(key, (_NO_LIFE, None))
+            if key in self.resting and life is session.life and note is session.note:
+                continue
+            self.resting.discard(key)
+            old, session.note = session.life, note
             if life.state != "alive" and (key in self._unchecked or old.state == "gone"):
                 life = old
             elif life.state != "alive" and old.state == "alive":
@@ -332,6 +343,7 @@ class Listing:
     def note_edits(self, edits: Iterable[FileEdit], now_ms: int) -> None:
         """Find the conflicts among the recent edits."""
         self._conflicts = conflicts(edits, now_ms)
+        self.resting.difference_update(self._conflicts)
 
     def oldest_ms(self, now_ms: int) -> int:
         """Return the time of the last activity that a session without a process needs to be listed."""
@@ -355,7 +367,12 @@ class Listing:
         Returns:
             True if the list has changed.
         """
-        for key in [only] if only else self._sessions.keys() - besides:
+        surroundings = dict(places), dict(self.guard.expected_ms)
+        if surroundings != self._surroundings or now_ms < self._updated_ms:
+            self.resting.clear()
+        self._surroundings, self._updated_ms = surroundings, now_ms
+        for key in [only] if only else self._sessions.keys() - self.resting - set(besides):
+            self.resting.discard(key)
             self._build(key, self._sessions[key], places, now_ms)
         if only is None:
             oldest_ms = self.oldest_ms(now_ms)
@@ -389,6 +406,7 @@ class Listing:
         for key in keys:
             del self._sessions[key]
             self.guard.forget(key)
+            self.resting.discard(key)
 
     def _build(self, key: Key, session: _Session, places: Mapping[str, Workspace], now_ms: int) -> None:
         overdue = not session.alive and session.active_ms < now_ms - self._listed_ms
@@ -420,6 +438,19 @@ class Listing:
         facts = replace(facts, findings=findings) if findings else facts
         if session.built is None or session.repriced or session.built[0] != facts:
             session.built, session.repriced = (facts, state_of(facts, self._prices, self._redact)), False
+        elif self._can_rest(key, session, status, now_ms):
+            self.resting.add(key)
+
+    def _can_rest(self, key: Key, session: _Session, status: Status, now_ms: int) -> bool:
+        """Return whether neither time nor its child processes can change a session's state."""
+        return (
+            (status.word, session.life.word) == ("your_turn", "idle")
+            and now_ms - session.active_ms > SETTLE_MS
+            and all(sub.status.word == "ended" for sub in status.subagents)
+            and session.debounce.is_steady
+            and not health_checks.current(session.symptoms or (), None, now_ms)
+            and not (session.stored.seen.open_calls or key in self._conflicts or self.guard.suspects(key))
+        )
 
     def _symptoms(self, key: Key, session: _Session, status: Status, now_ms: int) -> list[health_checks.Symptom]:
         other = self._conflicts.get(key)

@@ -125,6 +125,11 @@ class Transcripts:
         """Reason why a transcript is left out, or empty."""
         return next(iter(self._left_out.values()), "") or self._scan.trouble
 
+    @property
+    def is_watched(self) -> bool:
+        """True if the system reports the changes of all known transcripts."""
+        return self._scan.is_watched
+
     async def cancel_on_change(self, pause: trio.CancelScope) -> None:
         """End a pause when the system reports a change; not every change is reported, so passes must also run
         periodically.

@@ -124,6 +124,12 @@ class TranscriptScan:
         return bool(self._queue or self._taken)
 
     @property
+    def is_watched(self) -> bool:
+        """True if inotify reports the changes of all known transcripts; it shows no commit in opencode's database."""
+        watches = self.watches
+        return watches.handle >= 0 and not (watches.limit or self._sessions) and len(self._folders) < WATCHES_MAX
+
+    @property
     def progress(self) -> tuple[int, int]:
         """The number of transcripts that are read, and of all."""
         return max(0, self._count - len(self._queue) - len(self._taken)), self._count

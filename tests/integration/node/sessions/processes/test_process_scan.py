@@ -198,3 +198,31 @@ def test_a_codex_process_is_recognised_by_its_open_transcript(tmp_path):
 
 def test_a_missing_folder_has_no_sessions(tmp_path):
     assert look(tmp_path / "missing") == []
+
+
+@pytest.mark.parametrize("change", ["status", "end", "typing"])
+def test_a_resting_session_is_described_again_only_after_a_change(tmp_path, sleeper, table, monkeypatch, change):
+    facts, typists = table.facts, set()
+    monkeypatch.setattr(table, "facts", lambda pid: (found := facts(pid)) and found._replace(in_terminal=True))
+    monkeypatch.setattr(processes_module, "is_typing", typists.__contains__)
+    monkeypatch.setattr(processes_module, "is_typed_into", lambda _: bool(typists))
+    monkeypatch.setattr(processes_module, "STAMP_S", float("-inf"))
+    note(tmp_path, sleeper.pid, status="idle")
+    processes = AgentProcesses([tmp_path], [])
+
+    def life():
+        return processes.look(read_clock(), resting={("claude", "s")}).found[0].life
+
+    assert life() is life()
+    if change == "status":
+        note(tmp_path, sleeper.pid, status="waiting")
+        assert life().word == "waiting"
+    elif change == "end":
+        sleeper.kill()
+        sleeper.wait()
+        assert life().state == "gone"
+    else:
+        typists.add(sleeper.pid)
+        assert life().typing
+        typists.clear()
+        assert not life().typing

@@ -1,7 +1,10 @@
 from dataclasses import replace
 
+import pytest
+
 from node.base.agents.pricing import PRICES
 from node.base.agents.transcript import ProcessNote
+from node.sessions.status.conflicts_and_unguarded import FileEdit
 from node.sessions.status.session_list import HOUR_MS, KEPT_MAX, Listing
 from node.sessions.status.status_rules import UNKNOWN_MS, Life
 from node.sessions.transcripts.store import StoredSession
@@ -115,3 +118,22 @@ def test_the_sessions_in_memory_are_limited_and_running_ones_stay():
     assert sum(listing.knows(("claude", f"s-{index}")) for index in range(KEPT_MAX + 10)) == KEPT_MAX
     assert listing.knows(("claude", "s-0"))
     assert not listing.knows(("claude", "s-1"))
+
+
+@pytest.mark.parametrize("change", ["transcript", "process", "name", "branch", "conflict"])
+def test_a_resting_session_shows_a_change_in_the_next_update(change):
+    listing, _ = made(kept())
+    life, places, now_ms = Life("alive", word="idle"), {"/srv/demo": Workspace("demo", "main")}, NOW + HOUR_MS
+    for _ in range(2):
+        listing.note_running({KEY: (life, NOTE)}, now_ms)
+        listing.update(places, now_ms)
+    assert listing.resting == {KEY}
+    {
+        "transcript": lambda: listing.keep(kept(last_ms=now_ms)),
+        "process": lambda: listing.note_running({}, now_ms),
+        "name": lambda: listing.note_running({KEY: (life, None)}, now_ms),
+        "branch": lambda: places.update({"/srv/demo": Workspace("demo", "other")}),
+        "conflict": lambda: listing.note_edits([FileEdit("/a", now_ms, ("claude", one), one) for one in "st"], now_ms),
+    }[change]()
+    assert listing.update(places, now_ms)
+    assert not listing.resting
