@@ -257,7 +257,7 @@ class Jobs:
 
     def _cents_of(self, caller: bytes, since_ms: int) -> int:
         store, usd = self.ports.store, 0.0
-        for id_, origin in ((id_, store.origin(id_)) for id_ in store.created_since(since_ms)):
+        for id_, origin in ((id_, store.origin(id_)) for id_ in store.created_since(since_ms, base32(caller))):
             if origin is not None and origin.caller == base32(caller):
                 row = store.summary(id_)
                 usd += (row.get("cost_usd") if row.get("state") in ENDED else row.get("budget_usd")) or 0

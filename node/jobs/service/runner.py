@@ -21,7 +21,7 @@ from node.base.wakeup import Wakeup
 from node.jobs import engine
 from node.jobs.plan.profile import Profile
 from node.jobs.service.delta import Delta, delta_of
-from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, decode_job
+from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, copy_job, decode_job
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
@@ -149,7 +149,7 @@ class JobRun:
 
     async def _commit(self, decide: Callable[[Job, float], list[Action]], event: Event | None) -> None:
         async with self._lock:
-            draft = decode_job(self._body)
+            draft = copy_job(self.job)
             added = decide(draft, self._around.now())
             body, outbox = msgspec.json.encode(draft), self.outbox | {action.id: action for action in added}
             removed = [id_ for id_, action in outbox.items() if isinstance(action, Ask) and id_ not in draft.pending]

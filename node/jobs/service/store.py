@@ -10,12 +10,14 @@ from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import fields, replace
 
 from mesh.base.db import Connection, Database
 from node.jobs.branch.base import Base
+from node.jobs.plan.plan import Plan
 from node.jobs.service.delta import Delta, apply_delta
 from node.jobs.state.actions import Action
-from node.jobs.state.job import Job
+from node.jobs.state.job import Job, Step
 from node.jobs.state.stack import Stack
 from node.tasks.state.store import IS_WATCHED
 
@@ -30,6 +32,7 @@ Json = dict[str, Any]
 _Value = TypeVar("_Value")
 _JOBS, _ACTIONS = msgspec.json.Decoder(Job), msgspec.json.Decoder(Action)
 _DELTAS = msgspec.json.Decoder(Delta)
+_STEP_LISTS = [one.name for one in fields(Step) if one.default_factory is not msgspec.NODEFAULT]
 _IS_DELTA = "id GLOB 'delta *'"
 """Deltas share the outbox's table. A new table would keep older versions from opening the database; this way they only
 leave a job with deltas alone, as one that they cannot read.
@@ -103,6 +106,16 @@ class Change:
 def decode_job(body: bytes) -> Job:
     """Decode the state of a job; raises UnreadableJob."""
     return _decoded(_JOBS, body)
+
+
+def copy_job(job: Job) -> Job:
+    """Copy a job for the engine to change. The parts that grow with the steps are frozen values, and are shared."""
+    rest = decode_job(msgspec.json.encode(replace(job, plan=Plan(), steps={}, landings=[], log=[])))
+    steps = {
+        name: replace(step, **{key: getattr(step, key).copy() for key in _STEP_LISTS})
+        for name, step in job.steps.items()
+    }
+    return replace(rest, plan=job.plan, steps=steps, landings=job.landings.copy(), log=job.log.copy())
 
 
 def _decoded(decoder: msgspec.json.Decoder[_Value], data: bytes) -> _Value:
@@ -261,9 +274,10 @@ class JobStore:
         """List the ids of the jobs that finished before a time."""
         return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE ended_ms < ?", before_ms)]
 
-    def created_since(self, since_ms: int) -> list[str]:
-        """List the jobs that were started at a time or later."""
-        return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE created_ms >= ?", since_ms)]
+    def created_since(self, since_ms: int, caller: str) -> list[str]:
+        """List the jobs that were started at a time or later, and whose origin mentions an agent's id."""
+        query = "SELECT id FROM job WHERE created_ms >= ? AND instr(origin, CAST(? AS BLOB))"
+        return [id_ for (id_,) in self._rows(query, since_ms, caller)]
 
     def summary(self, id_: str) -> Json:
         """Read a job's row of lists."""

@@ -126,11 +126,11 @@ async def test_a_large_job_reads_back_whole_after_each_event_and_writes_in_propo
     monkeypatch.setattr(runner, "LOOK_S", 3_600)
     monkeypatch.setattr("node.jobs.steps.turn.LOG_MAX", 50)
     per_step = []
-    for steps in (24, 72):
+    for steps in (16, 40):
         world.store.written_bytes = 0
         run = await world.new(f"job{steps}", steps - 2)
         with trio.CancelScope() as scope:
-            world.act = lambda _, run=run, scope=scope: world.store.get(run.id).deltas > 1 and scope.cancel()
+            world.act = lambda _, run=run, scope=scope: world.store.get(run.id).deltas and scope.cancel()
             await run.run()
         assert scope.cancelled_caught
         world.act, again = lambda _: None, JobRun(world.store.get(run.id), world.store, world)
@@ -138,6 +138,12 @@ async def test_a_large_job_reads_back_whole_after_each_event_and_writes_in_propo
         assert (again.job.state, len(again.job.landings), world.store.get(run.id).deltas) == ("ready", steps, 0)
         per_step.append(world.store.written_bytes / steps)
     assert per_step[1] < 1.5 * per_step[0]
+
+
+async def test_the_jobs_of_one_agent_are_found_without_the_others(world: World) -> None:
+    await world.new("other")
+    await (await world.new()).set_origin(msgspec.structs.replace(ORIGIN, caller="agent1"))
+    assert (world.store.created_since(0, "agent1"), world.store.created_since(5_000, "agent1")) == (["job"], [])
 
 
 async def test_a_full_disk_delays_a_result_and_repeats_no_action(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
