@@ -347,7 +347,8 @@ def _run_loop(
     # hour or more; now a full collection is due as soon as the old objects have grown by a quarter, which still keeps
     # its cost
     # linear.
-    gc.set_threshold(*gc.get_threshold()[:2], 0)
+    # The first threshold exceeds the objects of a large job, whose copy at each event would else start collections.
+    gc.set_threshold(5_000, gc.get_threshold()[1], 0)
     gc.enable()
     log = logging.getLogger(__name__)
     try:
