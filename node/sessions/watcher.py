@@ -483,11 +483,9 @@ class Watcher:
 
     async def _read_places(self, now: Now) -> None:
         """Read project and branch of new folders, and again for those of running sessions."""
-        old = {
-            cwd
-            for cwd in self._listing.living_folders()
-            if now.steady_s - self._places_read_s.get(cwd, 0) >= BRANCH_PERIOD_S
-        }
+        old = {cwd for cwd, read_s in self._places_read_s.items() if now.steady_s - read_s >= BRANCH_PERIOD_S}
+        if old:
+            old &= self._listing.living_folders()
         wanted = old | (self._listing.folders() - self._places.keys())
         if not wanted:
             return

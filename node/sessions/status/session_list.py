@@ -176,6 +176,7 @@ class Listing:
         self._sessions: dict[Key, _Session] = {}
         self._unchecked: set[Key] = set()
         self._conflicts: dict[Key, FileEdit] = {}
+        self._unsorted: list[SessionState] = []
         self._listed: list[SessionState] = []
 
     def use_prices(self, prices: PriceTable) -> None:
@@ -380,7 +381,10 @@ class Listing:
                 [key for key, one in self._sessions.items() if not one.alive and self._latest_ms(one) < oldest_ms]
             )
             self._trim(KEPT_MAX)
-        listed = newest_first(session.built[1] for session in self._sessions.values() if session.built)
+        states = [session.built[1] for session in self._sessions.values() if session.built]
+        if states == self._unsorted:
+            return False
+        self._unsorted, listed = states, newest_first(states)
         changed = listed != self._listed
         self._listed = listed
         return changed
