@@ -30,6 +30,7 @@ from node.tasks.launcher.executor_handle import has_executor, read_executor_proc
 from node.tasks.launcher.kill import ROUND_S, kill_processes
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.task import FOLDER_PATTERN
+from node.tasks.worker.workspace.stable_folder import own_name
 from node.terminals.host.server import TmuxServer
 
 END_S = 10.0
@@ -146,7 +147,7 @@ def end_running_tasks(home: Home) -> None:
         for folder in running_tasks(home):
             pid, started = read_executor_process(folder)
             # Only the list of tasks has the id with which the processes are marked, so they are found as descendants.
-            kill_processes(folder, folder.name, executor=pid if started and start_time(pid) == started else 0)
+            kill_processes(folder, own_name(folder), executor=pid if started and start_time(pid) == started else 0)
         trio.run(TmuxServer(home, os.environ).stop)
         deadline = time.monotonic() + END_S
         while left := running_tasks(home):

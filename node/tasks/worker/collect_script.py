@@ -48,7 +48,7 @@ SCRIPT = r"""
 umask 077
 repo=$1 tree=$2 sent=$3 start=$4 blocks=$5
 shift 5
-tip= strays= artifacts= left=
+tip= strays= artifacts= left= found=
 
 fail() { printf 'hivemesh-result 1\nfault %s\n\n' "$1"; exit 0; }
 
@@ -101,6 +101,9 @@ is_unchanged() {
         [ -z "$found" ]
 }
 
+# Whether that process listed only untracked files. Then it has compared all others, which takes long in a new checkout.
+has_only_untracked() { [ -n "$found" ] && [ "$(printf '%s\n' "$found" | grep -cv '^?? ')" = 0 ]; }
+
 has_other_branches() { [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] || [ -f "$repo/packed-refs" ]; }
 
 collect_changes() {
@@ -109,7 +112,8 @@ collect_changes() {
     # Work on a copy of the index, so that a leftover lock or a broken index does no harm. "cp -p" keeps its time: git reads files again that
     # changed in the same second as the index. The refresh does that once, by hash; "add" would store them all again. A time far in the
     # future then tells git that no file is newer than the index. Above the threshold git would also compress what it hashes.
-    cp -p "$repo/index" "$scratch/index" 2>/dev/null && git -c core.bigFileThreshold=256m update-index -q --refresh --force-write-index >/dev/null 2>&1
+    cp -p "$repo/index" "$scratch/index" 2>/dev/null &&
+        { has_only_untracked || git -c core.bigFileThreshold=256m update-index -q --refresh --force-write-index >/dev/null 2>&1; }
     code=$?
     [ ! -f "$scratch/index" ] || touch -t 203701010000 "$scratch/index"
     [ "$code" -eq 0 ] || git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes

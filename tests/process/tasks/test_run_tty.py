@@ -145,8 +145,8 @@ def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_pa
     with either.run("cat a.txt; read -r line; echo $line >b.txt", shop) as window:
         while not window.shows("prepared\r\n", 0.1):
             if window.shown.endswith(b"[y/N] "):
+                window.shown = b""
                 window.press("y\r")
-                window.wait("prepared\r\n")
             assert window.process.poll() is None, window.shown
         window.wait("one\r\n")
         assert window.end("\x15typed\r") == 0

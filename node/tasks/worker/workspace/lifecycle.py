@@ -309,7 +309,8 @@ def _tools(project: ProjectEnvironment) -> str:
 def _has_ended_cleanly(exit_: ExitStatus) -> bool:
     """Check that no process was killed, which could leave a half-written file that looks up to date."""
     is_killed = exit_.outcome != "unstarted" and exit_.status in (None, -9, _KILLED_CODE)
-    return not (is_killed or exit_.unkillable or exit_.outcome.startswith("over_"))
+    resisted = exit_.leftovers > 0 and exit_.outcome != "exited"
+    return not (is_killed or resisted or exit_.unkillable or exit_.outcome.startswith("over_"))
 
 
 async def _empty(folder: Path) -> None:

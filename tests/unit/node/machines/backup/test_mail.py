@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import trio
 
 from mesh.base.names import base32
 from node.base.home.paths import Home
@@ -96,7 +97,7 @@ def test_a_message_that_may_have_been_read_since_is_not_offered_again(home: Home
 
 def set_up_work(home: Home) -> None:
     write_object(home.idle_file, {"file": "idle.toml", "cwd": "/shop", "is_on": True, "since_ms": 1})
-    ClusterTable(Path(home.data_dir, "clusters")).store({"hpc": Cluster("hpc", "slurm", "/scratch")})
+    trio.run(ClusterTable(Path(home.data_dir, "clusters")).store, "hpc", Cluster("hpc", "slurm", "/scratch"))
 
 
 def test_idle_work_and_clusters_come_back_and_are_listed(home: Home, tmp_path: Path) -> None:

@@ -82,6 +82,18 @@ async def test_tasks_at_the_same_time_have_one_each_and_a_cancel_keeps_it(tmp_pa
 
 
 @either_way
+async def test_a_cancel_that_has_to_kill_a_child_does_not_keep_it(tmp_path: Path, sandbox: str):
+    folder = make(tmp_path / "shop", PLAIN)
+    async with pair(tmp_path, sandbox=sandbox) as two:
+        request = two.request(folder, "sh", "-c", "(trap '' TERM; printf half >runs.o; sleep 600) & wait")
+        task = (await two.asks.start(dataclasses.replace(request, workspace="warm"))).task
+        await until(lambda: list(two.mini.folder.glob("tasks/*/tree/runs.o")))
+        await two.asks.cancel(task.key)
+        await two.asks.wait_final(task.key)
+        assert (await warm(two, folder))[1] == "x"
+
+
+@either_way
 async def test_a_failure_keeps_it_and_a_kill_does_not(tmp_path: Path, sandbox: str):
     folder = make(tmp_path / "shop", PLAIN)
     async with pair(tmp_path, sandbox=sandbox) as two:
