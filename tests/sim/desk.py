@@ -40,11 +40,16 @@ class Desk:
 
     def __init__(self, machine: Any, database: Any, spawned: Spawned) -> None:
         self._machine = machine
-        self._ledger = TaskStore(database)
+        self._database = database
         self._spawned = spawned
         self._incoming = machine.overlay.incoming(PURPOSES)
         self._lock = trio.Lock()
         self._launches: list[Key] = []
+
+    @property
+    def _ledger(self) -> TaskStore:
+        """A new store each time: its cache sees only commits of another connection, and here there is only one."""
+        return TaskStore(self._database)
 
     def _now_ms(self) -> int:
         return self._machine.now().wall_ms

@@ -5,6 +5,7 @@ What is committed with full durability survives a crash; what is committed witho
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
@@ -94,6 +95,7 @@ class InlineDatabase(Database):
             db._migrate(held, self.path, schema, durable=durable)
         (disk.careless.discard if durable else disk.careless.add)(name)
         self.reader: Any = held
+        self._reading = threading.RLock()
 
     def close(self) -> None:
         """Do nothing: the disk keeps what it holds."""

@@ -152,7 +152,10 @@ class End:
         self.other: End | None = None
         self.closed = False
         self.socket = SimpleNamespace(
-            getpeername=lambda: (there.address.rpartition(":")[0], 40000), close=self.abort, setsockopt=lambda *_: None
+            family=trio.socket.AF_INET,
+            getpeername=lambda: (there.address.rpartition(":")[0], 40000),
+            close=self.abort,
+            setsockopt=lambda *_: None,
         )
         here.ends.append(self)
 
