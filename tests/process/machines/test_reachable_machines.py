@@ -199,7 +199,7 @@ def test_a_machine_that_died_is_stale_with_its_sessions_and_live_again_elsewhere
     assert all(row["stale"] for row in rows)
     until("they age", lambda: all(row["age_s"] >= 1 for row in rows_of(laptop, mini)))
     assert laptop.peer(mini)["last_seen_s"] >= 1
-    assert fleet.ben.peer(mini)["state"] == "stale"
+    until("ben has heard of it too", lambda: fleet.ben.peer(mini)["state"] == "stale")
     third = fleet.network.node("tower").up("--runs", "mine")
     third.ask("join", laptop.ask("invite")["link"])
     laptop.ask("hive", "learn")
