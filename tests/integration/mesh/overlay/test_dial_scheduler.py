@@ -24,6 +24,7 @@ async def test_in_a_sparse_mesh_all_learn_at_once_of_new_and_lost_machines(
         ("SETTLE_S", 0.5),
     ):
         monkeypatch.setattr(degree, name, value)
+    monkeypatch.setattr("mesh.overlay.relay.CIRCUIT_MESH_MAX", 3)
     async with AsyncExitStack() as stack:
         machines = [await stack.enter_async_context(open_machine(tmp_path / "m0", founder("m0")))]
         for number in range(1, 6):
