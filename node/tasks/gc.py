@@ -21,6 +21,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.system.cache import kept_at, remove_aside, superfluous
 from node.base.system.remove import remove_folder, remove_parts
+from node.base.wakeup import Wakeup
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
@@ -65,6 +66,17 @@ async def run_sweeps(context: TaskContext) -> None:
             except (MeshError, OSError) as fault:
                 _log.warning("old files of tasks were not all deleted: %s", fault)
         await trio.sleep(SWEEP_S)
+
+
+async def follow_cache_limit(context: TaskContext, settings_changed: Wakeup) -> None:
+    """Delete caches as soon as ``tasks.kept_bytes_max`` is lowered, until cancelled."""
+    limit = context.settings.kept_bytes_max
+    while True:
+        changed = settings_changed.next()
+        before, limit = limit, context.settings.kept_bytes_max
+        if limit < before:
+            await sweep_caches(context)
+        await changed.wait()
 
 
 async def _let_node_start(context: TaskContext) -> None:

@@ -50,7 +50,7 @@ from node.tasks.agent.session_row import session_of
 from node.tasks.agent.setup import installed
 from node.tasks.apply.apply import Results
 from node.tasks.environment.user_shell import UserShell
-from node.tasks.gc import remove_orphans, run_sweeps
+from node.tasks.gc import follow_cache_limit, remove_orphans, run_sweeps
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
@@ -591,6 +591,7 @@ async def _run_services(
             for channels in (loopback, loopback.own):
                 nursery.start_soon(serve, channels, context.directory, purpose, handler)
         nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
+        nursery.start_soon(run_supervised, "the clean-up of tasks", follow_cache_limit, context, queue.settings_changed)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
         yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, prompts, input_sender, capacity)

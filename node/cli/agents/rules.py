@@ -388,7 +388,9 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     parts = [part for file in files for part in _convert(file)]
     rows: list[Row] = []
     # The lines between two questions are added in one write.
-    for _, group in groupby(parts, lambda part: part if part.needs_yes and console.may_ask() else None):
+    for _, group in groupby(
+        parts, lambda part: part if console.may_ask() and (not part.line or part.needs_yes) else None
+    ):
         some, own = list(group), set(own_lines(console.home))
         new = [part.line for part in some if part.line and part.line not in own and not part.needs_yes]
         answers = add_rules(new, console)

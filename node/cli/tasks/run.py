@@ -84,11 +84,10 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 def add_workspace_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options that ``say`` has too."""
-    workspace = parser.add_mutually_exclusive_group()
-    workspace.add_argument(
+    parser.add_argument(
         "--warm", action="store_true", help="keep ignored files, such as build output, from one run to the next"
     )
-    workspace.add_argument(
+    parser.add_argument(
         "--fresh", action="store_true", help="start from nothing: replace kept build output and cached dependencies"
     )
 

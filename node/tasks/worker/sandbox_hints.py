@@ -79,6 +79,8 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
         return ""
     if hint := await hidden_note(context, task, map(os.fsdecode, _NOT_FOUND.findall(tail))):
         return hint
+    if b"error while loading shared libraries" in tail and context.sandbox != "none":
+        return "if that library is in a home folder, show it there: hivemesh config add tasks.sandbox_read FOLDER "
     if _NO_MODULE.search(tail) and not has_setup(task.spec) and task.spec.step is None and has_manifest(context, task):
         return "the project's dependencies were not installed; --auto-setup installs them first. "
     if (

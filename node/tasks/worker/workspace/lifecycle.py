@@ -80,6 +80,7 @@ class WorkspaceState:
         installed: Folders of the tree that hold dependencies.
         carried: Setting ``tasks.carry`` at the task's start.
         clock_ns: Wall clock minus steady clock at the task's start.
+        taken_ns: Steady clock at the task's start.
         ended_ns: A time after the last write of its last task.
         altered: Sent files that this task changed.
         is_warm: The present task got it from an earlier one.
@@ -94,6 +95,7 @@ class WorkspaceState:
     installed: list[str] = field(default_factory=list)
     carried: list[str] = field(default_factory=list)
     clock_ns: int = 0
+    taken_ns: int = 0
     ended_ns: int = 0
     altered: list[str] = field(default_factory=list)
     is_warm: bool = False
@@ -102,8 +104,12 @@ class WorkspaceState:
 
 def load_state(folder: Path) -> WorkspaceState | None:
     """Read the state of the workspace in a task's folder; None if it has none."""
+    return _read_state(folder / WORKSPACE)
+
+
+def _read_state(workspace: Path) -> WorkspaceState | None:
     try:
-        return WorkspaceState(**json.loads(read_plain(folder / WORKSPACE / "state", STATE_BYTES_MAX) or b"{}"))
+        return WorkspaceState(**json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
     except (ValueError, TypeError):
         return None
 
@@ -139,7 +145,8 @@ class Workspaces:
         Raises:
             Refused, OurFault, OSError: As for a task without a workspace.
         """
-        name = await self._reserve(task)
+        name, is_behind = await self._reserve(task)
+        taken_ns = time.monotonic_ns()
         tree, note, state, setup = self._tree(task), "", None, None
         if self._place(name).exists():
             try:
@@ -154,7 +161,9 @@ class Workspaces:
             setup = await restore_setup(self._context, task)
             state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
-        state.clock_ns = time.time_ns() - time.monotonic_ns()
+        state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
+        if is_behind:
+            state.note += "another task was using the workspace, so this one did not get the latest build output. "
         with suppress(FileNotFoundError):
             shutil.copytree(tree.folder / "repo" / "info", tree.repository / "info", dirs_exist_ok=True)
         with suppress(UnusableWorkspace):  # Without a state it is not kept.
@@ -206,25 +215,31 @@ class Workspaces:
         whole = ascii((user, terms, spec.repository, spec.project, number)).encode()
         return base32(digest(whole, key=self._context.signing_key.seed, person=b"hivemesh-ws"))[:FOLDER_CHARS] + SUFFIX
 
-    async def _reserve(self, task: Task) -> str:
-        """Give a task's folder the first name that no running task has; waits while that workspace is put back."""
-        number = 0
+    async def _reserve(self, task: Task) -> tuple[str, bool]:
+        """Give a task's folder the name of the free workspace that was taken last; waits while one is put back.
+
+        Returns:
+            The name, and whether a task that still runs has a workspace that was taken later.
+        """
+        tasks = self._context.folder
         while True:
-            name = self._name(task, number)
-            if (self._context.folder / name).exists():
-                number += 1
-            elif name in self._taken.values():
-                await self._released.wait()
-            else:
+            names = [self._name(task, number) for number in range(self._context.settings.slots)]
+            while not (free := [name for name in names if not (tasks / name).exists()]):
+                names.append(self._name(task, len(names)))
+            if set(free).isdisjoint(self._taken.values()):
                 break
-        if task.spec.workspace and task.spec.workspace.is_fresh:
-            names = {name, *(self._name(task, number) for number in range(self._context.settings.slots))}
+            await self._released.wait()
+        is_fresh = bool(task.spec.workspace and task.spec.workspace.is_fresh)
+        if is_fresh:
             self._replaced |= {key for key, taken in self._taken.items() if taken in names}
             for one in names:
                 set_aside(self._place(one))
+        states = {one: _read_state(self._place(one) if one in free else tasks / one / WORKSPACE) for one in names}
+        order = {one: state.taken_ns if state and state.boot == boot_id() else 0 for one, state in states.items()}
+        name = max(free, key=order.__getitem__)
         move_in(self._context, task.key, name)
         self._taken[task.key] = name
-        return name
+        return name, not is_fresh and any(not 0 < order[one] <= order[name] for one in names if one not in free)
 
     async def _reuse(self, task: Task, tree: KeptTree, name: str) -> tuple[WorkspaceState, SetupState | None]:
         folder, own = tree.folder, tree.folder / WORKSPACE
@@ -249,7 +264,8 @@ class Workspaces:
             raise UnusableWorkspace("the tools of that machine changed")
         if not (task.spec.setup or project.installs):
             if state.setup:
-                raise UnusableWorkspace("the project has nothing to install any more")
+                await run_sync(files.delete_paths, tree.path, state.installed)
+                state.installed = []
             return None
         carried = self._context.settings.carry
         key = await run_sync(

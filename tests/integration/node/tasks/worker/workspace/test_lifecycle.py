@@ -69,16 +69,18 @@ async def test_each_user_and_work_tree_has_its_own_and_fresh_replaces_it(tmp_pat
             await warm(two, folder, tree=False)
 
 
-async def test_tasks_at_the_same_time_have_one_each_and_a_cancel_keeps_it(tmp_path: Path):
+async def test_a_cancel_keeps_it_and_of_two_the_one_that_was_taken_last_is_used(tmp_path: Path):
     folder = make(tmp_path / "shop", PLAIN)
     async with pair(tmp_path) as two:
-        request = two.request(folder, "sh", "-c", "printf long >runs.o; touch begun.o; exec sleep 600")
-        long = (await two.asks.start(dataclasses.replace(request, workspace="warm"))).task
-        await until(lambda: list(two.mini.folder.glob("tasks/*/tree/begun.o")))
-        assert [(await warm(two, folder))[1] for _ in range(2)] == ["x", "xx"]
-        await two.asks.cancel(long.key)
-        await two.asks.wait_final(long.key)
-        assert (await warm(two, folder))[1] == "longx"
+        for beside, expected in (([], "longx"), ([("x", True), ("xx", False)], "xxx")):
+            request = two.request(folder, "sh", "-c", f"printf long >runs.o; touch {expected}.o; exec sleep 600")
+            long = (await two.asks.start(dataclasses.replace(request, workspace="warm"))).task
+            await until(lambda name=expected: list(two.mini.folder.glob(f"tasks/*/tree/{name}.o")))
+            ran = [await warm(two, folder) for _ in beside]
+            assert [(out, "another task was using" in task.detail) for task, out in ran] == beside
+            await two.asks.cancel(long.key)
+            await two.asks.wait_final(long.key)
+            assert (await warm(two, folder))[1] == expected
 
 
 @either_way
