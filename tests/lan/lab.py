@@ -24,6 +24,8 @@ from pathlib import Path
 from tests.fakes.commands import PYTHONPATH
 
 PREFIX = "hmlab"
+ETC = Path("/etc/netns")
+"""``ip netns exec`` mounts the files in a namespace's folder here over those of ``/etc``."""
 _serial = itertools.count(1)
 
 
@@ -130,7 +132,7 @@ class Lab:
 
     def plug(self, host: str, switch: str, address: str, interface: str = "eth0", *, ipv6: bool = True) -> None:
         """Plug a host into a switch by a new interface with this address and prefix, as in ``10.99.0.1/24``."""
-        namespace, port = self.namespace(host), f"p{len(self._ports)}"
+        namespace, port = self.namespace(host), f"p{next(_serial)}"
         self._ports[host, interface] = port
         link = ["link", "add", interface, "type", "veth", "peer", "name", port, "netns", self._switches]
         _ip("-n", namespace, *link)
@@ -167,6 +169,17 @@ class Lab:
         """Give an interface this address instead of every IPv4 address it has."""
         _ip("-n", self.namespace(host), "-4", "addr", "flush", "dev", interface)
         _ip("-n", self.namespace(host), "addr", "add", address, "dev", interface)
+
+    def move(self, host: str, switch: str, address: str) -> None:
+        """Plug a host into another switch, where it has this address."""
+        _ip("-n", self._switches, "link", "set", self._ports[host, "eth0"], "master", switch)
+        self.readdress(host, address)
+
+    def write_etc(self, host: str, name: str, text: str) -> None:
+        """Give a host its own version of a file in ``/etc``."""
+        folder = ETC / self.namespace(host)
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
 
     def block(self, sender: str, receiver: str) -> None:
         """Drop what one host sends to another; the way back stays open."""
@@ -307,4 +320,5 @@ def _remove(namespace: str) -> None:
             os.kill(int(pid), signal.SIGKILL)
         except ProcessLookupError:
             continue
+    shutil.rmtree(ETC / namespace, ignore_errors=True)
     subprocess.run(["ip", "netns", "del", namespace], check=False)

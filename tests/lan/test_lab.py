@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
+from tests.lan.internet import open_internet
 from tests.lan.lab import PREFIX, open_lab, open_slow_lab, sweep
 
 
@@ -56,6 +58,43 @@ def test_hosts_reach_nothing_outside_the_lab() -> None:
     with open_lab("a", "b") as lab:
         routes = lab.run("a", "ip", "route", "show", "default").stdout
         assert routes == ""
+
+
+SEEN_AS = """
+import socket
+s = socket.create_server(('', 7777))
+print('ready', flush=True)
+while True:
+    c, source = s.accept()
+    c.send(b'%s:%d' % (source[0].encode(), source[1]))
+"""
+ASK = """
+import socket, sys
+for port in sys.argv[2:]:
+    print(socket.create_connection((sys.argv[1], 7777), source_address=('', int(port))).recv(99).decode())
+"""
+
+
+def test_routers_translate_drop_and_forward(tmp_path: Path) -> None:
+    with open_internet(tmp_path) as net:
+        home, cafe = net.site("home"), net.site("cafe", random_ports=True)
+        vps, laptop = net.host("vps"), net.host("laptop", home)
+        for host in ("vps", "laptop"):
+            assert net.lab.start(host, "python3", "-c", SEEN_AS).stdout.readline() == "ready\n"
+
+        def seen_as(host: str, target: str, *ports: str) -> list[str]:
+            return net.lab.run(host, "python3", "-c", ASK, target, *ports).stdout.split()
+
+        laptop.resolve({"vps.test": vps.address})
+        vps.drop_inbound(7777)
+        assert seen_as("laptop", "vps.test", "5000") == [f"{home.address}:5000"]
+        assert not _reaches(net.lab, "vps", home.address)
+        home.forward(laptop, 7777)
+        assert seen_as("vps", home.address, "5000") == [f"{vps.address}:5000"]
+        laptop.move(cafe)
+        moved = seen_as("laptop", "vps.test", "5001", "5002")
+        assert {source.partition(":")[0] for source in moved} == {cafe.address}
+        assert moved != [f"{cafe.address}:5001", f"{cafe.address}:5002"]
 
 
 def test_nothing_is_left_after_a_failure_inside() -> None:

@@ -90,6 +90,8 @@ class Node:
         """The ``hivemesh`` of this machine; another version's where that is tested."""
         self.prefix: list[str] = []
         """What goes before every command of this machine: entering a namespace, for example."""
+        self.namespace = ""
+        """The network namespace of the node and its commands. Unlike with a prefix, they can still be forked."""
         self.environ = {
             key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))
         }
@@ -106,7 +108,13 @@ class Node:
 
     def words(self, *words: str) -> list[str]:
         """The command line of a command on this home."""
+        return self._in_namespace(self._line(*words))
+
+    def _line(self, *words: str) -> list[str]:
         return [*self.prefix, *self.program, "--home", str(self.home), *words]
+
+    def _in_namespace(self, line: list[str]) -> list[str]:
+        return ["ip", "netns", "exec", self.namespace, *line] if self.namespace else line
 
     def _can_fork(self, words: list[str]) -> bool:
         return preloaded.is_on and self.may_fork and tuple(words[:3]) == PROGRAM
@@ -136,7 +144,7 @@ class Node:
         if self.prefix:
             options = (*options, "--name", self.name)
         quiet = [] if discovery else ["--no-discovery"]
-        words = self.words(
+        words = self._line(
             "up", "--json", "--listen", listen or f"127.0.0.1:{free_port()}", *quiet, "--api", "off", *options
         )
         if crash is not None:
@@ -145,10 +153,10 @@ class Node:
             words[1:3] = through
         with (self.network.folder / f"{self.name}.stderr").open("ab") as said:
             if self._can_fork(words):
-                self.process = preloaded.Forked(words[3:], self.environ, self.user, said)
+                self.process = preloaded.Forked(words[3:], self.environ, self.user, said, self.namespace)
             else:
                 self.process = subprocess.Popen(
-                    words,
+                    self._in_namespace(words),
                     env=self.environ,
                     cwd=self.user,
                     stdin=subprocess.DEVNULL,
@@ -203,8 +211,8 @@ class Node:
         It is forked, unless ``environ`` has a variable that counts at the start of an interpreter or is read from
         ``/proc``.
         """
-        if self._can_fork(line := self.words(*words)) and not preloaded.start_variables(environ):
-            command = preloaded.Forked(line[3:], self.environ | environ, cwd or self.user)
+        if self._can_fork(line := self._line(*words)) and not preloaded.start_variables(environ):
+            command = preloaded.Forked(line[3:], self.environ | environ, cwd or self.user, namespace=self.namespace)
             self.network.begun.append(command)
         else:
             command = self.begin(*words, cwd=cwd, **environ)
@@ -390,7 +398,7 @@ def _ends(process: Process) -> bool:
 
 
 @contextmanager
-def open_network(folder: Path, kind: type[Network] = Network) -> Iterator[Network]:
+def open_network(folder: Path, kind: Callable[[Path], Network] = Network) -> Iterator[Network]:
     """Make a network; at its end every node is ended, nothing broke inside one, and nothing secret was
     logged or said.
     """

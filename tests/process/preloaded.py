@@ -59,7 +59,12 @@ class Forked:
     """
 
     def __init__(
-        self, words: Sequence[str], environ: Mapping[str, str], cwd: os.PathLike[str], stderr: BinaryIO | None = None
+        self,
+        words: Sequence[str],
+        environ: Mapping[str, str],
+        cwd: os.PathLike[str],
+        stderr: BinaryIO | None = None,
+        namespace: str = "",
     ) -> None:
         self.args, self.returncode = words, None
         self.stdin = self.stderr = None
@@ -73,7 +78,7 @@ class Forked:
             source, errors = os.open(os.devnull, os.O_RDONLY), os.dup(stderr.fileno())
         self._received = {stream: bytearray() for stream in (self.stdout, self.stderr) if stream}
         descriptors = [theirs.detach(), source, output, errors]
-        request = json.dumps([list(words), dict(environ), os.path.abspath(cwd)]).encode()
+        request = json.dumps([list(words), dict(environ), os.path.abspath(cwd), namespace]).encode()
         socket.send_fds(_server(start_variables(environ)), [request], descriptors)
         for descriptor in descriptors:
             os.close(descriptor)
@@ -145,7 +150,7 @@ def _server(variables: tuple[tuple[str, str], ...]) -> socket.socket:
     return ours
 
 
-def _fork_on_request() -> tuple[list[str], dict[str, str], str]:
+def _fork_on_request() -> tuple[list[str], dict[str, str], str, str]:
     """Serve until the tests end; returns in each new process. A process in between reports its pid and its
     exit code.
     """
@@ -189,6 +194,20 @@ def _preload() -> None:
     gc.enable()
 
 
+def _enter(namespace: str) -> None:
+    """Enter a network namespace with its own files of ``/etc``, as ``ip netns exec`` does."""
+    import ctypes
+
+    libc = ctypes.CDLL(None)
+    clone_newns, ms_bind, ms_rec, ms_slave = 0x20000, 0x1000, 0x4000, 0x80000
+    with open(f"/run/netns/{namespace}") as there:
+        assert libc.setns(there.fileno(), 0) == 0
+    assert libc.unshare(clone_newns) == 0
+    assert libc.mount(b"", b"/", None, ms_rec | ms_slave, None) == 0
+    for file in os.scandir(f"/etc/netns/{namespace}".encode()):
+        assert libc.mount(file.path, b"/etc/" + file.name, None, ms_bind, None) == 0
+
+
 def _exit(code: int) -> NoReturn:
     """End as an interpreter does, but free no modules: that would copy every page of the server, and cost more than
     most commands.
@@ -207,7 +226,9 @@ def _main() -> NoReturn:
     _preload()
     from node.cli.entry import main
 
-    words, environ, cwd = _fork_on_request()
+    words, environ, cwd, namespace = _fork_on_request()
+    if namespace:
+        _enter(namespace)
     sys.argv, sys.orig_argv = ["hivemesh", *words], [sys.executable, "-m", "node.cli.entry", *words]
     # The server's streams remember what kind of file they had, such as whether it can seek.
     sys.stdin, sys.stdout, sys.stderr = (_reopened(stream) for stream in (sys.stdin, sys.stdout, sys.stderr))
