@@ -19,6 +19,7 @@ from mesh.base.crypto import BadSeal, StreamOpener, StreamSealer
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import Channel, Incoming
 from mesh.link.channel import LinkChannel, ReceiveQueue, RecordStream
+from mesh.link.delivery_meter import DeliveryMeter
 from mesh.link.frames import (
     CONTROL_STREAM,
     GOSSIP_STREAM,
@@ -27,12 +28,14 @@ from mesh.link.frames import (
     ChannelMessage,
     ChannelOpened,
     Event,
+    Kind,
     MessageArrived,
     PeerLeft,
     Pong,
+    small_frame,
 )
 from mesh.link.handshake import Session
-from mesh.link.keepalive import BUDGET_BYTES_MIN, TICK_S, Liveness, LivenessAction, PayloadBudget
+from mesh.link.keepalive import BUDGET_BYTES_MIN, SILENT_S, TICK_S, Liveness, LivenessAction, PayloadBudget
 from mesh.link.mux import Mux
 from mesh.link.send_window import ROOM_BYTES_MIN, SendWindow, SocketState
 from mesh.link.ticks import next_tick
@@ -103,7 +106,7 @@ class Link:
         close_reason: The reason, as shown to the user; empty while the link is open.
     """
 
-    def __init__(self, pipe: MessagePipe, session: Session, clock: Callable[[], Now]) -> None:
+    def __init__(self, pipe: MessagePipe, session: Session, clock: Callable[[], Now], *, relayed: bool = False) -> None:
         self.peer = session.peer
         self.session = session
         self.initiator = pipe.is_client
@@ -118,6 +121,7 @@ class Link:
         self._sealer = StreamSealer(session.send_key)
         self._opener = StreamOpener(session.receive_key)
         self._send_window = SendWindow()
+        self._meter = DeliveryMeter() if relayed else None
         self._budget = PayloadBudget()
         self._records = ReceiveQueue(self)
         self.messages = RecordStream(self._records)
@@ -215,6 +219,14 @@ class Link:
             await self._ponged.wait()
         return self._ponged.is_set() and not self.closed.is_set()
 
+    async def wait_drained(self) -> None:
+        """Wait until all channels have ended on both sides, or the link has."""
+        while not self._ending.is_set():
+            await trio.sleep_until(next_tick(TICK_S))
+            # A channel that the peer has just opened arrives no later than the answer.
+            if not self._mux.has_channels() and await self.answers(SILENT_S) and not self._mux.has_channels():
+                return
+
     def close_nowait(self, reason: str) -> None:
         """Close the link and send the reason to the peer. Queued messages are dropped; only the first reason is kept.
 
@@ -290,7 +302,7 @@ class Link:
     def _room_bytes(self) -> int:
         now_s = trio.current_time()
         if self._send_window.is_due(now_s):
-            self._send_window.learn(self._pipe.socket_state(), now_s)
+            self._send_window.learn(self._meter.state() if self._meter else self._pipe.socket_state(), now_s)
         return self._send_window.room_bytes
 
     async def _send_payload(self, payload: bytes) -> None:
@@ -298,6 +310,10 @@ class Link:
             self._give_room(number)
         self._sent_s = self._clock().steady_s
         started = self._writing_since = trio.current_time()
+        if self._meter and self._meter.sent(len(payload)):
+            self._pings += 1
+            self._meter.pinged(self._pings, started, held_back=not self._mux.has_output())
+            payload += small_frame(Kind.PING, self._pings.to_bytes(PING_BYTES, "big"))
         await self._pipe.send(self._sealer.push(payload))
         self._writing_since = None
         self._send_window.sent(len(payload))
@@ -354,11 +370,16 @@ class Link:
                 if number in self._channels:
                     self._channels.pop(number).end(reason)
             case Pong(token):
-                self._ponged.set()
-                if token == self._pinged[0]:
-                    self.rtt_ms = (trio.current_time() - self._pinged[1]) * 1000
+                self._take_pong(token)
             case PeerLeft(reason):
                 self._fail(f"the other side ended the link: {reason}")
+
+    def _take_pong(self, token: bytes) -> None:
+        self._ponged.set()
+        if self._meter:
+            self._meter.ponged(int.from_bytes(token, "big"), trio.current_time())
+        if token == self._pinged[0]:
+            self.rtt_ms = (trio.current_time() - self._pinged[1]) * 1000
 
     def _offer(self, opened: ChannelOpened) -> None:
         channel = LinkChannel(self, opened.channel)
@@ -402,19 +423,22 @@ class Link:
         self._ponged.set()
 
 
-async def confirm_link(pipe: MessagePipe, session: Session, *, clock: Callable[[], Now] = read_clock) -> Link:
+async def confirm_link(
+    pipe: MessagePipe, session: Session, *, clock: Callable[[], Now] = read_clock, relayed: bool = False
+) -> Link:
     """Exchange the first payloads with the peer and return the link; :func:`run_link` must follow.
 
     Args:
         pipe: The connection used for the handshake; nothing was sent or received since.
         session: The result of the handshake.
         clock: Reads both clocks.
+        relayed: True inside a circuit, where the link itself measures its data in flight.
 
     Raises:
         PeerFault: The peer does not hold the session's keys.
         Unreachable: The connection ended. There is no time limit: the caller sets one.
     """
-    link = Link(pipe, session, clock)
+    link = Link(pipe, session, clock, relayed=relayed)
     await link._confirm()
     return link
 

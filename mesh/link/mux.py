@@ -176,6 +176,10 @@ class Mux:
         if flow is not None and flow.closing is None:
             self._close(flow, reason)
 
+    def has_channels(self) -> bool:
+        """Return whether there is a channel that not both sides have closed; its data may still be on the way."""
+        return bool(self._own_open or self._peer_open)
+
     def ping(self, token: bytes) -> None:
         """Queue a PING; it replaces one that was not sent yet.
 

@@ -26,7 +26,7 @@ from mesh.overlay.dial_policy import InboundLimit, LinkFacts, newer_wins
 from mesh.overlay.dial_scheduler import DialScheduler, Initiators
 from mesh.overlay.peer_selection import may_enter
 from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
-from mesh.overlay.relay import RelayService, Responder
+from mesh.overlay.relay import RelayService, RelaySettings, Responder
 from mesh.overlay.relay_routes import Route
 from mesh.records.certificates import certificate_body_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, PRESENCE, ROTATION
@@ -95,7 +95,7 @@ class Overlay:
         entropy: Source of randomness.
         links: Dictionary in which the links are kept; the replica reads it.
         responders: Makes the accepting side of handshakes inside circuits.
-        relays: Returns whether this machine's settings allow it to relay.
+        relays: Whether and how fast this machine relays.
         keyring: The network and group keys.
         refusal: Returns the reason why a machine may not open a channel for a purpose, or an empty text.
     """
@@ -110,7 +110,7 @@ class Overlay:
         entropy: Entropy,
         links: dict[NodeId, HeldLink],
         responders: Callable[[], Responder],
-        relays: Callable[[], bool],
+        relays: RelaySettings,
         keyring: GroupKeys,
         refusal: Callable[[int, Member | None], str],
     ) -> None:
@@ -120,6 +120,8 @@ class Overlay:
         self._entropy = entropy
         self._refusal = refusal
         self.links = links
+        self._draining: dict[NodeId, HeldLink] = {}
+        """Circuits that a direct link has replaced; they stay until their channels have ended."""
         self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
         self._arrivals = InboundLimit()
         self._sync = RecordSync(replica, keyring, read_clock, self.draw)
@@ -225,7 +227,7 @@ class Overlay:
 
     def close_nowait(self, reason: str) -> None:
         """Close every link, and send the reason to each peer."""
-        for held in list(self.links.values()):
+        for held in (*self.links.values(), *self._draining.values()):
             held.link.close_nowait(reason)
 
     def _refusal_for(self, link: Link, via: Route) -> str | None:
@@ -264,8 +266,12 @@ class Overlay:
         try:
             await self._run_link(fresh)
         finally:
+            if self._draining.get(peer) is fresh:
+                del self._draining[peer]
             if self.links.get(peer) is fresh:
                 del self.links[peer]
+                if peer in self._draining:
+                    self.links[peer] = self._draining.pop(peer)
                 self.duplicates.ended(link)
                 if fresh.is_direct:
                     self._publisher.ended(peer)
@@ -288,6 +294,8 @@ class Overlay:
                     await self.duplicates.keep_second(old, link)
                     return False
                 old.close_nowait("replaced")
+                if circuit := self._draining.pop(peer, None):
+                    circuit.link.close_nowait("replaced")
                 if self.links.get(peer) is held or peer not in self.links:
                     return True
                 continue
@@ -299,7 +307,13 @@ class Overlay:
                 ):
                     link.close_nowait("replaced")
                     return False
-                old.close_nowait("replaced")
+                if fresh.is_direct and not held.is_direct:
+                    self._draining[peer] = held
+                else:
+                    old.close_nowait("replaced")
+            elif circuit := self._draining.pop(peer, None):
+                self.links[peer] = circuit  # The direct link has just ended.
+                continue
             return True
 
     async def _run_link(self, held: HeldLink) -> None:
@@ -307,10 +321,18 @@ class Overlay:
             nursery.start_soon(held.exchange.run)
             nursery.start_soon(self._route, held)
             nursery.start_soon(self._run_clone_notices, held)
+            if circuit := self._draining.get(held.link.peer):
+                nursery.start_soon(self._drain, circuit, held)
             if held.address is not None:
                 nursery.start_soon(self._scheduler.remember, held.link.peer, held.address)
             await held.link.closed.wait()
             nursery.cancel_scope.cancel()
+
+    async def _drain(self, circuit: HeldLink, direct: HeldLink) -> None:
+        """Close a replaced circuit once the peer uses the direct link too, and no channel is left."""
+        await direct.wait_settled()
+        await circuit.link.wait_drained()
+        circuit.link.close_nowait("replaced")
 
     async def _run_clone_notices(self, held: HeldLink) -> None:
         async for statement in held.exchange.copied:
@@ -375,7 +397,7 @@ class Overlay:
         """
         changes = self._replica.changes({CERTIFICATE, EXPULSION, LEAVING, ROTATION})
         while True:
-            for peer, held in list(self.links.items()):
+            for peer, held in (*self.links.items(), *self._draining.items()):
                 before, now = held.reduced, held.exchange.reduced
                 held.reduced = now
                 unwanted = self._unwanted(peer)

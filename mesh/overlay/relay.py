@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 import trio
@@ -33,6 +34,7 @@ from mesh.overlay.relay_routes import (
     RouteBook,
     choose_routes,
     false_link,
+    is_uncapped,
     read_answer_untrusted,
     read_open_untrusted,
 )
@@ -56,6 +58,8 @@ ASKING_MAX = 64
 CIRCUIT_MESH_MAX = 12
 """In a mesh of up to this many machines, circuits are opened to all that cannot be reached directly; in a larger one
 only to those that are needed."""
+METER_REVISION = 4
+"""From this revision on, a machine limits the bulk data that it has in flight on a circuit."""
 
 log = logging.getLogger(__name__)
 
@@ -69,6 +73,18 @@ class Responder(Protocol):
 
     def finish_untrusted(self, closing: bytes) -> Session:
         """Process the initiator's last handshake message (3); returns the session."""
+        ...
+
+
+class RelaySettings(Protocol):
+    """This machine's current settings for relaying."""
+
+    def relays(self) -> bool:
+        """Return whether it may relay."""
+        ...
+
+    def relay_bytes_s(self) -> int:
+        """Return the bandwidth of one capped circuit."""
         ...
 
 
@@ -105,7 +121,7 @@ class RelayService:
         responders: Makes the accepting side of a handshake.
         read_clock: Reads both clocks.
         draw: Returns a random number in [0, 1).
-        relays: Returns whether this machine's settings allow it to relay.
+        settings: Whether and how fast this machine relays.
         links: The existing links.
         keep: Registers a new link with the relays it goes through, and returns when it has ended.
     """
@@ -117,7 +133,7 @@ class RelayService:
         responders: Callable[[], Responder],
         read_clock: Callable[[], Now],
         draw: Callable[[], float],
-        relays: Callable[[], bool],
+        settings: RelaySettings,
         links: Mapping[NodeId, RoutedLink],
         keep: Callable[[Link, Route], Awaitable[None]],
     ) -> None:
@@ -127,7 +143,7 @@ class RelayService:
         self._responders = responders
         self._read_clock = read_clock
         self._draw = draw
-        self._relays = relays
+        self._settings = settings
         self._links = links
         self._keep = keep
         self._openings = RouteBook(self._me)
@@ -169,7 +185,20 @@ class RelayService:
             member = self._replica.member(node)
             return member is not None and member.state not in ("expelled", "expired")
 
-        return RelayState(self._direct(), current, self._relays() and self._replica.may(Role.RELAY))
+        uncapped = partial(is_uncapped, self._replica.members_now.certificates, self._me)
+        return RelayState(self._direct(), current, self._settings.relays() and self._replica.may(Role.RELAY), uncapped)
+
+    def _is_bulk(self, route: Route) -> bool:
+        """Return whether a circuit gets the large windows that a long, fast line needs.
+
+        They take memory, so other people's circuits do not; and older ends would fill them, which delays keys.
+        """
+        heard, certificates = self._replica.heard, self._replica.members_now.certificates
+        return all(
+            is_uncapped(certificates, self._me, end) and end in heard and heard[end].presence.revision >= METER_REVISION
+            for end in (route[0], route[-1])
+            if end != self._me
+        )
 
     # Opening circuits.
 
@@ -236,7 +265,7 @@ class RelayService:
         initiator = self._initiators(target)
         with trio.move_on_after(OPEN_S):
             request = CIRCUIT_MESSAGES.encode(CircuitOpen(route, 1, initiator.hello))
-            channel = await self._onward(route[1], request)
+            channel = await self._onward(route[1], request, bulk=self._is_bulk(route))
             whole = False
             try:
                 link = await self._prove(channel, route, initiator)
@@ -258,15 +287,15 @@ class RelayService:
         closing, session = initiator.answer_untrusted(answer.reply)
         pipe = CircuitPipe(channel, is_client=True, remote=f"via {_shown(route)}")
         await pipe.send(closing)
-        return await confirm_link(pipe, session, clock=self._read_clock)
+        return await confirm_link(pipe, session, clock=self._read_clock, relayed=True)
 
-    async def _onward(self, neighbour: NodeId, request: bytes) -> Channel:
+    async def _onward(self, neighbour: NodeId, request: bytes, *, bulk: bool = False) -> Channel:
         """Open the channel for the next hop of a circuit; only over a direct link."""
         held = self._links.get(neighbour)
         if held is None or held.via:
             raise Unreachable("there is no direct link to that machine now")
         await held.wait_settled()
-        return await held.link.open_channel(CIRCUIT_PURPOSE, request)
+        return await held.link.open_channel(CIRCUIT_PURPOSE, request, bulk=bulk)
 
     async def _run_inside(self, link: Link, route: Route) -> None:
         """Run the link inside a circuit until it ends."""
@@ -319,13 +348,14 @@ class RelayService:
                 raise Refused(
                     "the machine that opened the circuit is not the first one of its route", reason="other_machine"
                 )
-            link = await confirm_link(pipe, session, clock=self._read_clock)
+            link = await confirm_link(pipe, session, clock=self._read_clock, relayed=True)
         if link is not None:
             await self._run_inside(link, circuit.route)
 
     async def _pass_on(self, circuit: Circuit, after: NodeId, opened: CircuitOpen, channel: Channel) -> None:
+        request = CIRCUIT_MESSAGES.encode(replace(opened, at=opened.at + 1))
         try:
-            onward = await self._onward(after, CIRCUIT_MESSAGES.encode(replace(opened, at=opened.at + 1)))
+            onward = await self._onward(after, request, bulk=not circuit.capped and self._is_bulk(circuit.route))
         except Unreachable:
             await _refuse(channel, opened, RefusalReason.NO_LINK)
             return
@@ -355,7 +385,8 @@ class RelayService:
         """
         try:
             while (message := await source.receive()) is not None:
-                wait_s = self.relay.passes(circuit, source.peer, len(message), self._now_s())
+                bytes_s = self._settings.relay_bytes_s()
+                wait_s = self.relay.passes(circuit, source.peer, len(message), bytes_s, self._now_s())
                 if wait_s > 0:
                     await trio.sleep(wait_s)
                 await sink.send(message)

@@ -5,7 +5,7 @@ computed from the newest presences: only over links that both ends list, only th
 role, without loops, and over at most HOPS_MAX links. A relay accepts a request only over a direct link and
 forwards it only over a direct link. So a circuit never runs inside another one, and no byte is sent more than
 HOPS_MAX times. A relay limits circuits, requests and bytes, in total and per neighbour, whatever a neighbour
-claims about the machines behind it.
+claims about the machines behind it. Only the bytes of the person whom it serves are not limited.
 
 Source: decisions/0014; docs/internals/protocol.md, section 9.
 """
@@ -22,6 +22,8 @@ from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.link.messages import CIRCUIT_MESSAGES, HOPS_MAX, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.overlay.dial_policy import BackoffSchedule
+from mesh.records.certificates import Certified
+from mesh.records.kinds import Role
 from mesh.records.presence import LIVE_PERIODS, SeenPresence, link_mark
 
 CIRCUITS_MAX = 64
@@ -35,12 +37,10 @@ OPENS_A_MINUTE_MAX = 10
 reconnecting does not reset the count."""
 OPENS_WINDOW_S = 60.0
 """The time over which requests for circuits are counted."""
-CIRCUIT_BYTES_S = 1 << 20
-"""Bandwidth of one circuit, both directions together; beyond it the sender waits."""
-PEER_BYTES_S = 2 << 20
-"""Bandwidth for all circuits of one neighbour together; beyond it the sender waits."""
-RELAYED_BYTES_S = 4 << 20
-"""Bandwidth for everything this machine relays, both directions together; beyond it the senders wait."""
+PEER_RATES = 2
+"""Bandwidth for all capped circuits of one neighbour, as a multiple of one circuit's; beyond it the sender waits."""
+TOTAL_RATES = 4
+"""Bandwidth for all capped circuits together, as a multiple of one circuit's; beyond it the senders wait."""
 SHARE_BURST_S = 0.25
 """Data that may be sent at once after a pause, as seconds of the bandwidth."""
 IDLE_S = 120.0
@@ -258,19 +258,14 @@ class RouteBook:
 
 
 class BandwidthShare:
-    """Limits bytes to an even rate, by computing how long to wait before more may be sent.
+    """Limits bytes to an even rate, by computing how long to wait before more may be sent."""
 
-    Args:
-        bytes_s: Bytes per second; SHARE_BURST_S of it may be sent at once.
-    """
-
-    def __init__(self, bytes_s: float) -> None:
-        self._bytes_s = bytes_s
+    def __init__(self) -> None:
         self._free_at_s = float("-inf")
 
-    def take(self, size: int, now_s: float) -> float:
+    def take(self, size: int, bytes_s: int, now_s: float) -> float:
         """Reserve bandwidth for some bytes; returns the seconds to wait before sending them."""
-        self._free_at_s = max(self._free_at_s, now_s - SHARE_BURST_S) + size / self._bytes_s
+        self._free_at_s = max(self._free_at_s, now_s - SHARE_BURST_S) + size / bytes_s
         return max(0.0, self._free_at_s - now_s)
 
 
@@ -281,6 +276,7 @@ class Circuit:
     Attributes:
         before: The neighbour that requested it.
         after: The neighbour it is forwarded to; None if it ends here.
+        capped: True if the limits on bandwidth apply.
     """
 
     number: int
@@ -288,7 +284,8 @@ class Circuit:
     before: NodeId
     after: NodeId | None
     used_s: float
-    share: BandwidthShare = field(default_factory=lambda: BandwidthShare(CIRCUIT_BYTES_S))
+    capped: bool
+    share: BandwidthShare = field(default_factory=BandwidthShare)
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,11 +296,22 @@ class RelayState:
         linked: The machines it has a direct link to.
         current: Returns whether a machine is a member now, neither expelled nor expired.
         relays: Returns whether this machine relays, by its role and its settings.
+        uncapped: Returns whether a machine is free of the limits on bandwidth.
     """
 
     linked: Collection[NodeId]
     current: Callable[[NodeId], bool]
     relays: bool
+    uncapped: Callable[[NodeId], bool] = lambda _: False
+
+
+def is_uncapped(certificates: Mapping[NodeId, Certified], me: NodeId, node: NodeId) -> bool:
+    """Return whether a machine belongs to this one's owner, or to the person who invited this one only to relay."""
+    own, other = certificates.get(me), certificates.get(node)
+    if own is None or other is None:
+        return False
+    inviter = certificates.get(NodeId(own.issuer), own) if own.roles == Role.RELAY else own
+    return other.owner in (own.owner, inviter.owner)
 
 
 class RelayTable:
@@ -319,7 +327,7 @@ class RelayTable:
         self.circuits: dict[int, Circuit] = {}
         self._opens: dict[NodeId, deque[float]] = {}
         self._peer_shares: dict[NodeId, BandwidthShare] = {}
-        self._share = BandwidthShare(RELAYED_BYTES_S)
+        self._share = BandwidthShare()
 
     def admit(
         self, opened: CircuitOpen, peer: NodeId, around: RelayState, now_s: float, *, direct: bool
@@ -352,7 +360,9 @@ class RelayTable:
             return RefusalReason.NO_LINK
         if len(self.circuits) >= CIRCUITS_MAX or max(self._count(peer), self._count(after)) >= CIRCUITS_A_PEER_MAX:
             return RefusalReason.FULL
-        circuit = Circuit(self._next, route, peer, after, now_s)
+        # The whole route counts, because a neighbour can name any machine as the one before it.
+        capped = not all(around.uncapped(node) for node in route if node != self._me)
+        circuit = Circuit(self._next, route, peer, after, now_s, capped)
         self._next += 1
         self.circuits[circuit.number] = circuit
         return circuit
@@ -371,21 +381,27 @@ class RelayTable:
             return 0
         return sum(peer in (circuit.before, circuit.after) for circuit in self.circuits.values())
 
-    def passes(self, circuit: Circuit, source: NodeId, size: int, now_s: float) -> float:
+    def passes(self, circuit: Circuit, source: NodeId, size: int, bytes_s: int, now_s: float) -> float:
         """Reserve bandwidth for bytes that a neighbour sent.
 
         Args:
             circuit: The circuit.
             source: The neighbour that sent them; its limit applies.
             size: Number of bytes.
+            bytes_s: Bandwidth of one capped circuit, both directions together.
             now_s: Steady clock.
 
         Returns:
             Seconds to wait before forwarding them.
         """
         circuit.used_s = now_s
-        shares = (circuit.share, self._peer_shares.setdefault(source, BandwidthShare(PEER_BYTES_S)), self._share)
-        return max(share.take(size, now_s) for share in shares)
+        if not circuit.capped:
+            return 0.0
+        return max(
+            circuit.share.take(size, bytes_s, now_s),
+            self._peer_shares.setdefault(source, BandwidthShare()).take(size, PEER_RATES * bytes_s, now_s),
+            self._share.take(size, TOTAL_RATES * bytes_s, now_s),
+        )
 
     def close(self, circuit: Circuit) -> None:
         """Remove a circuit; does nothing if it was already removed."""

@@ -38,7 +38,7 @@ class CircuitPipe:
         self.received_bytes = 0
 
     def socket_state(self) -> None:
-        """Return None: the data in flight on a circuit is unknown. The channel's credit limits it."""
+        """Return None: a circuit has no socket; see ``mesh.link.delivery_meter``."""
 
     async def send(self, message: bytes) -> None:
         """Send one message; waits while the route is congested.

@@ -216,7 +216,7 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
             secrets.token_bytes,
             links,
             handshakes.responder,
-            live.relays,
+            live,
             keyring,
             partial(refusal, PURPOSES),
         )

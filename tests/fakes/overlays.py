@@ -33,6 +33,7 @@ from mesh.replica.replica import Replica
 from node.machines.handshake import HandshakeFactory
 
 DEADLINE_S = 30
+RELAY_BYTES_S = 1 << 20
 WORKING = Role.MEMBER | Role.WORKER | Role.RELAY
 
 
@@ -91,6 +92,19 @@ class Machine:
 def founder(name: str = "one", owner: str = "ana") -> JoinCredentials:
     """What the first machine of a mesh settles with."""
     return founding(name=name, owner_name=owner, entropy=secrets.token_bytes, now=read_clock())
+
+
+@dataclass
+class Relaying:
+    """The settings for relaying."""
+
+    is_on: bool = True
+
+    def relays(self) -> bool:
+        return self.is_on
+
+    def relay_bytes_s(self) -> int:
+        return RELAY_BYTES_S
 
 
 @dataclass
@@ -167,7 +181,7 @@ async def open_machine(
             secrets.token_bytes,
             links,
             responder,
-            lambda: relays,
+            Relaying(relays),
             keyring,
             refusal,
         )

@@ -75,7 +75,7 @@ def test_a_generated_page_is_current(name: str):
 
 
 def test_a_limit_is_written_in_the_unit_of_its_name():
-    limits = {"SILENT_S": 7.5, "KEPT_MS_MAX": 600_000, "tasks.keep_d": 7, "CIRCUIT_BYTES_S": 1 << 20, "ROWS_MAX": 3600}
+    limits = {"SILENT_S": 7.5, "KEPT_MS_MAX": 600_000, "tasks.keep_d": 7, "relay_bytes_s": 1 << 20, "ROWS_MAX": 3600}
     assert [quantity(*limit) for limit in limits.items()] == ["7.5 s", "10 min", "7 days", "1 MiB", "3,600"]
 
 

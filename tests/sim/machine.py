@@ -28,6 +28,7 @@ from mesh.replica.replica import Replica
 from node.machines.backup.recovery import NOTE_S
 from node.machines.handshake import HandshakeFactory
 from node.tasks.state import store as task_store
+from tests.fakes.overlays import Relaying
 from tests.sim.clockwork import EPOCH_MS, HOST, Drawn
 from tests.sim.desk import Desk
 from tests.sim.disk import Crash, Disk, InlineDatabase
@@ -148,7 +149,7 @@ class Machine:
             self.entropy,
             links,
             gates.responder,
-            lambda: True,
+            Relaying(),
             self.keyring,
             lambda *_: "",
         )

@@ -30,6 +30,7 @@ LIVE_KEYS = frozenset(
         "name",
         "relay",
         "relay_on_battery",
+        "relay_bytes_s",
         "runs",
         "updates",
         "policy",
@@ -166,6 +167,10 @@ class LiveSettings:
     def relays(self) -> bool:
         """Return whether this machine currently relays connections between others."""
         return self._settings.relay and (self._settings.relay_on_battery or not self._power.on_battery())
+
+    def relay_bytes_s(self) -> int:
+        """Return the speed at which this machine relays one connection of other people."""
+        return self._settings.relay_bytes_s
 
     def run_settings(self) -> RunSettings:
         """Return the settings for tasks."""

@@ -59,6 +59,16 @@ SETTINGS: tuple[Setting, ...] = (
         details="Battery power is detected only on Linux.",
     ),
     Setting(
+        "relay_bytes_s",
+        "number",
+        1 << 20,
+        "Bytes per second for each connection that is relayed for other people.",
+        64 << 10,
+        16 * _GIB,
+        details="One machine gets twice as much in total, and all together four times. Connections among your own "
+        "machines have no limit. On a machine whose only role is `relay`, nor have those of the person who invited it.",
+    ),
+    Setting(
         "api.listen",
         "address or off",
         f"127.0.0.1:{API_PORT}",
@@ -672,6 +682,7 @@ class Settings:
     discovery: bool
     relay: bool
     relay_on_battery: bool
+    relay_bytes_s: int
     api_listen: Endpoint | None
     runs: str
     updates: str

@@ -10,7 +10,7 @@ import trio
 from mesh.base.errors import Unreachable
 from mesh.link.link import Link
 from mesh.overlay import relay_routes as circuits
-from tests.fakes.overlays import Machine, founder, open_machine, until
+from tests.fakes.overlays import RELAY_BYTES_S, Machine, founder, open_machine, until
 from tests.unit.mesh.overlay.test_relay import NOWHERE, PURPOSES, _all, soon
 
 __all__ = ["soon"]  # fixtures
@@ -32,7 +32,7 @@ async def test_greedy_neighbours_get_their_share_and_the_relay_keeps_answering(t
         between = await stack.enter_async_context(open_machine(tmp_path / "between", founder("between")))
         ends = []
         for number in range(16):
-            goods = await between.invited(f"m{number}")
+            goods = await between.invited(f"m{number}", for_person=f"p{number}")
             ends.append(
                 await stack.enter_async_context(open_machine(tmp_path / f"m{number}", goods, addresses=NOWHERE))
             )
@@ -64,6 +64,6 @@ async def test_greedy_neighbours_get_their_share_and_the_relay_keeps_answering(t
             passed, over_s = came_bytes[0] - before, trio.current_time() - started_s
             nursery.cancel_scope.cancel()
     assert len(channels) == 8
-    assert passed <= circuits.RELAYED_BYTES_S * (over_s + circuits.SHARE_BURST_S) + 64 * 60_000
-    assert passed >= 0.3 * circuits.RELAYED_BYTES_S * over_s, "the flood was one"
+    assert passed <= circuits.TOTAL_RATES * RELAY_BYTES_S * (over_s + circuits.SHARE_BURST_S) + 64 * 60_000
+    assert passed >= 0.3 * circuits.TOTAL_RATES * RELAY_BYTES_S * over_s, "the flood was one"
     assert sorted(took)[int(0.99 * len(took))] < 1.0

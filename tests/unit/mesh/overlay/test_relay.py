@@ -19,6 +19,7 @@ from mesh.records.certificates import Expulsion
 from mesh.records.kinds import EXPULSION, LESSON, Role
 from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials
+from tests.fakes import overlays
 from tests.fakes.overlays import WORKING, Machine, founder, open_machine, until
 from tests.fakes.replicas import Cast
 
@@ -38,10 +39,12 @@ def soon(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @asynccontextmanager
-async def open_line(folder: Path, *, relays: bool = True) -> AsyncIterator[tuple[Machine, Machine, Machine]]:
+async def open_line(
+    folder: Path, *, relays: bool = True, right_of: str | None = None
+) -> AsyncIterator[tuple[Machine, Machine, Machine]]:
     """Run two machines that cannot be reached, and one between them that both have connected to."""
     async with open_machine(folder / "between", founder("between"), relays=relays) as between:
-        left_goods, right_goods = await between.invited("left"), await between.invited("right")
+        left_goods, right_goods = await between.invited("left"), await between.invited("right", for_person=right_of)
         async with (
             open_machine(folder / "left", left_goods, addresses=NOWHERE) as left,
             open_machine(folder / "right", right_goods, addresses=NOWHERE) as right,
@@ -126,13 +129,50 @@ async def test_two_relays_in_a_row_and_the_way_back_is_the_same_way(tmp_path: Pa
                 assert (await inbox.receive()).channel.peer == right.id
 
 
+async def test_a_relay_has_no_cap_for_its_owner_and_a_mere_relay_none_for_its_inviter(tmp_path: Path):
+    async with open_machine(tmp_path / "one", founder()) as one:
+        await one.invited("mini")
+        await one.invited("vps", roles=Role.RELAY)
+        await one.invited("hosted", for_person="hoster", roles=Role.RELAY)
+        await one.invited("tower", for_person="ben")
+        certificates = one.replica.members_now.certificates
+    ids = {certified.name: node for node, certified in certificates.items()}
+    assert {
+        relay: [name for name in ("one", "mini", "tower") if circuits.is_uncapped(certificates, ids[relay], ids[name])]
+        for relay in ids
+    } == {"tower": ["tower"]} | {relay: ["one", "mini"] for relay in ("one", "mini", "vps", "hosted")}
+
+
+async def test_a_key_overtakes_an_upload_that_is_stuck_at_the_relay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(overlays, "RELAY_BYTES_S", 100_000)
+    monkeypatch.setattr(circuits, "SHARE_BURST_S", 0.0)
+    async with open_line(tmp_path, right_of="ben") as (left, between, right), trio.open_nursery() as nursery:
+        await linked(left, between, right)
+        inbox, arrived = right.overlay.incoming(PURPOSES), []
+        upload = await left.overlay.open_channel(right.id, PURPOSES[0], b"upload", bulk=True)
+        for _ in range(100):
+            await upload.send(bytes(10_000))
+
+        async def take(channel) -> None:
+            async for message in _all(channel):
+                arrived.append(message)
+
+        nursery.start_soon(take, (await inbox.receive()).channel)
+        await until(lambda: len(arrived) >= 5)
+        before = len(arrived)
+        await left.overlay.open_channel(right.id, PURPOSES[0], b"key")
+        with trio.fail_after(60):
+            assert (await inbox.receive()).request == b"key"
+        assert len(arrived) - before < 20, "the window and the queue of one hop hold 50"
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("right_of", "bytes_max"), [("ben", 2 << 20), (None, 3 << 20)])
 async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_read(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, right_of: str | None, bytes_max: int
 ):
-    monkeypatch.setattr(circuits, "CIRCUIT_BYTES_S", 1 << 30)
-    monkeypatch.setattr(circuits, "PEER_BYTES_S", 1 << 30)
-    monkeypatch.setattr(circuits, "RELAYED_BYTES_S", 1 << 30)
-    async with open_line(tmp_path) as (left, between, right):
+    monkeypatch.setattr(overlays, "RELAY_BYTES_S", 1 << 30)
+    async with open_line(tmp_path, right_of=right_of) as (left, between, right):
         await linked(left, between, right)
         taken = []
         monkeypatch.setattr(right.overlay.relaying, "take_nowait", lambda incoming, *, direct: taken.append(incoming))
@@ -145,7 +185,7 @@ async def test_a_relay_holds_no_more_than_its_windows_for_an_end_that_does_not_r
                 sent += 60_000
             if stuck.cancelled_caught:
                 break
-            assert sent < 2 << 20, "somebody keeps it all"
+            assert sent < bytes_max, "somebody keeps it all"
         assert len(taken) == 1
         assert sent >= 4 * 200_000, "two windows and two queues"
 
@@ -170,6 +210,56 @@ async def test_a_direct_link_replaces_a_circuit_and_a_circuit_no_direct_link(tmp
         assert via(left, right) == via(right, left) == ()
         assert left.linked(right)
         assert right.linked(left)
+
+
+@asynccontextmanager
+async def open_replaced(folder: Path):
+    """Replace a circuit that has a channel; gives the three machines, the circuit and both ends of the channel."""
+    async with open_line(folder) as (left, between, right):
+        await linked(left, between, right)
+        inbox, circuit = right.overlay.incoming(PURPOSES), left.overlay.links[right.id].link
+        near = await left.overlay.open_channel(right.id, PURPOSES[0], b"hello", bulk=True)
+        far = (await inbox.receive()).channel
+        await left.overlay.connect([right.address], right.id)
+        await until(lambda: left.linked(right) and right.linked(left) and via(left, right) == via(right, left) == ())
+        with trio.fail_after(60):
+            yield (left, between, right), circuit, near, far
+
+
+async def test_a_channel_finishes_on_the_circuit_that_a_direct_link_has_replaced(tmp_path: Path):
+    async with open_replaced(tmp_path) as ((left, between, right), circuit, near, far):
+        later = await left.overlay.open_channel(right.id, PURPOSES[0], b"later")
+        for _ in range(30):  # More than the window, so that some is still queued after the close.
+            await near.send(bytes(50_000))
+        await near.aclose()
+        with trio.move_on_after(1.5):
+            await circuit.closed.wait()
+        assert [len(message) async for message in _all(far)] == [50_000] * 30
+        await until(lambda: circuit.closed.is_set() and not between.overlay.relaying.relay.circuits)
+        await later.send(b"this one is on the direct link")
+
+
+async def test_a_replaced_circuit_serves_again_if_the_direct_link_ends(tmp_path: Path):
+    async with open_replaced(tmp_path) as ((left, between, right), circuit, near, far):
+        left.cut_off = True
+        left.overlay.links[right.id].link._pipe.abort()
+        await linked(left, between, right)
+        assert left.overlay.links[right.id].link is circuit
+        await near.send(b"still")
+        assert await far.receive() == b"still"
+
+
+async def test_an_expelled_machine_loses_a_replaced_circuit_whatever_the_relay_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(relaying.RelayService, "_end_overdue", lambda _: None)
+    monkeypatch.setattr("mesh.overlay.overlay.MEMBERSHIP_CHECK_S", 3600)
+    async with open_replaced(tmp_path) as ((left, between, _), _, _, far):
+        for machine in (left, between):
+            monkeypatch.setattr(machine.overlay, "_unwanted", lambda _: None)
+        await between.replica.publish(EXPULSION, bytes(left.id), encode(Expulsion(bytes(left.id), ())))
+        with pytest.raises(Unreachable, match="expelled"):
+            await far.receive()
 
 
 async def test_a_circuit_dies_with_a_link_on_its_way_and_comes_back_with_it(tmp_path: Path):

@@ -220,8 +220,25 @@ def test_the_whole_machine_has_a_cap_too():
     assert verdicts[-1] is RefusalReason.FULL
 
 
+def test_a_circuit_is_uncapped_only_if_every_machine_on_its_route_is():
+    relay, stranger = RelayTable(R), NODES[3]
+    state = RelayState(set(NODES), lambda _: True, True, lambda node: node in (ME, TARGET))
+
+    def wait_s(*route: NodeId) -> float:
+        at = route.index(R)
+        circuit = relay.admit(opened(*route, at=at), route[at - 1], state, 0.0, direct=True)
+        assert isinstance(circuit, Circuit)
+        return relay.passes(circuit, circuit.before, 10_000, 1000, 0.0)
+
+    assert [wait_s(ME, R, TARGET) for _ in range(5)] == [0] * 5
+    assert wait_s(ME, R, stranger) == 10 - room.SHARE_BURST_S, "the uncapped bytes took nothing from the others"
+    assert wait_s(stranger, R, TARGET) > 0
+    assert wait_s(ME, stranger, R, TARGET) > 0
+
+
+@pytest.mark.parametrize("bytes_s", [1 << 18, 1 << 20])
 @pytest.mark.parametrize("neighbours", [1, 24])
-def test_greedy_neighbours_stay_within_the_share_of_the_whole_machine(neighbours: int):
+def test_greedy_neighbours_stay_within_the_share_of_the_whole_machine(neighbours: int, bytes_s: int):
     """Sixteen circuits each, as fast as they are let, for a minute of simulated time."""
     relay = RelayTable(R)
     nodes = [NodeId(number.to_bytes(16, "big")) for number in range(1, neighbours + 25)]
@@ -240,18 +257,18 @@ def test_greedy_neighbours_stay_within_the_share_of_the_whole_machine(neighbours
     passed = dict.fromkeys((circuit.before for circuit in ways), 0)
     while (number := min(due, key=lambda n: due[n])) and (now_s := due[number]) < start_s + time_s:
         circuit = relay.circuits[number]
-        due[number] = now_s + max(0.001, relay.passes(circuit, circuit.before, size, now_s))
+        due[number] = now_s + max(0.001, relay.passes(circuit, circuit.before, size, bytes_s, now_s))
         passed[circuit.before] += size
-    bound = room.RELAYED_BYTES_S if neighbours > 1 else room.PEER_BYTES_S
+    bound = 4 * bytes_s if neighbours > 1 else 2 * bytes_s
     assert 0.8 * bound * time_s <= sum(passed.values()) <= bound * (time_s + room.SHARE_BURST_S) + len(ways) * size
-    assert max(passed.values()) <= room.PEER_BYTES_S * (time_s + room.SHARE_BURST_S) + 16 * size
+    assert max(passed.values()) <= 2 * bytes_s * (time_s + room.SHARE_BURST_S) + 16 * size
 
 
 @given(st.lists(st.tuples(st.integers(1, 70_000), st.floats(0, 0.5)), max_size=200))
 def test_a_share_is_never_exceeded_by_more_than_its_burst(steps: list[tuple[int, float]]):
-    share, now_s, total, first_s = BandwidthShare(100_000), 50.0, 0, 50.0
+    share, now_s, total, first_s = BandwidthShare(), 50.0, 0, 50.0
     for size, pause_s in steps:
-        now_s += share.take(size, now_s)
+        now_s += share.take(size, 100_000, now_s)
         total += size
         assert total <= 100_000 * (now_s - first_s + room.SHARE_BURST_S) + 1e-3 * len(steps)
         now_s += pause_s
@@ -264,7 +281,7 @@ def test_circuits_end_when_a_machine_leaves_or_traffic_stops():
     assert isinstance(through, Circuit)
     assert isinstance(here, Circuit)
     assert relay.overdue(around(), room.IDLE_S - 1) == []
-    relay.passes(through, ME, 1, room.IDLE_S - 1)
+    relay.passes(through, ME, 1, 1000, room.IDLE_S - 1)
     assert relay.overdue(around(), room.IDLE_S + 1) == []
     assert [circuit for circuit, _ in relay.overdue(around(), 2 * room.IDLE_S)] == [through]
     assert [circuit for circuit, _ in relay.overdue(around(relays=False), 0.0)] == [through]
