@@ -108,13 +108,14 @@ class Node:
 
     def words(self, *words: str) -> list[str]:
         """The command line of a command on this home."""
-        return self._in_namespace(self._line(*words))
+        return [*self._enter(), *self.prefix, *self.program, "--home", str(self.home), *words]
+
+    def _enter(self) -> list[str]:
+        return ["ip", "netns", "exec", self.namespace] if self.namespace else []
 
     def _line(self, *words: str) -> list[str]:
-        return [*self.prefix, *self.program, "--home", str(self.home), *words]
-
-    def _in_namespace(self, line: list[str]) -> list[str]:
-        return ["ip", "netns", "exec", self.namespace, *line] if self.namespace else line
+        """The command line inside the namespace."""
+        return self.words(*words)[len(self._enter()) :]
 
     def _can_fork(self, words: list[str]) -> bool:
         return preloaded.is_on and self.may_fork and tuple(words[:3]) == PROGRAM
@@ -156,7 +157,7 @@ class Node:
                 self.process = preloaded.Forked(words[3:], self.environ, self.user, said, self.namespace)
             else:
                 self.process = subprocess.Popen(
-                    self._in_namespace(words),
+                    [*self._enter(), *words],
                     env=self.environ,
                     cwd=self.user,
                     stdin=subprocess.DEVNULL,
