@@ -123,11 +123,11 @@ class InviteIssuer:
 
     def open(self) -> list[OpenInvite]:
         """List the invites that can still be used."""
-        return [
-            invite
-            for invite in store.invites(self._database.reader)
-            if invite.uses_left > 0 and invite.body.expires_s >= self._now_s()
-        ]
+        return [invite for invite in self.unexpired() if invite.uses_left > 0]
+
+    def unexpired(self) -> list[OpenInvite]:
+        """List the invites that have not expired, used ones included."""
+        return [invite for invite in store.invites(self._database.reader) if invite.body.expires_s >= self._now_s()]
 
     async def mint(
         self,
@@ -269,7 +269,17 @@ class InviteIssuer:
 
         If cancelled: a use of the invite is spent only if the certificate is stored too.
         """
-        hello = await next_message(pipe)
+        await self.answer(await next_message(pipe), pipe, admitted)
+
+    async def serve_forwarded(self, hello: bytes, pipe: JoinPipe, forwarder: NodeId) -> None:
+        """Serve a machine that joins through a member. Only a J1 is accepted, so that no member can guess at a code."""
+        invite_of_untrusted(hello)
+        await self.answer(hello, pipe, lambda: None, forwarder)
+
+    async def answer(
+        self, hello: bytes, pipe: JoinPipe, admitted: Callable[[], None], forwarder: NodeId | None = None
+    ) -> None:
+        """Do what :meth:`serve` does after the first message."""
         if is_pair_hello(hello):
             await self.meeting.serve(hello, pipe, admitted)
             return
@@ -303,9 +313,9 @@ class InviteIssuer:
         async with self._joining:
             admitted()
             await pipe.send(reply)
-            await self._admit(pipe, invite, issuer)
+            await self._admit(pipe, invite, issuer, forwarder)
 
-    async def _admit(self, pipe: JoinPipe, invite: OpenInvite, issuer: Issuer) -> None:
+    async def _admit(self, pipe: JoinPipe, invite: OpenInvite, issuer: Issuer, forwarder: NodeId | None) -> None:
         """Make a machine a member that has proved that it has the invite."""
         offer, request = issuer.offer_untrusted(await next_message(pipe))
         await pipe.send(offer)
@@ -330,7 +340,7 @@ class InviteIssuer:
             raise used
         log.info("%s joined by invite %s", suffix(node_id(request.public_key)), base32(invite.body.invite)[:8])
         fleet_key = self._keyring.first_key_for(Role(invite.body.roles)) if invite.body.mine else None
-        await pipe.send(issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot()))
+        await pipe.send(issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder))
 
     async def _wait_for_approval(self, pipe: JoinPipe, invite: bytes, request: JoinRequest) -> None:
         """Wait until the user approves this machine; a refusal or no answer closes the invite."""
@@ -362,9 +372,9 @@ class InviteIssuer:
     def _gates(self) -> tuple[bytes, ...]:
         return tuple(gate.key for gate in self._keyring.ring())[:NETWORK_KEYS_MAX]
 
-    def _snapshot(self) -> tuple[bytes, ...]:
-        """Select the control records that a new machine needs for its first link: admins, network key commitments,
-        expulsions.
+    def _snapshot(self, forwarder: NodeId | None) -> tuple[bytes, ...]:
+        """Select the control records that a new machine needs for its first link: admins, the forwarder, network key
+        commitments, expulsions.
         """
         first = (CERTIFICATE, EPOCH, EXPULSION)
         members = self._replica.members_now
@@ -376,7 +386,9 @@ class InviteIssuer:
         )
         for record in records:
             certified = members.certificates.get(NodeId(record.key)) if record.kind == CERTIFICATE else None
-            wanted = record.kind in first[1:] or (certified is not None and bool(certified.roles & Role.ADMIN))
+            wanted = record.kind in first[1:] or (
+                certified is not None and (bool(certified.roles & Role.ADMIN) or certified.node == forwarder)
+            )
             if wanted and len(chosen) < SNAPSHOT_MAX and size + len(record.wire) < JOIN_MESSAGE_BYTES_MAX - 8192:
                 chosen.append(record.wire)
                 size += len(record.wire)

@@ -13,11 +13,11 @@ Both sides are pure. It resembles the handshake of links, with the invite's secr
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Size, decode_untrusted, encode
+from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
 from mesh.base.crypto import (
     Context,
     Entropy,
@@ -32,9 +32,9 @@ from mesh.base.crypto import (
     verify,
 )
 from mesh.base.errors import PeerFault
-from mesh.base.names import MeshId, OwnerId, clean_name, node_id, owner_id
+from mesh.base.names import MeshId, NodeId, OwnerId, clean_name, node_id, owner_id
 from mesh.records.certificates import LIFE_S, CertificateBody, Certified, EpochBody, Genesis, issue, mesh_id, sign_owner
-from mesh.records.invite import VERSION, BadInvite, InviteBody, Key32, Name, OpenInvite, Signature
+from mesh.records.invite import VERSION, BadInvite, Id16, InviteBody, Key32, Name, OpenInvite, Signature
 from mesh.records.kinds import CERTIFICATE, EPOCH, EXPULSION, Role
 from mesh.records.members import Members
 from mesh.records.network_keys import network_key_commitment
@@ -88,12 +88,14 @@ class JoinGrant:
         certificate: The new machine's certificate, as the record that the issuer stored.
         fleet_key: The owner's group key; only if the new machine belongs to the issuer's owner.
         records: The most important control records; the others arrive over the first link.
+        forwarder: The member to which the new machine is connected, if that is not the issuer.
     """
 
     certificate: Annotated[bytes, Size(1, RECORD_BYTES_MAX)]
     gates: Annotated[tuple[Key32, ...], Count(NETWORK_KEYS_MAX)]
     fleet_key: Key32 | None
     records: Annotated[tuple[Annotated[bytes, Size(1, RECORD_BYTES_MAX)], ...], Count(SNAPSHOT_MAX)]
+    forwarder: Id16 | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +109,8 @@ class Joined:
     fleet_key: bytes | None
     records: tuple[Record, ...]
     issuer: Certified
+    reached: NodeId
+    """The machine at the address that was dialled: the issuer, or a member that forwarded the join."""
 
 
 class JoinKeys:
@@ -280,7 +284,8 @@ class Joiner:
             raise PeerFault(
                 "the other machine sent a group key although the invite is for another person, or sent none"
             )
-        return Joined(mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer)
+        reached = NodeId(grant.forwarder or self._issuer.node)
+        return Joined(mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer, reached)
 
     def _promised(self, own: Certified) -> None:
         assert self._issuer is not None
@@ -425,13 +430,18 @@ class Issuer:
         return issue(self._key, mesh, certificate, owner_signature)
 
     def grant(
-        self, certificate: bytes, gates: tuple[bytes, ...], fleet_key: bytes | None, records: tuple[bytes, ...]
+        self,
+        certificate: bytes,
+        gates: tuple[bytes, ...],
+        fleet_key: bytes | None,
+        records: tuple[bytes, ...],
+        forwarder: NodeId | None = None,
     ) -> bytes:
         """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been
         stored durably before.
         """
         assert self.exchange is not None
-        return self.exchange.seal("join grant", encode(JoinGrant(certificate, gates, fleet_key, records)))
+        return self.exchange.seal("join grant", encode(JoinGrant(certificate, gates, fleet_key, records, forwarder)))
 
 
 def _admitted_untrusted(wires: tuple[bytes, ...], genesis: Genesis, mesh: MeshId, now_ms: int) -> tuple[Record, ...]:

@@ -17,12 +17,14 @@ from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
 from mesh.base.errors import PortTaken
 from mesh.base.names import NodeId, base32, clean_name
+from mesh.join.forwarder import JoinForwarder
 from mesh.join.invite_issuer import InviteIssuer
 from mesh.link.link import Link
 from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
 from mesh.overlay.presence_publisher import LocalPresence
 from mesh.records.clone_proof import make_boot
+from mesh.records.kinds import Role
 from mesh.records.sealing import AddressedSealer
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import decide_move, finish_move, founding, is_fresh
@@ -71,6 +73,7 @@ class Mesh:
     restore_mark: RestoreMarkFile
     handshakes: HandshakeFactory
     issuer: InviteIssuer
+    forwarder: JoinForwarder
     reach: Reachability
     discovery: Discovery | None
     listeners: list[trio.SocketListener]
@@ -80,9 +83,9 @@ class Mesh:
 
     async def run_links(self, node: Node, *, task_status: trio.TaskStatus[None]) -> None:
         """Accept and dial other machines until cancelled; an error here ends the node."""
-        handshakes, issuer, overlay = self.handshakes, self.issuer, node.overlay
+        handshakes, joins, overlay = self.handshakes, self.forwarder, node.overlay
         handlers = ListenerHandlers(
-            handshakes.responder, issuer.is_open, issuer.serve, lambda: self.reach.host_names, handshakes.leaving_notice
+            handshakes.responder, joins.is_open, joins.serve, lambda: self.reach.host_names, handshakes.leaving_notice
         )
         accepted, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
         async with trio.open_nursery() as nursery:
@@ -170,6 +173,11 @@ def _open_stores(home: Home, mesh_db: Database) -> Iterator[tuple[dict[str, Data
         yield databases, grants
 
 
+def _forwards_for(replica: Replica, live: LiveSettings, inviter: NodeId) -> bool:
+    member = replica.member(inviter)
+    return member is not None and member.is_in and replica.may(Role.RELAY) and live.relays()
+
+
 def _load(tasks_db: Database, live: LiveSettings) -> tuple[int, int]:
     """Return the number of running tasks, and the number of slots."""
     running = sum(
@@ -240,8 +248,22 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
                 lambda: mark.restored,
                 end,
             )
+            forwarder = JoinForwarder(issuer, node.channels, partial(_forwards_for, replica, live))
             node.give(
-                MESH, Mesh(grants, mark, handshakes, issuer, reach, discovery, listeners, boot, started, trio.Event())
+                MESH,
+                Mesh(
+                    grants,
+                    mark,
+                    handshakes,
+                    issuer,
+                    forwarder,
+                    reach,
+                    discovery,
+                    listeners,
+                    boot,
+                    started,
+                    trio.Event(),
+                ),
             )
             node.warnings += [
                 partial(live.warnings, replica.member),

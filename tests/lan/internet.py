@@ -23,7 +23,8 @@ from typing import Any
 import pytest
 
 from tests.lan.lab import Lab, missing, open_lab
-from tests.process.nodes import Network, Node, open_network
+from tests.process.nodes import Network, Node, open_network, until
+from tests.process.terminals import ask
 
 PORT = 9847
 BACKBONE = "backbone"
@@ -144,6 +145,13 @@ class Internet(Network):
             self.lab.plug(name, site.name, f"{host.address}/24", ipv6=False)
             self.lab.run(name, "ip", "route", "add", "default", "via", f"{site.subnet}.1")
         return host
+
+    def add_server(self, inviter: Host, site: Site, server: Host, *options: str) -> None:
+        """Let a public machine join one at a site, through a port that is forwarded only meanwhile."""
+        site.forward(inviter, outer_port=1)
+        ask(server, "join", invite=inviter.ask("invite", *options)["link"], address=f"{site.address}:1")
+        until("the server is linked", lambda: inviter.sees(server) and inviter.peer(server)["addresses"])
+        site.rule("prerouting", "tcp dport 1 drop")
 
     def _add_host(self, name: str) -> None:
         self.lab.add_host(name)

@@ -34,7 +34,7 @@ class Purpose:
         name: Its name in a refusal and in the log.
         right: The right that it serves; single operations may need a higher one. None if it needs none of the five.
         own_only: Only machines of this machine's owner may open it; else every member, and the handler decides.
-        role: Role that such a machine needs in place of one for the right, or empty.
+        role: Role that the machine needs in place of one for the right, or empty.
         at_once: Channels that are served at a time; :func:`node.base.peers.serving.serve` shares them out.
         serve_s: Time after which a handler is cancelled.
         failure_words: The server's closing words after an error or at the time limit. If empty, they are those of
@@ -63,6 +63,8 @@ PURPOSE_CIRCUIT = Purpose(20, "circuit", own_only=False)
 PURPOSE_ROTATION = Purpose(32, "key rotation", own_only=False)
 PURPOSE_PROMOTION = Purpose(34, "owner's key", role="admin")
 
+PURPOSE_INVITES = Purpose(40, "invites to forward", own_only=False, role="admin", failure_words="refused")
+PURPOSE_JOIN = Purpose(41, "forwarded join", own_only=False, role="relay", at_once=16, serve_s=120)
 PURPOSE_OFFER = Purpose(64, "task offer", RUN, own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_FOLLOW = Purpose(65, "task output", own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_CANCEL = Purpose(66, "task cancellation", own_only=False, at_once=TASKS_AT_ONCE)

@@ -17,9 +17,11 @@ from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
 from mesh.replica.rotate_key import KeyRotation
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
+from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN
 from node.base.supervisor import Supervisor
 from node.machines.access.feature import ACCESS
 from node.machines.membership.change_mesh import MeshMove
+from node.machines.membership.forwarders import Forwarders
 from node.machines.membership.invites import InviteHandlers
 from node.machines.membership.key_rotation import KeyRotationHandlers
 from node.machines.membership.members import MemberHandlers
@@ -44,6 +46,8 @@ def _change_mesh(node: Node) -> MeshMove:
 def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
     mesh = node.get(MESH)
     node.warnings.append(mesh.issuer.warnings)
+    forwarders = Forwarders(mesh.issuer, node.replica, node.channels, node.overlay.links, read_clock)
+    nursery.keep_running(INVITES.name, forwarders.run)
     return InviteHandlers(
         node.identity.mesh,
         node.replica,
@@ -56,6 +60,7 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         _change_mesh(node).move,
         mesh.reopen.set,
         node.get(ACCESS).try_publish,
+        forwarders,
     )
 
 
@@ -71,6 +76,10 @@ INVITES: Feature[InviteHandlers] = Feature(
         Operation("join", "join", agents="refused"),
         Operation("join.open", "join_open", agents="refused", command="join"),
     ),
+    serves={
+        PURPOSE_INVITES: lambda node, incoming: node.get(MESH).forwarder.expect(incoming),
+        PURPOSE_JOIN: "forwarders.serve",
+    },
 )
 PAIRING: Feature[PairHandlers] = Feature(
     "pairing",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING
@@ -22,6 +22,7 @@ from mesh.join.pipe import JoinPipe
 from mesh.join.protocol import Joined
 from mesh.join.short_code import Code, read_code_untrusted
 from mesh.records.invite import (
+    ADDRESSES_MAX,
     LIFE_S_MAX,
     LIFE_S_MIN,
     TTL_S_MAX,
@@ -37,6 +38,7 @@ from mesh.replica.replica import Replica
 from node.base.config.addresses import Endpoint
 from node.base.operations.call import AfterReply, Call
 from node.machines.diagnosis import denial_hint
+from node.machines.membership.forwarders import Forwarders
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -48,6 +50,8 @@ LOOKS_MAX = 6
 """Searches on the LAN for the machine that created a code."""
 RETRY_S = 2.0
 """Seconds between two attempts to reach the inviting machine at a known address."""
+STAGGER_S = 1.0
+"""Time after which `join` also tries the next address, since a private one never answers from another network."""
 REFUSED_LOOKS_MAX = 2
 """Searches after which a machine that refuses the invite is not asked again: it may be busy, or have moved on the LAN.
 """
@@ -87,6 +91,7 @@ class InviteHandlers:
     move: Callable[[JoinCredentials], Awaitable[int]]
     reopen: Callable[[], None]
     hide_grants: Callable[[], Awaitable[None]]
+    forwarders: Forwarders
 
     async def invite(self, call: Call) -> object:
         """Create an invite; returns its link, and a code or phrase if requested."""
@@ -119,15 +124,20 @@ class InviteHandlers:
                 "a link needs no approval: anyone who has it can join", hint="use --approve with --code or --words"
             )
         address = self._code_address() if coded else None
+        own = () if call.flag("no_addresses") else self.advertised()
+        room = 0 if coded or call.flag("no_addresses") else max(1, ADDRESSES_MAX - len(own))
+        forwarders = await self.forwarders.choose(room) if room else {}
         link, body = await self.pairing.mint(
             for_person=None if person is None else clean_name(person, fallback="somebody"),
             roles=roles,
             uses=uses,
             ttl_s=ttl_s,
-            addresses=() if call.flag("no_addresses") else self.advertised(),
+            addresses=(*own[: ADDRESSES_MAX - len(forwarders)], *forwarders),
             life_s=life_s,
             asks=call.flag("approve"),
         )
+        if forwarders:
+            await self.forwarders.announce()
         if not body.mine:
             await self.hide_grants()
         minted = await self.pairing.codes.mint(link, body.invite, address) if coded else None
@@ -143,6 +153,7 @@ class InviteHandlers:
             "roles": sorted(role_names(Role(body.roles))),
             "owner": body.owner_name,
             "addresses": list(body.addresses),
+            "forwarders": [{"name": name, "address": address} for address, name in forwarders.items()],
             "ephemeral_s": body.life_s,
             "asks": call.flag("approve"),
         }
@@ -323,8 +334,7 @@ class InviteHandlers:
         name = self.replica.me.name
         known = call.optional_text("address", bytes_max=280)
         own = [*([known] if known else []), *invite.addresses]
-        at_issuer: dict[str, MeshError] = {}
-        tried: set[str] = set()
+        failures: dict[str, MeshError] = {}
         with trio.move_on_after(JOIN_TIMEOUT_S) as limit:
 
             async def on_wait(fingerprint: str) -> None:
@@ -336,7 +346,7 @@ class InviteHandlers:
                 await call.event({"kind": "note", "text": text})
 
             for look in count():
-                refused = any(isinstance(error, Refused) for error in at_issuer.values())
+                refused = any(isinstance(failures.get(address), Refused) for address in own)
                 if (refused and look > REFUSED_LOOKS_MAX) or (look and not own and self.discovery is None):
                     break
                 if look == 1 and not refused:
@@ -348,16 +358,10 @@ class InviteHandlers:
                         }
                     )
                 found = await self._announced() if look else []
-                for address in [*own, *(address for address in found if address not in tried and address not in own)]:
-                    tried.add(address)
-                    try:
-                        return await self._join_at(address, invite, name, on_wait)
-                    except (BadInvite, JoinUnfinished):
-                        raise  # Only the inviting machine can cause these errors.
-                    except MeshError as error:
-                        if address in own:
-                            at_issuer[address] = error
-        raise _join_failure(list(at_issuer.values()), invite)
+                addresses = dict.fromkeys([*own, *(address for address in found if address not in failures)])
+                if reply := await self._join_at_any(addresses, invite, name, on_wait, failures):
+                    return reply
+        raise _join_failure([failures[address] for address in own if address in failures], invite)
 
     def obstacles(self) -> str:
         """Describe what prevents this machine from joining another mesh; empty if nothing does."""
@@ -398,17 +402,46 @@ class InviteHandlers:
         sightings = await self.discovery.browse(BROWSE_S)
         return [str(Endpoint(host, port)) for sighting in sightings for host, port in sighting.addresses]
 
-    async def _join_at(
-        self, address: str, invite: InviteBody, name: str, on_wait: Callable[[str], Awaitable[None]]
-    ) -> AfterReply:
-        done: list[tuple[JoinCredentials, Joined]] = []
+    async def _join_at_any(
+        self,
+        addresses: Iterable[str],
+        invite: InviteBody,
+        name: str,
+        on_wait: Callable[[str], Awaitable[None]],
+        failures: dict[str, MeshError],
+    ) -> AfterReply | None:
+        """Join at the first address that works, and add the errors of the others to ``failures``."""
+        done: list[tuple[JoinCredentials, Joined, tuple[str]]] = []
+        final: list[MeshError] = []
+        # Two conversations at a time could spend two uses of the invite.
+        turn = trio.Lock()
 
-        async def converse(pipe: JoinPipe) -> None:
-            credentials, joined, _ = await join_over(pipe, invite, name, self.read_clock, os.urandom, on_wait)
-            done.append((credentials, joined))
+        async def attempt(address: str, failed: trio.Event) -> None:
+            async def converse(pipe: JoinPipe) -> None:
+                async with turn:
+                    try:
+                        credentials, joined, _ = await join_over(
+                            pipe, invite, name, self.read_clock, os.urandom, on_wait
+                        )
+                        done.append((credentials, joined, (address,)))
+                    except (BadInvite, JoinUnfinished) as error:
+                        final.append(error)  # No other address would give another answer.
+                    nursery.cancel_scope.cancel()
 
-        await self.dial_join(address, converse)
-        return AfterReply(await self.settle(*done[0], (address,)), self.reopen)
+            try:
+                await self.dial_join(address, converse)
+            except MeshError as error:
+                failures[address] = error
+                failed.set()
+
+        async with trio.open_nursery() as nursery:
+            for address in addresses:
+                nursery.start_soon(attempt, address, failed := trio.Event())
+                with trio.move_on_after(STAGGER_S):
+                    await failed.wait()
+        if final:
+            raise final[0]
+        return AfterReply(await self.settle(*done[0]), self.reopen) if done else None
 
     async def settle(
         self, credentials: JoinCredentials, joined: Joined, addresses: tuple[str, ...]
@@ -418,13 +451,13 @@ class InviteHandlers:
         Args:
             credentials: The keys and records of the new identity.
             joined: The certificate, and the machine that issued it.
-            addresses: Addresses at which the inviting machine proved its key, ``host:port``.
+            addresses: Addresses of the machine through which this one joined, ``host:port``.
 
         Returns:
             The result of ``join``, as in JSON.
         """
         own, issuer = joined.certified, joined.issuer
-        credentials = replace(credentials, addresses=tuple((issuer.node, address) for address in addresses))
+        credentials = replace(credentials, addresses=tuple((joined.reached, address) for address in addresses))
         await self.move(credentials)
         return {
             "mesh": base32(joined.mesh),
@@ -467,11 +500,14 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
     matter.
     """
     if any(isinstance(error, Refused) for error in failures):
+        # A forwarder that has restarted knows no invite until the inviting machine is back.
+        is_silent = any(isinstance(error, Unreachable) for error in failures)
+        first = "check that the inviting machine is online and " if is_silent else ""
         return BadInvite(
             "the other machine does not accept this invite: it was used, has expired or belongs to another machine, "
             "or too many machines are joining now",
             reason="no_open_invite",
-            hint="try again, or create a new one on the inviting machine, there: hivemesh invite",
+            hint=f"{first}try again, or create a new one on the inviting machine, there: hivemesh invite",
         )
     where = ", ".join(invite.addresses) or "the LAN"
     detail = f" ({failures[-1].message})" if failures else ""
@@ -479,7 +515,8 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
         f"the machine that created this invite was not reached at {where}{detail}",
         hint=denial_hint(*failures)
         or "check that hivemesh runs there, and try again; the invite was not used. "
-        "Across networks, get an invite from an admin machine that this one can reach; "
+        "Across networks, invite again once the fleet has a machine with a public address, "
+        "or on an admin machine that this one can reach; "
         "or give the inviting machine a reachable address, restart its node and invite again, there: "
         "hivemesh config set advertise HOST:PORT",
     )

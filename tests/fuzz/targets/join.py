@@ -5,6 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from mesh.base.codec import encode
+from mesh.join.forwarder import FORWARD_MESSAGES, ForwardInvites
 from mesh.join.pake import CodeIssuer, CodeJoiner, slot_of_untrusted
 from mesh.join.protocol import Issuer, Joiner, JoinGrant, invite_of_untrusted
 from mesh.join.short_code import address_payload, read_code_untrusted, slot_payload, write_code, write_words
@@ -182,6 +183,10 @@ JOIN = {
     "mesh.join.protocol.Joiner.finish_untrusted": Target(take_j6, (SOUND["j6"],), refuses="certificate received"),
     "mesh.join.protocol.Joiner.finish_untrusted inside": Target(
         inside_j6, (SOUND["in j6"],), ("mesh.join.protocol._admitted_untrusted",), refuses="certificate received"
+    ),
+    "mesh.base.codec.Registry.decode_untrusted invites": Target(
+        lambda data: FORWARD_MESSAGES.decode_untrusted(data, bytes_max=8192),
+        (FORWARD_MESSAGES.encode(ForwardInvites((INVITE.invite,), 3600)),),
     ),
     "mesh.records.invite.read_link_untrusted": Target(
         take_link, (LINK.encode(),), ("mesh.records.invite._read_signed_untrusted",)

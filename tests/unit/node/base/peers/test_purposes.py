@@ -21,6 +21,7 @@ from tests.process.nodes import ROOT
 NUMBERS = {one.number for one in PURPOSES}
 FOR_OTHER_PEOPLE = {20, 32, 64, 65, 66, 67, 92, 94, 97, 122}
 """Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which the shares do."""
+OF_ANYBODYS_ROLE = {"admin": 40, "relay": 41}
 OF_ANY_ROLE = {245}
 OF_VIEWERS = OF_ANY_ROLE | {100, 102, 215, 220, 230, 240, 252}
 OF_MEMBERS = OF_VIEWERS | {110, 140, 160, 170, 180, 190, 200, 250, 251, 253, 254, 255, 256, 257, 260}
@@ -62,6 +63,7 @@ def test_all_purposes_roles_and_owners():
         names = frozenset(role_names(Role(roles)))
         opener = Member(bytes(16), bytes(32), "mini", bytes(16), "ana", mine, names, state, None, True, (), None)
         own = OF_ANY_ROLE.union(*(OF_ROLE[name] for name in names)) if mine and state == "live" else set()
+        own |= {number for role, number in OF_ANYBODYS_ROLE.items() if role in names}
         assert {
             purpose for purpose in range(512) if not refusal(PURPOSES, purpose, opener)
         } == FOR_OTHER_PEOPLE | own, "a new purpose belongs in one of the sets at the top of this file"
@@ -76,9 +78,10 @@ async def test_a_handler_never_sees_a_channel_that_the_table_refuses(tmp_path):
         await until(lambda: ana.linked(ben) and ben.linked(ana))
         careless = ana.overlay.incoming(range(512))
         with trio.fail_after(30):
-            for purpose in (*NUMBERS - FOR_OTHER_PEOPLE, 511):
+            for purpose in (*NUMBERS - FOR_OTHER_PEOPLE - {OF_ANYBODYS_ROLE["relay"]}, 511):
                 channel = await ben.overlay.open_channel(ana.id, purpose, b"hello")
-                with pytest.raises(Unreachable, match="same owner" if purpose in NUMBERS else NOT_SERVED):
+                lacks = "role admin" if purpose == OF_ANYBODYS_ROLE["admin"] else "same owner"
+                with pytest.raises(Unreachable, match=lacks if purpose in NUMBERS else NOT_SERVED):
                     await channel.receive()
             await ben.overlay.open_channel(ana.id, 64, b"hello")
             assert (await careless.receive()).purpose == 64

@@ -110,7 +110,14 @@ class Issuer:
         assert address == "10.0.0.9:9847"
         if trio.current_time() < self._up_s:
             raise Unreachable(f"{address}: connection refused")
-        raise BadInvite("reached", reason="used")
+        await converse(self)
+
+    async def send(self, message: bytes) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async def receive(self) -> bytes:
+        await trio.lowlevel.checkpoint()
+        return b"HJ-used"
 
     async def join(self) -> object:
         """Join by a link with one address, while discovery is off."""
@@ -131,7 +138,7 @@ class Issuer:
         me = SimpleNamespace(name="mini", state="live")
         replica: Any = SimpleNamespace(me=me, members=list)
         verbs = InviteHandlers(
-            b"other", replica, None, None, tuple, lambda: 0, lambda: NOW, self.dial, None, None, None
+            b"other", replica, None, None, tuple, lambda: 0, lambda: NOW, self.dial, None, None, None, None
         )  # type: ignore[arg-type]
 
         async def event(said: dict[str, str]) -> None:
@@ -149,7 +156,7 @@ class Issuer:
 
 async def test_join_tries_for_a_while_to_reach_a_machine_that_is_down(autojump_clock: trio.testing.MockClock) -> None:
     issuer = Issuer(JOIN_TIMEOUT_S - 5)
-    with pytest.raises(BadInvite, match="reached"):
+    with pytest.raises(BadInvite, match="used already"):
         await issuer.join()
     assert issuer.notes == ["the inviting machine does not answer yet; trying for up to 45 s"]
     with pytest.raises(Unreachable, match="connection refused") as failed:

@@ -1,0 +1,140 @@
+"""The inviting side of a join through a member: chooses the forwarders of an invite, and tells them its id."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Mapping
+from urllib.parse import urlsplit
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.names import NodeId, suffix
+from mesh.base.ports import Channels, Incoming, Member
+from mesh.join.forwarder import FORWARD_MESSAGES, ChannelPipe, ForwardInvites
+from mesh.join.invite_issuer import InviteIssuer
+from mesh.overlay.dial_policy import dialable
+from mesh.overlay.overlay import HeldLink
+from mesh.records.invite import TTL_S_MAX, InviteBody
+from mesh.replica.replica import Replica
+from node.base.peers.asking import ask_all, open_channel
+from node.base.peers.member_changes import PRESENCES_CAME
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.purposes import PURPOSE_INVITES
+from node.machines.reachability import STATED_BYTES_MAX
+
+ASKED_MAX = 4
+"""Members that are asked to forward the joins of a new invite; those with the best addresses are chosen."""
+ANSWER_S = 10.0
+"""Longest wait for a member to agree; then the invite is made without it."""
+
+
+class Forwarders:
+    """The members that forward joins to this machine. An invite's addresses say which ones, so nothing is stored."""
+
+    def __init__(
+        self,
+        issuer: InviteIssuer,
+        replica: Replica,
+        channels: Channels,
+        links: Mapping[NodeId, HeldLink],
+        read_clock: Callable[[], Now],
+    ) -> None:
+        self._issuer = issuer
+        self._replica = replica
+        self._channels = channels
+        self._links = links
+        self._read_clock = read_clock
+        self._told: dict[NodeId, tuple[bytes | None, tuple[bytes, ...]]] = {}
+        """The boot of each member when it last agreed, and the invites."""
+        self._telling = trio.Lock()
+        self._invited = trio.Event()
+
+    async def choose(self, count: int) -> dict[str, str]:
+        """Find members with a public address that agree to forward; returns their names by that address."""
+        best = {member: found[0] for member, found in self._candidates().items()}
+        # A machine at home often has a public IPv6 address, behind the router's firewall.
+        ranked = sorted(best, key=lambda one: ("[" in best[one], self._dialled(one) is None, not one.mine))
+        agreed = await self._tell_all(ranked[:ASKED_MAX])
+        return {best[member]: member.name for member in agreed[:count]}
+
+    async def announce(self) -> None:
+        """Tell the forwarders of a new invite, and keep them informed until it expires."""
+        await self._tell_all(self._uninformed())
+        self._invited.set()
+
+    async def run(self) -> None:
+        """Tell a forwarder again after a failure or its restart, until cancelled."""
+        while True:
+            self._invited = trio.Event()
+            with self._replica.changes({PRESENCES_CAME}) as changes:
+                while any(is_public(one) for invite in self._issuer.unexpired() for one in invite.body.addresses):
+                    await self._tell_all(self._uninformed())
+                    await changes.receive()
+            await self._invited.wait()
+
+    async def serve(self, incoming: Incoming) -> None:
+        """Serve a join that a member forwards."""
+        channel = incoming.channel
+        pipe = ChannelPipe(channel, f"a machine via {suffix(channel.peer)}")
+        await self._issuer.serve_forwarded(incoming.request, pipe, channel.peer)
+
+    def _dialled(self, member: Member) -> str | None:
+        held = self._links.get(member.node)
+        return held.address if held and held.address and is_public(held.address) else None
+
+    def _addresses(self, member: Member) -> list[str]:
+        """List a member's public addresses. Another person's machine must have proved its key there."""
+        stated = filter(is_public, member.addresses if member.mine else ())
+        return sorted(filter(None, (*stated, self._dialled(member))), key=lambda address: "[" in address)
+
+    def _candidates(self) -> dict[Member, list[str]]:
+        relays = (one for one in self._replica.members() if "relay" in one.roles and is_reachable(one))
+        return {one: found for one in relays if (found := self._addresses(one))}
+
+    def _invites(self, member: Member) -> list[InviteBody]:
+        addresses = set(self._addresses(member))
+        return [one.body for one in self._issuer.unexpired() if not addresses.isdisjoint(one.body.addresses)]
+
+    def _state(self, member: Member) -> tuple[bytes | None, tuple[bytes, ...]]:
+        heard = self._replica.heard.get(member.node)
+        return heard.presence.boot if heard else None, tuple(one.invite for one in self._invites(member))
+
+    def _uninformed(self) -> list[Member]:
+        named = {address for invite in self._issuer.unexpired() for address in invite.body.addresses}
+        return [
+            member
+            for member, addresses in self._candidates().items()
+            if not named.isdisjoint(addresses) and self._told.get(member.node) != self._state(member)
+        ]
+
+    async def _tell_all(self, members: list[Member]) -> list[Member]:
+        """Send members their invites; returns those that agreed."""
+        if not members:
+            return []
+        async with self._telling:  # Else an older list could replace a newer one.
+            return [member for member, _ in (await ask_all(members, self._tell, wait_s=ANSWER_S)).got]
+
+    async def _tell(self, member: Member) -> None:
+        boot, invites = self._state(member)
+        now_s = self._read_clock().wall_ms // 1000
+        for_s = max([0, *(one.expires_s - now_s for one in self._invites(member))])
+        request = FORWARD_MESSAGES.encode(ForwardInvites(invites, min(for_s, TTL_S_MAX)))
+        async with open_channel(self._channels, member.node, PURPOSE_INVITES, request) as channel:
+            await channel.receive()
+        self._told[member.node] = boot, invites
+
+
+def is_public(address: str) -> bool:
+    """Return whether an address fits into an invite and has the same meaning in every network."""
+    try:
+        url = urlsplit(address if "://" in address else f"//{address}")
+    except ValueError:
+        return False
+    host = url.hostname or ""
+    if url.scheme == "ssh" or len(address.encode()) > STATED_BYTES_MAX or not dialable(f"{host}:1", loopback=False):
+        return False
+    try:
+        return ipaddress.ip_address(host).is_global
+    except ValueError:
+        return "." in host and not host.endswith((".local", ".lan", ".internal", ".home.arpa"))
