@@ -59,7 +59,8 @@ def test_run_and_query_are_relayed(fleet: Fleet) -> None:
 
 @needs_tmux
 def test_new_fleet_and_attach_are_relayed(fleet: Fleet) -> None:
-    laptop = fleet[0]
+    laptop, mini, _, _ = fleet
+    mini.run("machine", "trust", "--terminals", "mine", "--yes")
     terminal = new(laptop, "mini", "--agent", "shell")
     until("it is listed", lambda: terminal in [row["terminal"] for row in laptop.ask("fleet", "--all")])
     with open_window(laptop.words("attach", terminal), laptop.environ | {"TERM": "xterm-256color"}) as window:

@@ -157,7 +157,7 @@ def _show_link(found: Mapping[str, Any], about: str, console: Console, *, qr: bo
     console.note(f"{about}, until {local_time(found['expires_at'])}")
     console.note("anyone who has this link can join. Paste it on the other machine, there: hivemesh join -")
     if forwarders := found.get("forwarders"):
-        names = " or ".join(shown(one["name"]) for one in forwarders)
+        names = " or ".join(dict.fromkeys(shown(one["name"]) for one in forwarders))
         console.note(f"from another network it joins through {names}, while this machine is online")
     if console.may_ask():
         console.note("a machine that you reach with ssh needs no link: hivemesh invite --ssh USER@HOST")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Mapping
+from itertools import islice
 from urllib.parse import urlsplit
 
 import trio
@@ -51,12 +52,14 @@ class Forwarders:
         self._invited = trio.Event()
 
     async def choose(self, count: int) -> dict[str, str]:
-        """Find members with a public address that agree to forward; returns their names by that address."""
-        best = {member: found[0] for member, found in self._candidates().items()}
+        """Choose public addresses of members that agree to forward, one of each first; returns names by address."""
+        found = self._candidates()
         # A machine at home often has a public IPv6 address, behind the router's firewall.
-        ranked = sorted(best, key=lambda one: ("[" in best[one], self._dialled(one) is None, not one.mine))
+        ranked = sorted(found, key=lambda one: ("[" in found[one][0], self._dialled(one) is None, not one.mine))
         agreed = await self._tell_all(ranked[:ASKED_MAX])
-        return {best[member]: member.name for member in agreed[:count]}
+        names = {found[one][0]: one.name for one in agreed}
+        names |= {address: one.name for one in agreed for address in found[one]}
+        return dict(islice(names.items(), count))
 
     async def announce(self) -> None:
         """Tell the forwarders of a new invite, and keep them informed until it expires."""
