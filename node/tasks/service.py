@@ -585,7 +585,7 @@ async def _run_services(
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)
-        for service in (queue, context.sleep_inhibitor, tracker, input_sender):
+        for service in (queue, context.sleep_inhibitor, tracker, input_sender, server.partial_packs):
             nursery.start_soon(service.run)
         for purpose, handler in handlers.items():
             for channels in (loopback, loopback.own):

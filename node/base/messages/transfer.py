@@ -29,17 +29,26 @@ class WantPack:
         known: Commits that the worker has, with all their ancestors, newest first; only newer objects are needed.
         understood: Optional parts of the offer that the worker will carry out; an older one ignores them and names
             none.
+        kept_bytes: Size of the start of a pack that the worker has kept from a broken transfer of this tree.
+        kept_hash: SHA-256 of these bytes.
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
     understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = field(default=(), metadata=LATER)
+    kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = field(default=0, metadata=LATER)
+    kept_hash: Annotated[bytes, Size(0, 32)] = field(default=b"", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
 class PackChunk:
-    """Part of the source tree's git pack, in order."""
+    """Part of the source tree's git pack, in order.
+
+    Attributes:
+        resumes: True in the first chunk if it follows the bytes that the worker has kept.
+    """
 
     data: Annotated[bytes, Size(1, PACK_CHUNK_BYTES_MAX)]
+    resumes: bool = field(default=False, metadata=LATER)
 
 
 REFS_MAX = 20

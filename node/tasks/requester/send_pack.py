@@ -7,8 +7,10 @@ import os
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import IO
 
 import trio
 
@@ -20,9 +22,10 @@ from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain, parent_of
 from node.base.messages.tasks import TASK_MESSAGES
-from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk
+from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
+from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Key, Task
 
 EARLIER_MAX = 64
@@ -40,6 +43,15 @@ _POLL_S = 0.02
 _log = logging.getLogger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class _Pack:
+    """A task's pack. It is kept for a broken transfer, since git may not write the same bytes twice."""
+
+    file: IO[bytes]
+    known: frozenset[bytes]
+    written: trio.Event = field(default_factory=trio.Event)
+
+
 class PackSender:
     """Sends trees and reports the progress of each transfer.
 
@@ -50,6 +62,7 @@ class PackSender:
     def __init__(self, context: TaskContext) -> None:
         self._context = context
         self._earlier: dict[bytes, Path] = {}
+        self._packs: dict[Key, _Pack] = {}
         self._progress: dict[Key, tuple[int, int]] = {}
 
     def progress(self, key: Key) -> tuple[int, int] | None:
@@ -58,40 +71,50 @@ class PackSender:
         """
         return self._progress.get(key)
 
-    async def send(self, channel: Channel, task: Task, known: tuple[bytes, ...]) -> None:
-        """Send the new objects of a task's tree; the caller sends the end marker.
+    def release(self, key: Key) -> None:
+        """Delete a task's pack, which need not be sent again."""
+        if (pack := self._packs.pop(key, None)) is not None:
+            pack.file.close()
+
+    async def send(self, channel: Channel, task: Task, want: WantPack) -> None:
+        """Send the new objects of a task's tree; the caller sends the end marker, and calls :meth:`release`.
 
         Args:
             channel: Channel on which the worker asked for the tree.
             task: Task with a tree.
-            known: Commits that the worker has.
+            want: The worker's request.
 
         Raises:
             Refused: Objects are missing in the user's repository, or the tree is too large.
             Unreachable: The link was lost.
         """
-        context, commit = self._context, task.spec.tree
+        context, commit, known = self._context, task.spec.tree, want.known
         assert commit is not None, "only a tree is sent"
         sent = sent_tree(context, task)
         earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
-        written = trio.Event()
 
-        async def write(pack: int) -> None:
-            await write_pack(context.isolated_git, sent, commit, pack, known, earlier)
-            written.set()
+        async def write(pack: _Pack) -> None:
+            if not pack.written.is_set():
+                await write_pack(context.isolated_git, sent, commit, pack.file.fileno(), known, earlier)
+                pack.written.set()
 
         if bytes.fromhex(commit) not in known:
-            with tempfile.TemporaryFile(dir=sent) as file, self._watched(task.key):
-                pack = file.fileno()
-                await run_both(partial(write, pack), partial(self._forward, channel, task.key, pack, written))
+            pack = self._packs.get(task.key)
+            if pack is None or not pack.written.is_set() or not pack.known.issubset(known):
+                self.release(task.key)
+                file = tempfile.TemporaryFile(dir=sent)  # noqa: SIM115 - closed by release
+                pack = self._packs[task.key] = _Pack(file, frozenset(known))
+            with self._watched(task.key):
+                await run_both(partial(write, pack), partial(self._forward, channel, task.key, pack, want))
         self._earlier.pop(bytes.fromhex(commit), None)
         self._earlier[bytes.fromhex(commit)] = sent
         if len(self._earlier) > EARLIER_MAX:
             del self._earlier[next(iter(self._earlier))]
 
-    async def _forward(self, channel: Channel, key: Key, pack: int, written: trio.Event) -> None:
+    async def _forward(self, channel: Channel, key: Key, source: _Pack, want: WantPack) -> None:
         """Send a pack while git writes it, so that the worker checks its start meanwhile."""
-        sent_bytes = 0
+        pack, written = source.file.fileno(), source.written
+        sent_bytes = skipped_bytes = await _resumable_bytes(source, want)
         while (size := os.fstat(pack).st_size) > sent_bytes or not written.is_set():
             self._progress[key] = sent_bytes, size if written.is_set() else 0
             if size == sent_bytes:
@@ -100,7 +123,8 @@ class PackSender:
                 continue
             piece = await trio.to_thread.run_sync(os.pread, pack, _READ_BYTES, sent_bytes)
             for at in range(0, len(piece), PACK_CHUNK_BYTES_MAX):
-                await channel.send(TASK_MESSAGES.encode(PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX])))
+                chunk = PackChunk(piece[at : at + PACK_CHUNK_BYTES_MAX], resumes=0 < skipped_bytes == sent_bytes + at)
+                await channel.send(TASK_MESSAGES.encode(chunk))
             sent_bytes += len(piece)
 
     @contextmanager
@@ -134,6 +158,18 @@ class PackSender:
         if lender.exists() and _packed_bytes(objects.parent) > KEPT_BYTES_MAX:
             lender.rename(objects / "info" / "alternates")
             await remove_parts(objects, ("pack",))
+
+
+async def _resumable_bytes(pack: _Pack, want: WantPack) -> int:
+    """Return the size of the part that the worker has kept, if this pack begins with it; else 0."""
+    if not want.kept_bytes:
+        return 0
+    file = pack.file.fileno()
+    while os.fstat(file).st_size <= want.kept_bytes:
+        if pack.written.is_set():
+            return 0
+        await trio.sleep(_POLL_S)
+    return want.kept_bytes if await hash_prefix(file, want.kept_bytes) == want.kept_hash else 0
 
 
 def sent_tree(context: TaskContext, task: Task) -> Path:

@@ -11,6 +11,7 @@ import dataclasses
 import errno
 import logging
 import os
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
@@ -20,9 +21,9 @@ import trio
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import Context
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channel
-from mesh.records.kinds import LEAVING
+from mesh.records.kinds import LEAVING, PRESENCE
 from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.steps import StepFileChunk, WantStepFiles
@@ -78,6 +79,10 @@ PAUSE_S_MIN = 0.05
 """First pause before an unreachable worker is tried again; each further pause is twice as long."""
 TREE_SENDS_MAX = 2
 """Number of times the tree of one offer is sent; a second time if the worker's own copy turned out to be incomplete."""
+RENEWALS_MAX = 20
+"""Number of times that the time for reaching a worker begins again, after a new link or a broken transfer. The count
+restarts when a transfer gets further than all before it.
+"""
 LONG_WAIT_MS = 60_000
 """A task that may wait longer than this for its worker gets its own copy of the tree, so that the user's repository may
 change meanwhile.
@@ -107,6 +112,9 @@ class TaskTracker:
         self._ahead: dict[Key, int] = {}
         self._waits: dict[Key, Wait] = {}
         self._waited_until_ms: dict[Key, int] = {}
+        self._renewals: Counter[Key] = Counter()
+        self._kept_bytes: dict[Key, int] = {}
+        self._unlinked: dict[Key, NodeId] = {}
         self._pack_sender = PackSender(context)
 
     async def run(self) -> None:
@@ -119,6 +127,7 @@ class TaskTracker:
                 nursery.start_soon(self._track, task.key)
             nursery.start_soon(self._end_expelled_workers)
             nursery.start_soon(self._follow_brakes)
+            nursery.start_soon(self._follow_links)
             async for key in self._new_keys:
                 nursery.start_soon(self._track, key)
 
@@ -191,6 +200,23 @@ class TaskTracker:
             changed = self._context.brakes.changed()
             for key in self._waits:
                 self.wake(key)
+
+    async def _follow_links(self) -> None:
+        async for _ in self._context.records.changes((PRESENCE,)):
+            for key in [key for key, worker in self._unlinked.items() if self._is_linked(worker)]:
+                del self._unlinked[key]
+                self._renew(key)
+                self.wake(key)
+
+    def _is_linked(self, node: NodeId) -> bool:
+        member = self._context.directory.member(node)
+        return node == self._context.me or (member is not None and member.linked)
+
+    def _renew(self, key: Key) -> None:
+        """Let the time for reaching a task's worker begin again."""
+        self._renewals[key] += 1
+        if self._renewals[key] <= RENEWALS_MAX:
+            self._waited_until_ms[key] = self._context.now_ms()
 
     async def _end_expelled_workers(self) -> None:
         """End the tasks of workers that were expelled or have left, at the start and whenever membership changes."""
@@ -286,6 +312,10 @@ class TaskTracker:
         self._ahead.pop(key, None)
         self._waits.pop(key, None)
         self._waited_until_ms.pop(key, None)
+        self._renewals.pop(key, None)
+        self._kept_bytes.pop(key, None)
+        self._unlinked.pop(key, None)
+        self._pack_sender.release(key)
         self._last_seen.forget(key)
         self._logs.pop(key).close()
         if (download := self._downloads.pop(key, None)) is not None:
@@ -308,7 +338,9 @@ class TaskTracker:
         assert task is not None
         if isinstance(fault, PeerFault):
             _log.warning("task %s: %s", task.text_id, fault)
-        # The time for reaching the worker begins again after a brake.
+        if not self._is_linked(task.worker):
+            self._unlinked[key] = task.worker
+        # The time for reaching the worker begins again after a brake, and after progress.
         if self._context.now_ms() >= task.until_ms + self._waited_until_ms.get(key, task.created_ms) - task.created_ms:
             await self._context.advance_requested(key, GaveUp())
         if (lost := self._lost_event(task)) is not None:
@@ -372,8 +404,7 @@ class TaskTracker:
 
     def _check_link(self, task: Task) -> None:
         """Fail early if there is no link, which saves two writes to the database."""
-        worker = self._context.directory.member(task.worker)
-        if task.state == "queued" and task.worker != self._context.me and (worker is None or not worker.linked):
+        if task.state == "queued" and not self._is_linked(task.worker):
             self._context.channels.look_for(task.worker)
             raise Unreachable("there is no connection to that machine")
 
@@ -416,10 +447,11 @@ class TaskTracker:
                     # If the worker refuses the tree before its end, it reports that and closes the channel, so only
                     # sending fails.
                     with suppress(Unreachable):
-                        if not await self._send_tree(channel, task, reply.known, offer):
+                        if not await self._send_tree(channel, task, reply, offer):
                             return
                     reply = await receive_message(channel)
             step = await self._apply_report(task.key, reply)
+        self._pack_sender.release(task.key)
         if Action.WATCH in step.actions:
             # The task may have ended there already; its state is taken over once all its output is stored here.
             await self._watch(step.task)
@@ -428,10 +460,16 @@ class TaskTracker:
         step = await self._context.advance_requested(key, OfferSending(offer))
         return Action.DELIVER in step.actions
 
-    async def _send_tree(self, channel: Channel, task: Task, known: tuple[bytes, ...], offer: bytes) -> bool:
+    async def _send_tree(self, channel: Channel, task: Task, want: WantPack, offer: bytes) -> bool:
         """Send the objects of the tree that the worker lacks, then the end marker; returns whether that was sent."""
+        if want.kept_bytes > self._kept_bytes.get(task.key, 0):
+            self._kept_bytes[task.key] = want.kept_bytes
+            self._renewals.pop(task.key, None)
         try:
-            await self._pack_sender.send(channel, task, known)
+            await self._pack_sender.send(channel, task, want)
+        except Unreachable:
+            self._renew(task.key)
+            raise
         except Refused as refused:
             await self._context.advance_requested(task.key, OfferRefused(refused.reason, refused.message))
             return False

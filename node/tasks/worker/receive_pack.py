@@ -5,12 +5,14 @@ the rest.
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
+from dataclasses import replace
 
 import trio
 
-from mesh.base.errors import Refused, Unreachable
+from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import Channel
 from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.auto_setup import AUTO_SETUP
@@ -21,22 +23,26 @@ from node.base.peers.channels import receive_message
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
+from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Task
+from node.tasks.worker.partial_packs import PartialPack, PartialPacks, open_partial
 from node.tasks.worker.tree_refs import create_tree_refs
 
 CHUNK_WAIT_S = 60.0
 """Longest wait for the next part of a pack; after it the transfer is given up and the task does not start."""
+_READ_BYTES = 1 << 20
 
 _log = logging.getLogger(__name__)
 
 
-async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> None:
+async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts: PartialPacks) -> None:
     """Receive a task's tree: only new objects, or all of them if the ones stored here turn out to be damaged.
 
     Args:
         context: Shared dependencies of the task code.
         channel: Channel on which the offer arrived.
         task: A task with a tree and a prepared folder.
+        parts: Has the start of the pack if an earlier transfer broke, and gets it if this one does.
 
     Raises:
         Refused, BadTree: See :func:`node.base.git.unpack.take_tree_untrusted`.
@@ -44,8 +50,26 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
 
     If cancelled: the task's folder holds a part; the mirror for later tasks is complete.
     """
-    commit, folder = task.spec.tree, context.folder_of(task.key)
-    assert commit is not None, "only a tree arrives"
+    assert task.spec.tree is not None, "only a tree arrives"
+    source = task.key.requester, task.spec.tree
+    kept = parts.take(source)
+    try:
+        await _receive(context, channel, task, task.spec.tree, kept)
+    except Unreachable:
+        # On a cluster's network file system, an open file would keep its folder from being deleted.
+        if not task.spec.cluster and (part := open_partial(context.folder_of(task.key) / "repo")):
+            parts.put(source, part)
+        elif kept is not None:
+            parts.put(source, kept)
+            kept = None
+        raise
+    finally:
+        if kept is not None:
+            os.close(kept.file)
+
+
+async def _receive(context: TaskContext, channel: Channel, task: Task, commit: str, kept: PartialPack | None) -> None:
+    folder = context.folder_of(task.key)
     git, place = context.isolated_git, context.mirror_of(task)
     if place is None and not task.spec.cluster:
         raise Refused("the requesting machine is no longer a member of this mesh", reason="not_a_member")
@@ -55,7 +79,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
         else context.mirrors.holding(place, context.trees_in_use, sha256=len(commit) == 64) as mirror
     ):
         known = await mirror.commits(git, commit) if mirror else ()
-        chunks = await _ask(context, channel, task, known)
+        chunks = await _ask(context, channel, task, known, kept)
         try:
             await take_tree_untrusted(git, folder, commit, chunks, mirror, task.spec.boundary)
         except Refused as refused:
@@ -71,28 +95,35 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
             async for _ in chunks:
                 continue
             await remove_parts(folder, ("repo",))
-            chunks = await _ask(context, channel, task, ())
+            chunks = await _ask(context, channel, task, (), None)
             await take_tree_untrusted(git, folder, commit, chunks, None, task.spec.boundary)
     with suppress(OSError):
         create_tree_refs(folder / "repo", chunks.end, commit)
 
 
-async def _ask(context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...]) -> _PackStream:
+async def _ask(
+    context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...], kept: PartialPack | None
+) -> _PackStream:
     parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace, BOUNDARY: task.spec.boundary}
-    await channel.send(TASK_MESSAGES.encode(WantPack(known, tuple(name for name, part in parts.items() if part))))
-    return _PackStream(context, channel)
+    want = WantPack(known, tuple(name for name, part in parts.items() if part))
+    if kept is not None:
+        want = replace(want, kept_bytes=kept.size_bytes, kept_hash=await hash_prefix(kept.file, kept.size_bytes))
+    await channel.send(TASK_MESSAGES.encode(want))
+    return _PackStream(context, channel, kept)
 
 
 class _PackStream:
-    """Chunks of a pack, as they arrive on a channel.
+    """Chunks of a pack, as they arrive on a channel; the kept start comes first if the requester resumes.
 
     Attributes:
         end: Message after the last chunk.
     """
 
-    def __init__(self, context: TaskContext, channel: Channel) -> None:
+    def __init__(self, context: TaskContext, channel: Channel, kept: PartialPack | None) -> None:
         self._context = context
         self._channel = channel
+        self._kept = kept
+        self._after_kept = b""
         self._over = False
         self._came_bytes = 0
         self.end = PackEnd()
@@ -101,22 +132,37 @@ class _PackStream:
         return self
 
     async def __anext__(self) -> bytes:
+        data = await (self._read_kept() if self._after_kept else self._receive())
+        self._came_bytes += len(data)
+        if self._came_bytes > PACK_BYTES_MAX:
+            raise Refused(f"the tree exceeds the limit of {PACK_BYTES_MAX >> 20} MiB for one transfer", reason="limit")
+        # Several transfers may run at once, and each found enough space when it began.
+        if self._context.free_bytes(self._context.folder) < DISK_FREE_BYTES_MIN:
+            raise Refused(
+                "the disk of the machine that runs the task is full; free some space there", reason="disk_full"
+            )
+        return data
+
+    async def _read_kept(self) -> bytes:
+        assert self._kept is not None
+        size_bytes = min(_READ_BYTES, self._kept.size_bytes - self._came_bytes)
+        data = await trio.to_thread.run_sync(os.pread, self._kept.file, size_bytes, self._came_bytes)
+        if not data:
+            data, self._after_kept = self._after_kept, b""
+        return data
+
+    async def _receive(self) -> bytes:
         if self._over:
             raise StopAsyncIteration
         with trio.move_on_after(CHUNK_WAIT_S):
             message = await receive_message(self._channel)
             if isinstance(message, PackChunk):
-                self._came_bytes += len(message.data)
-                if self._came_bytes > PACK_BYTES_MAX:
-                    raise Refused(
-                        f"the tree exceeds the limit of {PACK_BYTES_MAX >> 20} MiB for one transfer", reason="limit"
-                    )
-                # Several transfers may run at once, and each found enough space when it began.
-                if self._context.free_bytes(self._context.folder) < DISK_FREE_BYTES_MIN:
-                    raise Refused(
-                        "the disk of the machine that runs the task is full; free some space there", reason="disk_full"
-                    )
-                return message.data
+                if not message.resumes:
+                    return message.data
+                if self._kept is None or self._came_bytes:
+                    raise PeerFault("the requesting machine left out a part of the tree that is not stored here")
+                self._after_kept = message.data
+                return await self._read_kept()
             self._over = True
             if isinstance(message, PackEnd):
                 self.end = message

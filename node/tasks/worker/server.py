@@ -53,6 +53,7 @@ from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spe
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
+from node.tasks.worker.partial_packs import PartialPacks
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
 from node.tasks.worker.send_result import send_result
@@ -159,6 +160,7 @@ class TaskServer:
         self._context = context
         self._queue = queue
         self._receiving: set[str] = set()
+        self.partial_packs = PartialPacks()
         self._recording = trio.Lock()
         self._trees_of_others = trio.CapacityLimiter(TREES_OF_OTHERS_MAX)
 
@@ -346,7 +348,7 @@ class TaskServer:
                 step_files.read_files_untrusted(data)
                 await step_files.store(self._context, task, step_files.FILES, data)
             if task.spec.tree is not None:
-                await receive_tree(self._context, channel, task)
+                await receive_tree(self._context, channel, task, self.partial_packs)
 
     async def _handle_cancel(self, channel: Channel, cancel: Cancel) -> None:
         """Cancel a task permanently; if its offer has not arrived yet, it is refused when it does."""

@@ -8,14 +8,20 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
 import trio
 
+from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.transfer import PackChunk
 from node.tasks.launcher.bwrap import Sandbox
+from node.tasks.requester import send_pack
 from node.tasks.requester.submit import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.task import Task
+from tests.fakes.channels import FakeChannel
 from tests.fakes.launched import real_sandbox
 from tests.fakes.machines import Fleet, Machine
+from tests.fakes.overlays import until
 from tests.integration.node.base.git.test_repository import make, sh
 
 LARGE_BYTES = 300_000
@@ -155,3 +161,42 @@ async def test_locks_that_a_crash_left_in_a_mirror_do_no_harm(tmp_path: Path):
             (store / name).touch()
         (folder / "a").write_text("2\n")
         assert 0 < await two.brought(folder) < 2_000
+
+
+@pytest.mark.parametrize("kept", ["intact", "damaged", "ignored", "forged"])
+async def test_a_broken_transfer_goes_on_where_it_stopped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kept: str):
+    """A damaged start is sent again, as is any by a released requester; one that is wrongly built on is refused."""
+    folder, send, sizes = shop(tmp_path), FakeChannel.send, []
+
+    def arrived() -> list[Path]:
+        return [one for one in two.mini.folder.rglob("tmp_pack_*") if one.stat().st_size > LARGE_BYTES / 2]
+
+    async def break_once(channel: FakeChannel, data: bytes) -> None:
+        if isinstance(TASK_MESSAGES.decode_untrusted(data, bytes_max=1 << 16), PackChunk):
+            sizes.append(len(data))
+            if not broken and sum(sizes[:-1]) > 0.6 * LARGE_BYTES:
+                await until(arrived, 60)
+                broken.extend(arrived())
+                if kept in ("damaged", "forged"):
+                    broken[0].chmod(0o600)
+                    with broken[0].open("r+b") as file:
+                        os.pwrite(file.fileno(), bytes(100), 5000)
+                sizes.clear()
+                channel.break_off()
+        await send(channel, data)
+
+    async def unchecked(_, want) -> int:
+        return want.kept_bytes if kept == "forged" else 0
+
+    broken: list[Path] = []
+    monkeypatch.setattr(FakeChannel, "send", break_once)
+    if kept in ("ignored", "forged"):
+        monkeypatch.setattr(send_pack, "_resumable_bytes", unchecked)
+    async with pair(tmp_path) as two:
+        if kept == "forged":
+            begun = await two.asks.start(RunRequest(two.mini.node, ["true"], cwd=folder))
+            assert ((await two.asks.wait_final(begun.task.key)).reason, two.packs()) == ("bad_tree", [])
+        else:
+            await two.run(folder, "git fsck")
+            assert sum(sizes) < 0.55 * LARGE_BYTES if kept == "intact" else sum(sizes) > LARGE_BYTES
+    assert broken
