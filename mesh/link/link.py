@@ -39,12 +39,15 @@ from mesh.link.keepalive import BUDGET_BYTES_MIN, SILENT_S, TICK_S, Liveness, Li
 from mesh.link.mux import Mux
 from mesh.link.send_window import ROOM_BYTES_MIN, SendWindow, SocketState
 from mesh.link.ticks import next_tick
-from mesh.link.transport import CLOSE_S
+from mesh.link.transport import CLOSE_S, Pipe
 
 INCOMING_MAX = 64
 """Maximum number of channels opened by the peer that may wait to be taken; the next one is refused."""
 
 
+PROBE_S = 1.5
+"""Time, besides its round trip, in which something must arrive on a link that is probably dead."""
+PROBE_STEP_S = 0.05
 ROOM_S = 0.002
 """Interval for checking whether waiting bulk data may be sent."""
 
@@ -98,6 +101,7 @@ class Link:
         session: The result of the handshake.
         initiator: True if this side opened the connection.
         remote: The peer's address and port, as text; proves nothing.
+        local_host: This machine's IP address on the connection; empty if it has none, as in a circuit.
         opened_at: When the peer's first payload was decrypted.
         rtt_ms: The last measured round trip in milliseconds, or None.
         messages: The peer's record messages; at most one flow-control window of each stream waits.
@@ -111,6 +115,7 @@ class Link:
         self.session = session
         self.initiator = pipe.is_client
         self.remote = pipe.remote
+        self.local_host = pipe.local_host if isinstance(pipe, Pipe) else ""
         self.opened_at = clock()
         self.rtt_ms: float | None = None
         self.closed = trio.Event()
@@ -218,6 +223,26 @@ class Link:
         with trio.move_on_after(within_s):
             await self._ponged.wait()
         return self._ponged.is_set() and not self.closed.is_set()
+
+    async def probe(self, reason: str) -> bool:
+        """Ping the peer, and abort the link with this reason if no byte arrives soon; returns whether it lives."""
+        before = self._pipe.received_bytes
+        self._ping()
+        # Steps are counted, so that a delay of this process does not count against the peer.
+        for _ in range(int((PROBE_S + (self.rtt_ms or 0) / 1000) / PROBE_STEP_S)):
+            await trio.sleep(PROBE_STEP_S)
+            if self._ending.is_set():
+                break
+            if self._pipe.received_bytes > before:
+                return True
+        self.abort(reason)
+        await self.closed.wait()
+        return False
+
+    def abort(self, reason: str) -> None:
+        """End a dead link without waiting for its peer."""
+        self._fail(reason)
+        self._pipe.abort()
 
     async def wait_drained(self) -> None:
         """Wait until all channels have ended on both sides, or the link has."""

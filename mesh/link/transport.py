@@ -189,6 +189,13 @@ class _Wire(trio.abc.Stream):
             bool(info[7] & 1),
         )
 
+    def local_host(self) -> str:
+        """Return this machine's IP address on the connection; empty if it has none."""
+        with suppress(OSError):
+            if isinstance(name := self._stream.socket.getsockname(), tuple):
+                return str(name[0]).removeprefix("::ffff:").partition("%")[0]
+        return ""
+
     def abort(self) -> None:
         """Reset the connection now; unsent data is lost."""
         with suppress(OSError):
@@ -231,6 +238,7 @@ class Pipe:
     Attributes:
         remote: The peer's address and port, as text.
         is_client: True if this side opened the connection.
+        local_host: This machine's IP address on the connection, or empty.
     """
 
     def __init__(self, wire: _Wire, remote: str, *, is_client: bool, bytes_max: int) -> None:
@@ -241,6 +249,7 @@ class Pipe:
         self._closing = self._peer_closed = False
         self.remote = remote
         self.is_client = is_client
+        self.local_host = wire.local_host()
 
     @property
     def received_bytes(self) -> int:

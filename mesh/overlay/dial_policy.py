@@ -48,6 +48,8 @@ forgotten and starts again."""
 YOUNG_LINK_S = 5.0
 """If two machines connect to each other while both links are younger than this, a common rule
 decides which link is kept."""
+MOVED = "this machine slept, or its network changed"
+"""Reason for the end of a link that does not count as a failure of the peer."""
 
 
 @dataclass(slots=True)
@@ -119,6 +121,10 @@ class BackoffSchedule:
     def proved(self, what: object) -> None:
         """Forget the failures of an address where a machine has proved its key."""
         self._tries.pop(what, None)
+
+    def reset(self) -> None:
+        """Forget all failures, because they happened on another network."""
+        self._tries.clear()
 
     def lived(self, what: object, lived_s: float, now_s: float, draw: float) -> None:
         """Record the end of a link: a long one resets the back-off, a short one counts as a failure."""

@@ -29,6 +29,7 @@ from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import (
     ADDRESS_BACKOFF_S_MAX,
     ADDRESS_BACKOFF_S_MIN,
+    MOVED,
     UNPROVED_A_S_MAX,
     UNPROVED_BURST,
     BackoffSchedule,
@@ -58,6 +59,10 @@ attempt continues with older ones."""
 WANTED_S = 30.0
 """Time for which a machine counts as needed after a command asked for it: the limits do not apply
 to it, and its link is kept."""
+URGENT_S = 30.0
+"""Shortest time between two attempts that ignore the pauses of an own machine's addresses, for a command."""
+STALLED_S = 2.0
+"""Age from which a running attempt gives way to such an attempt."""
 FULL_S_MIN = 5.0
 """Upper limit of the first pause after a machine had no room for a link."""
 FULL_S_MAX = 300.0
@@ -178,6 +183,9 @@ class DialScheduler:
         )
         self._order: tuple[Sequence[NodeId], dict[NodeId, None]] = ((), {})
         self._connecting: set[object] = set()
+        self._attempts: dict[object, tuple[trio.CancelScope, float]] = {}
+        self._urged_s: dict[NodeId, float] = {}
+        self._urgent: set[NodeId | None] = set()
         self._sighted: dict[str, tuple[str, ...]] = {}
         self.failures: dict[NodeId, MeshError] = {}
         """Why the last attempt to connect to a member failed, until there is a link to it."""
@@ -196,6 +204,8 @@ class DialScheduler:
 
     def lived(self, node: NodeId, lived_s: float, reason: str) -> None:
         """Record how long a link to a machine lived, and why it ended."""
+        if reason == MOVED:
+            return
         now_s = self._read_clock().steady_s
         named = named_untrusted(reason)
         if named is None:
@@ -223,14 +233,23 @@ class DialScheduler:
         now_s = self._read_clock().steady_s
         self._wanted_until_s = {n: until_s for n, until_s in self._wanted_until_s.items() if until_s > now_s}
         self._wanted_until_s[node] = now_s + WANTED_S
+        member = self._replica.member(node)
+        if member is not None and member.mine and now_s - self._urged_s.get(node, -URGENT_S) >= URGENT_S:
+            self._urged_s[node] = now_s
+            self._urgent.add(node)
+            scope, since_s = self._attempts.get(node, (None, now_s))
+            if scope is not None and now_s - since_s >= STALLED_S:
+                scope.cancel()
         self._members.sighted(node, now_s)
         self._look_now.set()
 
     def network_changed(self) -> None:
-        """Connect to all machines soon, because this machine's network has changed."""
-        now_s = self._read_clock().steady_s
-        for node in self._replica.members_now.certificates:
-            self._members.sighted(node, now_s)
+        """Connect to all machines anew: pauses, failures and running attempts belong to the former network."""
+        for schedule in (self._members, self._sightings, self._unproved):
+            schedule.reset()
+        self.failures.clear()
+        for scope, _ in self._attempts.values():
+            scope.cancel()
         self._look_now.set()
 
     def sighted(self, instance: str, addresses: tuple[str, ...]) -> None:
@@ -319,7 +338,7 @@ class DialScheduler:
                 if len(self._connecting) >= DIALS_AT_ONCE_MAX:
                     break
                 self._connecting.add(what)
-                nursery.start_soon(self._try, nursery, what, addresses, expected)
+                nursery.start_soon(self._attempt, nursery, what, addresses, expected)
             with trio.move_on_at(float("inf") if settled else next_tick(LOOK_S)):
                 await self._look_now.wait()
 
@@ -452,7 +471,10 @@ class DialScheduler:
             address
             for address in published
             if address in proved
-            or (dialable(address, loopback=self._loopback, public=public) and self._unproved.may_dial(address, now_s))
+            or (
+                dialable(address, loopback=self._loopback, public=public)
+                and (node in self._urgent or self._unproved.may_dial(address, now_s))
+            )
         ]
         return tuple(dict.fromkeys((*proved[:2], *stated, *proved[2:])))[:ADDRESSES_MAX]
 
@@ -470,12 +492,25 @@ class DialScheduler:
             self._proved[node] = store.addresses(self._database.reader, node)
         return self._proved[node]
 
+    async def _attempt(
+        self, nursery: trio.Nursery, what: object, addresses: tuple[str, ...], expected: NodeId | None
+    ) -> None:
+        with trio.CancelScope() as scope:
+            self._attempts[what] = scope, self._read_clock().steady_s
+            await self._try(nursery, what, addresses, expected)
+        del self._attempts[what]
+        self._connecting.discard(what)
+        if scope.cancelled_caught:
+            self._look_now.set()
+
     async def _try(
         self, nursery: trio.Nursery, what: object, addresses: tuple[str, ...], expected: NodeId | None
     ) -> None:
         schedule = self._sightings if expected is None else self._members
+        policy = self._policy_for(expected)
+        self._urgent.discard(expected)
         try:
-            link = await self._dial(nursery, addresses, expected, self._policy_for(expected))
+            link = await self._dial(nursery, addresses, expected, policy)
         except MeshError as error:
             log.debug("dialling %s failed: %s", ", ".join(addresses), error.message)
             if expected is not None and (NOT_TRIED not in error.message or expected not in self.failures):
@@ -488,8 +523,6 @@ class DialScheduler:
             if link.peer != expected:
                 schedule.failed(what, self._read_clock().steady_s, self._draw())
             nursery.start_soon(self._keep, link)
-        finally:
-            self._connecting.discard(what)
 
     def _policy_for(self, expected: NodeId | None) -> _MachinePolicy:
         """Make the address policy for one machine.
@@ -508,6 +541,7 @@ class DialScheduler:
             self._loopback,
             public,
             expected is None,
+            expected in self._urgent,
         )
 
 
@@ -526,6 +560,7 @@ class _MachinePolicy:
     loopback: bool
     public: bool
     judged: bool
+    urgent: bool = False
     begun: set[str] = field(default_factory=set)
 
     def allows(self, address: str) -> bool:
@@ -533,7 +568,7 @@ class _MachinePolicy:
             return True
         now_s = self.read_clock().steady_s
         sound = self.judged or dialable(address, loopback=self.loopback, public=self.public)
-        due = address in self.begun or self.unproved.may_dial(address, now_s)
+        due = self.urgent or address in self.begun or self.unproved.may_dial(address, now_s)
         if not (sound and due and self.allowance.take(now_s)):
             return False
         self.begun.add(address)

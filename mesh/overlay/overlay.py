@@ -7,7 +7,7 @@ delivered over memory channels, one for each range of purposes, never by callbac
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -21,8 +21,9 @@ from mesh.base.names import NodeId, suffix
 from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
 from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_PURPOSE
+from mesh.link.ticks import next_tick
 from mesh.overlay.clone_guard import ANSWER_S, CloneGuard
-from mesh.overlay.dial_policy import InboundLimit, LinkFacts, newer_wins
+from mesh.overlay.dial_policy import MOVED, InboundLimit, LinkFacts, newer_wins
 from mesh.overlay.dial_scheduler import DialScheduler, Initiators
 from mesh.overlay.peer_selection import may_enter
 from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
@@ -30,6 +31,7 @@ from mesh.overlay.relay import RelayService, RelaySettings, Responder
 from mesh.overlay.relay_routes import Route
 from mesh.records.certificates import certificate_body_untrusted
 from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING, PRESENCE, ROTATION
+from mesh.records.presence import TICK_S
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from mesh.replica.sync import PeerSync, RecordSync
@@ -58,6 +60,8 @@ class HeldLink:
     via: Route = ()
     reduced: str = ""
     """Why the link carried control records only at the last check; empty if it carried everything."""
+    probed: trio.Event | None = None
+    """Set once it is known whether the link has survived the last change of network."""
 
     @property
     def is_direct(self) -> bool:
@@ -72,6 +76,8 @@ class HeldLink:
     async def wait_settled(self) -> None:
         """Wait until channels can be opened on the link."""
         await self.exchange.settled.wait()
+        if self.probed is not None:
+            await self.probed.wait()
 
     @property
     def busy(self) -> bool:
@@ -124,6 +130,7 @@ class Overlay:
         """Circuits that a direct link has replaced; they stay until their channels have ended."""
         self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
         self._arrivals = InboundLimit()
+        self._moved = trio.Event()
         self._sync = RecordSync(replica, keyring, read_clock, self.draw)
         self._publisher = PresencePublisher(replica, place, self._since_s, read_clock, self.draw)
         self.duplicates = CloneGuard(replica, database, place.boot, read_clock, self.draw, self._publisher.publish_soon)
@@ -192,8 +199,19 @@ class Overlay:
         """Return why the last attempt to connect to a machine failed; None if none has since the last link."""
         return self._scheduler.failures.get(node)
 
-    def network_changed(self) -> None:
-        """Publish this machine's new addresses and reconnect. Links that no longer work end by themselves."""
+    def network_changed(self, gone: Collection[str] = ()) -> None:
+        """After a change of network or a wake: end dead links, reconnect without pauses, and publish the addresses.
+
+        Args:
+            gone: Addresses that this machine no longer has. Their links end at once; all others are probed.
+        """
+        self._replica.outage.doubt(self._read_clock())
+        for held in (*self.links.values(), *self._draining.values()):
+            carrier = self.links.get(held.via[0], held) if held.via else held
+            if carrier.link.local_host in gone:
+                held.link.abort(MOVED)
+        self._moved.set()
+        self.relaying.network_changed()
         self._scheduler.network_changed()
         self._publisher.publish_soon()
 
@@ -218,12 +236,32 @@ class Overlay:
             nursery.start_soon(self._scheduler.run)
             nursery.start_soon(self.relaying.run)
             nursery.start_soon(self._publisher.run)
+            nursery.start_soon(self._run_ticks)
+            nursery.start_soon(self._run_probes, nursery)
             nursery.start_soon(self.duplicates.run)
             nursery.start_soon(self._sync.run)
             nursery.start_soon(self._run_membership_checks)
             nursery.start_soon(self._replica.run_sweep)
             async for link in arrivals:
                 nursery.start_soon(self._keep, link)
+
+    async def _run_ticks(self) -> None:
+        while True:
+            if self._replica.outage.tick(self._read_clock()):
+                self.network_changed()
+            await trio.sleep_until(next_tick(TICK_S))
+
+    async def _run_probes(self, nursery: trio.Nursery) -> None:
+        async def probe(held: HeldLink) -> None:
+            probed = held.probed = trio.Event()
+            await held.link.probe(MOVED)
+            probed.set()
+
+        while True:
+            await self._moved.wait()
+            self._moved = trio.Event()
+            for held in (*self.links.values(), *self._draining.values()):
+                nursery.start_soon(probe, held)
 
     def close_nowait(self, reason: str) -> None:
         """Close every link, and send the reason to each peer."""
@@ -305,16 +343,22 @@ class Overlay:
                 if not newer_wins(
                     self._me, peer, facts, LinkFacts(link.session.peer_boot, link.initiator, 0, fresh.is_direct)
                 ):
+                    # A peer that opens a second link may have lost the first, which this side cannot know yet.
+                    if not link.initiator and not await old.probe("replaced") and not link.close_reason:
+                        continue
                     link.close_nowait("replaced")
                     return False
-                if fresh.is_direct and not held.is_direct:
-                    self._draining[peer] = held
-                else:
-                    old.close_nowait("replaced")
+                self._retire(held, fresh)
             elif circuit := self._draining.pop(peer, None):
                 self.links[peer] = circuit  # The direct link has just ended.
                 continue
             return True
+
+    def _retire(self, held: HeldLink, fresh: HeldLink) -> None:
+        if fresh.is_direct and not held.is_direct:
+            self._draining[held.link.peer] = held
+        else:
+            held.link.close_nowait("replaced")
 
     async def _run_link(self, held: HeldLink) -> None:
         async with trio.open_nursery() as nursery:

@@ -16,10 +16,9 @@ from mesh.base.clock import Now
 from mesh.base.codec import encode
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId
-from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import PRESENCE
-from mesh.records.presence import GATHER_S, LINKS_MAX, REVISION, TICK_S, LinkDamper, Presence, link_mark, period_s
+from mesh.records.presence import GATHER_S, LINKS_MAX, REVISION, LinkDamper, Presence, link_mark, period_s
 from mesh.replica.replica import Replica
 
 ADDRESS_BYTES_MAX = 80
@@ -81,12 +80,6 @@ class PresencePublisher:
         self.clusters: tuple[str, ...] = ()
         self._publish_now = trio.Event()
 
-    async def run(self) -> None:
-        """Publish presence records until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._run_ticks)
-            await self._run_publishing()
-
     def publish_soon(self) -> None:
         """Publish a presence soon, because this machine's name, addresses, load or links have changed."""
         self._publish_now.set()
@@ -96,12 +89,8 @@ class PresencePublisher:
         self._flapping.ended(node, self._read_clock().steady_s)
         self._publish_now.set()
 
-    async def _run_ticks(self) -> None:
-        while True:
-            self._replica.outage.tick(self._read_clock())
-            await trio.sleep_until(next_tick(TICK_S))
-
-    async def _run_publishing(self) -> None:
+    async def run(self) -> None:
+        """Publish presence records until cancelled."""
         period = period_s(len(self._replica.members_now.certificates))
         allowance = TokenBucket(PRESENCE_BURST, BURSTS_A_PERIOD / period, self._read_clock().steady_s)
         reported = ""

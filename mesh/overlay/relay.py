@@ -24,6 +24,7 @@ from mesh.link.handshake import Session
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.link.ticks import next_tick
+from mesh.overlay.dial_policy import MOVED
 from mesh.overlay.relay_routes import (
     WORDS,
     Circuit,
@@ -46,6 +47,10 @@ LARGE_S = 60.0
 """Time after which the members of a large mesh are counted again, since certificates may have expired."""
 LOOK_S = 1.0
 """Interval at which this machine checks to which machines it should open a circuit."""
+HURRY_S = 3.0
+"""Time after a change of network in which routes are looked for every HURRY_LOOK_S, while links and presences return.
+"""
+HURRY_LOOK_S = 0.1
 WATCH_S = 10.0
 """Interval at which this machine checks which circuits through it must be closed, unless a change of
 records triggers it earlier."""
@@ -148,6 +153,8 @@ class RelayService:
         self._keep = keep
         self._openings = RouteBook(self._me)
         self._opening: set[NodeId] = set()
+        self._look_now = trio.Event()
+        self._hurry_until_s = 0.0
         self._large_in, self._large_until_s = replica.members_now, 0.0
         self.relay = RelayTable(self._me)
         self._ends: dict[int, Callable[[str], None]] = {}
@@ -164,7 +171,15 @@ class RelayService:
 
     def look_for(self, node: NodeId) -> None:
         """Record that a link to this machine is needed now."""
+        if not self._openings.asked(node, self._now_s()):
+            self._look_now.set()
         self._openings.ask_for(node, self._now_s())
+
+    def network_changed(self) -> None:
+        """Open circuits without pauses, because this machine's network has changed."""
+        self._openings.reset()
+        self._hurry_until_s = self._now_s() + HURRY_S
+        self._look_now.set()
 
     def take_nowait(self, incoming: Incoming, *, direct: bool) -> None:
         """Queue a circuit request from a neighbour. ``direct`` is False if the request arrived over a circuit.
@@ -205,6 +220,7 @@ class RelayService:
     async def _run_openings(self, nursery: trio.Nursery) -> None:
         while True:
             now_s = self._now_s()
+            self._look_now, hurries = trio.Event(), now_s < self._hurry_until_s
             for target in self._openings.due(self._apart(now_s), now_s):
                 if target in self._opening or len(self._opening) >= OPENING_MAX:
                     continue
@@ -212,9 +228,11 @@ class RelayService:
                 if routes:
                     self._opening.add(target)
                     nursery.start_soon(self._open, target, routes)
-                elif self._openings.asked(target, now_s):
+                elif self._openings.asked(target, now_s) and not hurries:
                     self._openings.failed(target, now_s, self._draw())
-            await trio.sleep_until(next_tick(LOOK_S))
+            wait_s = HURRY_LOOK_S if hurries else max(HURRY_LOOK_S, self._openings.wait_s(now_s))
+            with trio.move_on_at(min(next_tick(LOOK_S), trio.current_time() + wait_s)):
+                await self._look_now.wait()
 
     def _apart(self, now_s: float) -> list[NodeId]:
         """List the machines that this one needs a link to, but has none."""
@@ -259,7 +277,8 @@ class RelayService:
         since_s = self._now_s()
         await self._run_inside(*opened)
         now_s = self._now_s()
-        self._openings.lived(target, now_s - since_s, now_s, self._draw())
+        if opened[0].close_reason != MOVED:
+            self._openings.lived(target, now_s - since_s, now_s, self._draw())
 
     async def _open_one(self, target: NodeId, route: Route) -> Link:
         initiator = self._initiators(target)

@@ -56,6 +56,8 @@ FALSE_LINKS_MAX = 256
 again."""
 APART_S = 3.0
 """Time that direct connections get to succeed before a circuit is opened."""
+NEEDED_S = 0.3
+"""Time that direct connections get if a command waits for the machine."""
 OTHER_SIDE_S = 5.0
 """Extra time that the machine with the greater id waits before it opens a circuit, so that
 the two do not open one each."""
@@ -228,11 +230,23 @@ class RouteBook:
         return [
             node
             for node, at_s in since.items()
-            if now_s - at_s >= self._patience_s(node) and self._tries.may_dial(node, now_s)
+            if now_s - at_s >= self._patience_s(node, now_s) and self._tries.may_dial(node, now_s)
         ]
 
-    def _patience_s(self, node: NodeId) -> float:
-        return APART_S if self._me < node or node in self._asked_s else APART_S + OTHER_SIDE_S
+    def wait_s(self, now_s: float) -> float:
+        """Return in how many seconds the time for direct connections next ends for a machine."""
+        left_s = (at_s + self._patience_s(node, now_s) - now_s for node, at_s in self._apart_since_s.items())
+        return min((one for one in left_s if one > 0), default=float("inf"))
+
+    def reset(self) -> None:
+        """Forget all failures, because they happened on another network."""
+        self._tries.reset()
+        self._false_links.clear()
+
+    def _patience_s(self, node: NodeId, now_s: float) -> float:
+        if self.asked(node, now_s):
+            return NEEDED_S
+        return APART_S if self._me < node else APART_S + OTHER_SIDE_S
 
     def failed(self, node: NodeId, now_s: float, draw: float) -> None:
         """Record that no route to a machine worked; ``draw`` is a number in [0, 1)."""

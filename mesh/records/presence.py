@@ -222,15 +222,25 @@ class OutageDetector:
         self._until_s = 0.0
         self._before: dict[NodeId, str] = {}
 
-    def tick(self, now: Now) -> None:
-        """Check both clocks, once per TICK_S. After a late check, no machine is marked stale for a while."""
+    def tick(self, now: Now) -> bool:
+        """Check both clocks, once per TICK_S. After a late check, no machine is marked stale for a while.
+
+        Returns:
+            True if this machine has slept, or its clock was set.
+        """
         last, self._last = self._last or now, now
         steady_s = now.steady_s - last.steady_s
         wall_s = (now.wall_ms - last.wall_ms) / 1000
         if steady_s > TICK_S + JUMP_S or abs(wall_s - steady_s) > JUMP_S:
             self._until_s = now.steady_s + JUMP_S
-        elif steady_s > TICK_S + LAG_S:
-            self._until_s = max(self._until_s, now.steady_s + LISTEN_S)
+            return True
+        if steady_s > TICK_S + LAG_S:
+            self.doubt(now)
+        return False
+
+    def doubt(self, now: Now) -> None:
+        """Mark no machine stale for LISTEN_S, because the fault may be this machine's."""
+        self._until_s = max(self._until_s, now.steady_s + LISTEN_S)
 
     def judge(
         self,

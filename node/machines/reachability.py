@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import ipaddress
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 import trio
 
 from mesh.base.errors import Usage
+from mesh.discovery.address_events import open_address_events
 from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addresses
 from mesh.link.ticks import next_tick
 from node.base.config.addresses import Endpoint
 
 LOOK_S = 5.0
-"""Seconds between two checks of this machine's network addresses."""
+"""Seconds between two checks of this machine's network addresses, unless the kernel reports a change earlier."""
 STATED_MAX = 4
 """Addresses that this machine announces; further ones, ranked lower, are left out."""
 STATED_BYTES_MAX = 80
@@ -52,10 +53,11 @@ class Reachability:
         self._advertise = tuple(advertise)
         self._look = look
         try:
-            self._own = choose_announced(look())
+            self.local = look()
         except OSError as error:
             _log.warning("this machine's addresses cannot be read: %s", error)
-            self._own = choose_announced([])
+            self.local = []
+        self._own = choose_announced(self.local)
 
     @property
     def port(self) -> int:
@@ -93,21 +95,27 @@ class Reachability:
             return tuple(fixed[:STATED_MAX])
         return tuple(str(Endpoint(host, self.port)) for host in self._own)[:STATED_MAX]
 
-    async def run_look(self, changed: Callable[[], None]) -> None:
+    async def run_look(self, changed: Callable[[Collection[str]], None]) -> None:
         """Watch this machine's network addresses until cancelled.
 
         Args:
-            changed: Called after each change.
+            changed: Called after each change, with the addresses that this machine no longer has.
         """
-        while True:
-            await trio.sleep_until(next_tick(LOOK_S))
-            try:
-                own = choose_announced(await trio.to_thread.run_sync(self._look))
-            except OSError:  # As when no file can be opened for a moment; the known addresses stay.
-                continue
-            if own != self._own:
-                self._own = own
-                changed()
+        announced = set(self._own)
+        with open_address_events() as wait_event:
+            while True:
+                with trio.move_on_at(next_tick(LOOK_S)):
+                    await wait_event()
+                try:
+                    local = await trio.to_thread.run_sync(self._look)
+                except OSError:  # As when no file can be opened for a moment; the known addresses stay.
+                    continue
+                gone = {one.host for one in self.local} - {one.host for one in local}
+                before, self._own, self.local = self._own, choose_announced(local), local
+                # An interface loses its carrier first, and its address later.
+                if self._own != before or not gone.isdisjoint(announced):
+                    changed(gone)
+                announced = {*announced, *self._own} - gone
 
 
 def _is_any(host: str) -> bool:

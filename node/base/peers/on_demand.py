@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 
 import trio
 
+from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Channels, Directory, Incoming, Member
 
 LINK_S = 10.0
-"""Longest wait for a link to a live machine; one through a relay takes up to 8 s."""
+"""Longest wait for a link to a live machine."""
 LOOK_S = 0.02
 DIALLED_MAX = 32
 """Machines that a question to all machines reaches besides the linked ones; the rest count as not having answered."""
@@ -50,6 +52,12 @@ class OnDemandChannels:
         """Open a channel; raises ``Unreachable`` at once if the machine is not live, else after LINK_S
         without a link.
         """
+        member = self._directory.member(node)
+        if member is not None and member.linked:
+            # After a change of network, the link may prove to be dead only now.
+            with suppress(Unreachable):
+                return await self._channels.open_channel(node, purpose, request, bulk=bulk)
+            await trio.sleep(LOOK_S)
         if self._lacks_link(node):
             self._channels.look_for(node)
             with trio.move_on_after(LINK_S):

@@ -93,9 +93,10 @@ async def test_a_change_of_addresses_is_reported_once(monkeypatch: pytest.Monkey
     reach = Reachability([Endpoint("0.0.0.0", 9847)], [], lambda: list(now))
     told = 0
 
-    def changed() -> None:
+    def changed(gone: set[str]) -> None:
         nonlocal told
         told += 1
+        assert gone == {WIFI.host}
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(reach.run_look, changed)
@@ -120,7 +121,7 @@ async def test_a_look_that_the_system_refuses_changes_nothing(monkeypatch: pytes
             raise OSError(24, "Too many open files")
         return answer
 
-    def changed() -> None:
+    def changed(gone: set[str]) -> None:
         told.append(reach.addresses())
         if not answers:
             scope.cancel()
