@@ -61,6 +61,7 @@ from node.machines.doctor.handlers import sandbox_warnings
 from node.machines.feature import EVENTS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION
 from node.machines.mesh import MESH, open_mesh
+from node.machines.ssh.feature import PIPES, SSH_ROUTES
 from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
@@ -88,7 +89,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
-    PROMOTION, DOCTOR,
+    PROMOTION, PIPES, SSH_ROUTES, DOCTOR,
     PROTECTIONS, BACKUP, UPKEEP,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, PHONES,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.

@@ -168,6 +168,47 @@ async def run_dial(
         raise _verdict(race.faults)
 
 
+async def run_dial_over(
+    stream: trio.SocketStream,
+    name: str,
+    initiator: Callable[[], HandshakeInitiator],
+    *,
+    task_status: trio.TaskStatus[Link],
+) -> None:
+    """Like :func:`run_dial`, over a stream that is connected already; ``name`` stands for it in errors."""
+    with trio.move_on_after(DIAL_S) as limit:
+        async with _open_link(stream, "localhost", initiator(), read_clock) as link:
+            limit.deadline = math.inf
+            task_status.started(link)
+            await run_link(link)
+            return
+    raise Unreachable(f"{name} did not answer")
+
+
+@asynccontextmanager
+async def _open_link(
+    stream: trio.SocketStream, host: str, initiator: HandshakeInitiator, clock: Callable[[], Now]
+) -> AsyncIterator[Link]:
+    """Perform upgrade and handshake on a stream, which is closed on exit."""
+    headers = [(HELLO_HEADER.encode(), write_hello(initiator.hello))]
+    try:
+        async with open_client_pipe(stream, host, MESH_PATH, headers) as pipe:
+            closing, session = initiator.answer_untrusted(await pipe.receive())
+            await pipe.send(closing)
+            try:
+                link = await confirm_link(pipe, session, clock=clock)
+            except PipeLost:
+                raise Unreachable(
+                    f"{pipe.remote} closed the connection after this machine had identified itself",
+                    hint="check on that machine whether this one is still a member",
+                ) from None
+            yield link
+    except NotAdmitted as refused:
+        if not refused.notice:
+            raise
+        raise initiator.left_untrusted(refused.notice) from None
+
+
 class _Race:
     """Parallel attempts to connect to one member; the first that completes the handshake wins."""
 
@@ -207,28 +248,8 @@ class _Race:
 
     async def _link(self, target: tuple[str, int], scope: trio.CancelScope, over: trio.Event) -> None:
         initiator = self._initiator()
-        try:
-            await self._link_as(initiator, target, scope, over)
-        except NotAdmitted as refused:
-            if not refused.notice:
-                raise
-            raise initiator.left_untrusted(refused.notice) from None
-
-    async def _link_as(
-        self, initiator: HandshakeInitiator, target: tuple[str, int], scope: trio.CancelScope, over: trio.Event
-    ) -> None:
-        headers = [(HELLO_HEADER.encode(), write_hello(initiator.hello))]
         stream = await self._connect(*target)
-        async with open_client_pipe(stream, _host_of(stream), MESH_PATH, headers) as pipe:
-            closing, session = initiator.answer_untrusted(await pipe.receive())
-            await pipe.send(closing)
-            try:
-                link = await confirm_link(pipe, session, clock=self._clock)
-            except PipeLost:
-                raise Unreachable(
-                    f"{pipe.remote} closed the connection after this machine had identified itself",
-                    hint="check on that machine whether this one is still a member",
-                ) from None
+        async with _open_link(stream, _host_of(stream), initiator, self._clock) as link:
             if self.won:
                 return
             self.won = True

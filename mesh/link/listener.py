@@ -22,7 +22,7 @@ from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError, OurFault, PortTaken, Refused
 from mesh.link.handshake import Incompatible, Session
 from mesh.link.link import Link, confirm_link, run_link
-from mesh.link.transport import JOIN_BYTES_MAX, JOIN_PATH, SUBPROTOCOL, Pipe, open_server_pipe, remote_of, tune
+from mesh.link.transport import JOIN_BYTES_MAX, JOIN_PATH, PIPED, SUBPROTOCOL, Pipe, open_server_pipe, remote_of, tune
 from mesh.link.upgrade import (
     HEAD_BYTES_MAX,
     NOT_FOUND,
@@ -161,6 +161,7 @@ async def run_listener(
     handlers: ListenerHandlers,
     links: trio.MemorySendChannel[Link],
     *,
+    piped: trio.MemoryReceiveChannel[trio.SocketStream] | None = None,
     clock: Callable[[], Now] = read_clock,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -170,6 +171,7 @@ async def run_listener(
         listeners: From :func:`open_listeners`; closed on the way out.
         handlers: Functions that serve the connections.
         links: Receives the links that members open; while it is full, the next member waits, for at most HANDSHAKE_S.
+        piped: Connections that have come through ssh. Together they have the limits of one address on the internet.
         clock: Reads both clocks.
         task_status: Started when connections are accepted.
 
@@ -180,6 +182,8 @@ async def run_listener(
         async with trio.open_nursery() as nursery:
             for listener in listeners:
                 nursery.start_soon(port.accept, listener, nursery)
+            if piped is not None:
+                nursery.start_soon(port.accept_piped, piped, nursery)
             task_status.started()
     finally:
         for listener in listeners:
@@ -208,6 +212,10 @@ class _Port:
             else:
                 nursery.start_soon(self._guarded, stream)
 
+    async def accept_piped(self, piped: trio.MemoryReceiveChannel[trio.SocketStream], nursery: trio.Nursery) -> None:
+        async for stream in piped:
+            nursery.start_soon(self._guarded, stream)
+
     async def _guarded(self, stream: trio.SocketStream) -> None:
         """Serve one connection; no error in it gets out, only cancellation."""
         remote = remote_of(stream)
@@ -221,7 +229,8 @@ class _Port:
             stream.socket.close()
 
     async def _admit(self, stream: trio.SocketStream) -> None:
-        entry = self._admission.enter(str(stream.socket.getpeername()[0]), self._clock().steady_s)
+        source = PIPED if stream.socket.family == socket.AF_UNIX else str(stream.socket.getpeername()[0])
+        entry = self._admission.enter(source, self._clock().steady_s)
         if entry is None:
             return
         if entry.evicted in self._unauthenticated:

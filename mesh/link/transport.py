@@ -42,6 +42,8 @@ from mesh.link.websocket import BINARY, CLOSE, NORMAL_CLOSURE, PING, PONG, TEXT,
 SUBPROTOCOL = "hivemesh.v1"
 MESH_PATH = "/mesh"
 JOIN_PATH = "/join"
+PIPED = "ssh"
+"""Stands for the address of a peer whose connection comes through ssh, on a Unix socket."""
 HELLO_HEADER = "Hivemesh-Hello"
 MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX + STREAM_OVERHEAD_BYTES
 """The largest message of a link; a larger one ends the link."""
@@ -377,6 +379,8 @@ def tune(stream: trio.SocketStream) -> None:
 
 def remote_of(stream: trio.SocketStream) -> str:
     """Format a peer's address and port; "unknown" if the connection is already gone."""
+    if stream.socket.family == socket.AF_UNIX:
+        return PIPED
     try:
         host, port = stream.socket.getpeername()[:2]
     except OSError:

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import Protocol
 
 import trio
 
@@ -22,6 +23,7 @@ from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
 from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_PURPOSE
 from mesh.link.ticks import next_tick
+from mesh.link.transport import PIPED
 from mesh.overlay.clone_guard import ANSWER_S, CloneGuard
 from mesh.overlay.dial_policy import MOVED, InboundLimit, LinkFacts, newer_wins
 from mesh.overlay.dial_scheduler import DialScheduler, Initiators
@@ -89,6 +91,18 @@ class HeldLink:
         self.link.close_nowait(reason)
 
 
+class OtherDialler(Protocol):
+    """Opens links by other means than addresses, with pauses of its own."""
+
+    def hurry(self, node: NodeId | None) -> None:
+        """Shorten the pause for a machine that is needed, or for all because the network has changed."""
+        ...
+
+    def failure(self, node: NodeId) -> MeshError | None:
+        """Return why the last attempt has failed."""
+        ...
+
+
 class Overlay:
     """Manages every link of this node.
 
@@ -126,6 +140,7 @@ class Overlay:
         self._entropy = entropy
         self._refusal = refusal
         self.links = links
+        self.other_dialler: OtherDialler | None = None
         self._draining: dict[NodeId, HeldLink] = {}
         """Circuits that a direct link has replaced; they stay until their channels have ended."""
         self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
@@ -182,6 +197,8 @@ class Overlay:
         """Connect to a machine soon, because a command needs it."""
         self._scheduler.look_for(node)
         self.relaying.look_for(node)
+        if self.other_dialler is not None:
+            self.other_dialler.hurry(node)
 
     def sighted(self, instance: str, addresses: tuple[str, ...]) -> None:
         """Record an announcement on the local network that carries this mesh's tag; an empty tuple removes it."""
@@ -197,7 +214,8 @@ class Overlay:
 
     def dial_failure(self, node: NodeId) -> MeshError | None:
         """Return why the last attempt to connect to a machine failed; None if none has since the last link."""
-        return self._scheduler.failures.get(node)
+        other = self.other_dialler.failure(node) if self.other_dialler else None
+        return other or self._scheduler.failures.get(node)
 
     def network_changed(self, gone: Collection[str] = ()) -> None:
         """After a change of network or a wake: end dead links, reconnect without pauses, and publish the addresses.
@@ -213,6 +231,8 @@ class Overlay:
         self._moved.set()
         self.relaying.network_changed()
         self._scheduler.network_changed()
+        if self.other_dialler is not None:
+            self.other_dialler.hurry(None)
         self._publisher.publish_soon()
 
     def speak(self) -> None:
@@ -367,7 +387,7 @@ class Overlay:
             nursery.start_soon(self._run_clone_notices, held)
             if circuit := self._draining.get(held.link.peer):
                 nursery.start_soon(self._drain, circuit, held)
-            if held.address is not None:
+            if held.address is not None and held.address != PIPED:
                 nursery.start_soon(self._scheduler.remember, held.link.peer, held.address)
             await held.link.closed.wait()
             nursery.cancel_scope.cancel()

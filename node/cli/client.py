@@ -60,16 +60,24 @@ class _SocketReader(io.RawIOBase):
 
 
 class Conversation:
-    """One request to the node, its events and its result."""
+    """One request to the node, its events and its result; with ``sends_later`` its data follows by :meth:`send`."""
 
     def __init__(
-        self, home: Home, operation: str, args: Mapping[str, object], timeout_s: float | None, data: bytes | None = None
+        self,
+        home: Home,
+        operation: str,
+        args: Mapping[str, object],
+        timeout_s: float | None,
+        data: bytes | None = None,
+        *,
+        sends_later: bool = False,
     ) -> None:
         self._socket = connect(home)
         self._socket.settimeout(timeout_s)
         self._file = io.BufferedReader(_SocketReader(self._socket), 1 << 16)
         self.result: object = None
-        request = {"v": VERSION, "verb": operation, "args": args, **({} if data is None else {"data": True})}
+        has_data = sends_later or data is not None
+        request = {"v": VERSION, "verb": operation, "args": args, **({"data": True} if has_data else {})}
         try:
             self._socket.sendall(json.dumps(request, separators=(",", ":")).encode() + b"\n")
             if data is not None:
@@ -112,6 +120,17 @@ class Conversation:
                 raise OurFault(
                     "the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d"
                 ) from None
+
+    def send(self, piece: bytes) -> None:
+        """Send one piece of data; a closed connection is reported by ``events``, not here."""
+        try:
+            self._socket.sendall(len(piece).to_bytes(4, "big") + piece)
+        except OSError:
+            return
+
+    def fileno(self) -> int:
+        """Return the socket's descriptor, for an operation that takes the connection over."""
+        return self._socket.fileno()
 
     def signal(self, text: str) -> None:
         """Send a signal to the running operation; a closed connection is reported by ``events``, not here."""

@@ -56,6 +56,7 @@ MACHINES: Feature[MachineHandlers] = Feature(
         Operation("mesh.root.apply", "root_apply", agents="refused"),
         Operation("discover", "discover", agents="allowed"),
         Operation("connect", "connect", agents="refused"),
+        Operation("connect.any", "connect_any", agents="refused", command="connect"),
     ),
 )
 

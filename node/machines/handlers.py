@@ -13,7 +13,7 @@ from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.discovery.announcements import Sighting
-from mesh.link.dial import MAY_BE_DENIED
+from mesh.link.dial import ADDRESSES_MAX, MAY_BE_DENIED
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import RENEW_GRACE_S
 from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
@@ -340,6 +340,11 @@ class MachineHandlers:
             if set(addresses) & {*member.addresses, *store.addresses(self.database.reader, member.node)}:
                 return member.name
         return "member" if self.knows_tag(tag) else None
+
+    async def connect_any(self, call: Call) -> object:
+        """Connect to a member at one of several addresses, and return the one that has answered."""
+        member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
+        return (await self.overlay.connect(call.texts("addresses", count_max=ADDRESSES_MAX), member.node)).remote
 
     async def connect(self, call: Call) -> object:
         """Connect to a member at a given address."""

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from contextlib import closing as closes
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -67,6 +67,8 @@ class Mesh:
 
     Attributes:
         reopen: Set to close the node and open it again, as after a join or a new key.
+        arrivals: Both ends of the channel that brings new links to the overlay.
+        piped: Both ends of the channel that brings connections from ssh to the listener.
     """
 
     grants: Register
@@ -80,6 +82,12 @@ class Mesh:
     boot: bytes
     started: Now
     reopen: trio.Event
+    arrivals: tuple[trio.MemorySendChannel[Link], trio.MemoryReceiveChannel[Link]] = field(
+        default_factory=lambda: trio.open_memory_channel(ARRIVALS_WAITING_MAX)
+    )
+    piped: tuple[trio.MemorySendChannel[trio.SocketStream], trio.MemoryReceiveChannel[trio.SocketStream]] = field(
+        default_factory=lambda: trio.open_memory_channel(0)
+    )
 
     async def run_links(self, node: Node, *, task_status: trio.TaskStatus[None]) -> None:
         """Accept and dial other machines until cancelled; an error here ends the node."""
@@ -87,9 +95,9 @@ class Mesh:
         handlers = ListenerHandlers(
             handshakes.responder, joins.is_open, joins.serve, lambda: self.reach.host_names, handshakes.leaving_notice
         )
-        accepted, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
+        accepted, arrivals = self.arrivals
         async with trio.open_nursery() as nursery:
-            await nursery.start(partial(run_listener, self.listeners, handlers, accepted))
+            await nursery.start(partial(run_listener, self.listeners, handlers, accepted, piped=self.piped[1]))
             nursery.start_soon(overlay.run, arrivals)
             nursery.start_soon(run_member_news, node.replica, overlay.links.keys)
             nursery.start_soon(run_supervised, "finding machines", _run_sightings, self.discovery, handshakes, overlay)

@@ -81,6 +81,7 @@ async def open_port(
     host_names: tuple[str, ...] = (),
     clock: Callable[[], Now] = read_clock,
     host: str = HOST,
+    piped: trio.MemoryReceiveChannel[trio.SocketStream] | None = None,
 ) -> AsyncIterator[Port]:
     """Let a machine (the founder) listen on a free port."""
     listeners = await open_listeners([(host, 0)])
@@ -93,7 +94,7 @@ async def open_port(
         host_names=lambda: host_names,
     )
     async with trio.open_nursery() as nursery:
-        await nursery.start(partial(run_listener, listeners, doors, send, clock=clock))
+        await nursery.start(partial(run_listener, listeners, doors, send, piped=piped, clock=clock))
         yield Port(f"{host}:{number}", number, receive)
         nursery.cancel_scope.cancel()
 

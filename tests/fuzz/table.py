@@ -57,6 +57,7 @@ from tests.fuzz.targets.share import SHARE
 from tests.fuzz.targets.sharing import SHARING
 from tests.fuzz.targets.skills import SKILL_TARGETS
 from tests.fuzz.targets.spend import SPEND
+from tests.fuzz.targets.ssh import TARGETS as SSH_TARGETS
 from tests.fuzz.targets.steps import STEP_TARGETS
 from tests.fuzz.targets.sync import SYNC
 from tests.fuzz.targets.tasks import TASKS
@@ -111,6 +112,7 @@ TARGETS |= ROLE_TARGETS
 TARGETS |= MAIL_TARGETS
 TARGETS |= TOOL_TARGETS
 TARGETS |= SKILL_TARGETS
+TARGETS |= SSH_TARGETS
 
 for _name, _target in TARGETS.items():
     _target.seeds.extend([*_target.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

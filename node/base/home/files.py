@@ -408,6 +408,11 @@ PARTS = (
         ),
     ),
     Part(InBackup.LEFT, "work that was set aside for `undo`", ("undo/",)),
+    Part(
+        InBackup.LEFT,
+        "ssh routes",
+        (DataFile("ssh.json", "checksum", RENEW, "the ssh routes, until `machine connect` adds them again"),),
+    ),
     Part(InBackup.LEFT, "logs", ("log/",)),
     # Of use only on this disk and for a while; the commands do not list them.
     Part(

@@ -104,6 +104,11 @@ class Home:
         return os.path.join(self.data_dir, "idle.json")
 
     @property
+    def ssh_routes_file(self) -> str:
+        """The ssh logins by which this machine reaches others, while there are some."""
+        return os.path.join(self.data_dir, "ssh.json")
+
+    @property
     def claims_file(self) -> str:
         """The soft claims of this machine, while there are some."""
         return os.path.join(self.gate_dir, "claims.json")

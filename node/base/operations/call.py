@@ -306,6 +306,11 @@ class SocketCall(Call):
             with trio.fail_after(STALL_S):
                 await self._stream.send_all(data)
 
+    def detach(self) -> trio.SocketStream:
+        """Take the connection over for another protocol; the caller gets no result."""
+        with self._stream.socket as own:
+            return trio.SocketStream(own.dup())
+
     async def finish(self, answer: Mapping[str, object]) -> None:
         """Send the result or error as the last line. Only the socket's server calls this, never an operation."""
         await self._send(json_line(answer))

@@ -5,6 +5,7 @@ for once.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -12,12 +13,24 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from shlex import quote
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from mesh.base.errors import OurFault, Unreachable, Usage
 
 REPLY = "hivemesh-reply "
 """Begin of the lines of a script's output that are replies; a login shell may print other lines."""
+PIPE_OPEN = f"{REPLY}pipe open\n".encode()
+"""The last output of ``hivemesh pipe`` before it carries a link."""
+SCHEME = "ssh://"
+OPTIONS = (
+    *("-T", "-a", "-x"),
+    "-oRemoteCommand=none",
+    "-oPermitLocalCommand=no",
+    "-oClearAllForwardings=yes",
+    "-oServerAliveInterval=15",
+)
+"""Options of every login. They undo what the user's configuration has for interactive use: a terminal, commands, and
+the forwarding of the agent, X11, ports and tunnels."""
 SOCKET_BYTES_MAX = 80
 """Bytes of the path of ssh's control socket; with a longer one the socket is in /tmp. A Unix socket's path may have 103
 bytes on macOS, and ssh appends 17 while it creates the socket."""
@@ -26,7 +39,56 @@ IDLE = "10m"
 LINES_MAX = 40
 """Lines of other output that are kept for an error message."""
 CLOSE_S = 5.0
-"""Longest wait for the end of the connection."""
+"""Longest wait for an ``ssh`` that makes no connection of its own."""
+# No character has a meaning to a shell, since ssh puts user and host into the line of a ProxyCommand.
+_TARGET = re.compile(
+    r"(?P<user>\w[\w.+@-]{0,99}@)?"
+    r"(?:(?P<host>\w[\w.+-]{0,252}|\[[0-9A-Fa-f:.]{2,45}\])(?::(?P<port>[0-9]{1,5}))?|(?P<ipv6>(?=.*:.*:)[0-9A-Fa-f:]{2,39}))/?"
+)
+
+OnReply = Callable[[str, str], bytes | None]
+"""Takes name and value of a reply; what it returns is further input for the script."""
+
+
+class SshTarget(NamedTuple):
+    """Where to log in; as text it is ``ssh://[USER@]HOST[:PORT]``.
+
+    Attributes:
+        login: ``[USER@]HOST``, where the host may be an alias of the user's configuration.
+        port: None leaves it to that configuration.
+    """
+
+    login: str
+    port: int | None = None
+
+    @property
+    def options(self) -> list[str]:
+        """The options of ``ssh`` that it needs."""
+        return ["-p", str(self.port)] if self.port else []
+
+    @property
+    def command(self) -> str:
+        """The command by which a person logs in."""
+        return " ".join(["ssh", *self.options, self.login])
+
+    def __str__(self) -> str:
+        user, at, host = self.login.rpartition("@")
+        return f"{SCHEME}{user}{at}{f'[{host}]' if ':' in host else host}{f':{self.port}' if self.port else ''}"
+
+
+def parse_target(text: str) -> SshTarget:
+    """Parse ``[ssh://][USER@]HOST[:PORT]``.
+
+    Raises:
+        Usage: The text is something else; it is not repeated, since it may hold a password.
+    """
+    found = _TARGET.fullmatch(text.removeprefix(SCHEME))
+    if found is None or not 0 < int(found["port"] or 22) < 65_536:
+        raise Usage(
+            "that is not a machine for ssh", hint="write ssh://[USER@]HOST[:PORT]; HOST may be one of ~/.ssh/config"
+        )
+    host = found["ipv6"] or found["host"].strip("[]")
+    return SshTarget((found["user"] or "") + host, int(found["port"]) if found["port"] else None)
 
 
 class Output(NamedTuple):
@@ -46,26 +108,21 @@ class SshConnection:
 
     def __init__(self, destination: str, socket: str, *, batch: bool) -> None:
         self.destination = destination
-        # The user's configuration may name a command, a terminal or port forwardings for interactive use.
-        options = [
-            "ControlMaster=auto",
-            f"ControlPersist={IDLE}",
-            "RemoteCommand=none",
-            "ClearAllForwardings=yes",
-            "ServerAliveInterval=15",
-        ]
-        options += ["BatchMode=yes"] if batch else []
-        self._ssh = [
-            "ssh",
-            "-T",
-            "-S",
-            socket.replace("%", "%%"),
-            *(word for option in options for word in ("-o", option)),
-        ]
+        self._ssh = ["ssh", *OPTIONS, *(["-oBatchMode=yes"] if batch else [])]
+        # The user's own master connection has passed a second factor already.
+        self._is_shared = self._query("-O", "check") is not None
+        if not self._is_shared:
+            self._ssh += ["-S", socket.replace("%", "%%"), "-oControlMaster=auto", f"-oControlPersist={IDLE}"]
         self._connected = False
 
     def run(
-        self, script: str, words: Sequence[str], stdin: bytes = b"", on_reply: Callable[[str], None] = lambda name: None
+        self,
+        script: str,
+        words: Sequence[str],
+        stdin: bytes = b"",
+        on_reply: OnReply = lambda name, value: None,
+        *,
+        answers: bool = False,
     ) -> Output:
         """Run a POSIX shell script.
 
@@ -75,7 +132,8 @@ class SshConnection:
             script: The script.
             words: Its arguments.
             stdin: Its input, which begins after the script.
-            on_reply: Called with the name of each reply as it arrives.
+            on_reply: Called for each reply as it arrives.
+            answers: The input stays open for the answers of ``on_reply``.
 
         Raises:
             OurFault: ``ssh`` is not installed here, or the other machine did not run the script.
@@ -100,7 +158,7 @@ class SshConnection:
             raise OurFault("ssh is not installed on this machine", hint="install the OpenSSH client") from None
         with process:
             try:
-                self._exchange(process, text + stdin, found, on_reply)
+                self._exchange(process, text + stdin, found, on_reply, answers=answers)
             except BaseException:
                 # Not killed: at a password prompt it must first turn the terminal's echo on again.
                 process.terminate()
@@ -114,36 +172,53 @@ class SshConnection:
         return found
 
     def _exchange(
-        self, process: subprocess.Popen[bytes], stdin: bytes, found: Output, on_reply: Callable[[str], None]
+        self, process: subprocess.Popen[bytes], stdin: bytes, found: Output, on_reply: OnReply, *, answers: bool
     ) -> None:
         """Send the input and read the output until its end."""
         assert process.stdin is not None
         assert process.stdout is not None
-        # The script may end before it has read everything.
-        with suppress(BrokenPipeError):
-            process.stdin.write(stdin)
-            process.stdin.flush()
-        with suppress(BrokenPipeError):
+        _write(process.stdin, stdin)
+        if not answers:
             process.stdin.close()
         for line in process.stdout:
             text = line.decode(errors="replace").rstrip("\r\n")
             if text.startswith(REPLY):
                 name, _, value = text.removeprefix(REPLY).partition(" ")
                 found.replies[name] = value
-                on_reply(name)
+                _write(process.stdin, on_reply(name, value) or b"")
             elif text.strip():
                 found.lines.append(text)
 
+    def host_name(self) -> str:
+        """Return the name or address that the user's configuration has for the destination; empty if ssh fails."""
+        found = re.search(r"^hostname (\S+)$", self._query("-G") or "", re.MULTILINE)
+        return found[1] if found else ""
+
     def close(self) -> None:
-        """End the connection."""
-        with suppress(OSError, subprocess.TimeoutExpired):
-            subprocess.run(
-                [*self._ssh, "-O", "exit", "--", self.destination],
+        """End the connection, unless it is the user's own."""
+        if not self._is_shared:
+            self._query("-O", "exit")
+
+    def _query(self, *options: str) -> str | None:
+        """Return the output of an ``ssh`` that does not log in; None if it fails."""
+        try:
+            return subprocess.run(
+                [*self._ssh, *options, "--", self.destination],
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
+                errors="replace",
                 timeout=CLOSE_S,
-                check=False,
-            )
+                check=True,
+            ).stdout
+        except (OSError, subprocess.SubprocessError):
+            return None
+
+
+def _write(stdin: IO[bytes], data: bytes) -> None:
+    """Write past the buffer, which could not be closed after a script that ended before it had read everything."""
+    with suppress(BrokenPipeError):
+        while data:
+            data = data[os.write(stdin.fileno(), data) :]
 
 
 @contextmanager

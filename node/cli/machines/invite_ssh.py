@@ -1,7 +1,7 @@
 """``invite --ssh``: installs this version on another machine, starts its node and joins it to this mesh.
 
 Every step looks first at what the machine already has, so the command can be repeated. The invite never leaves this
-process except to the stdin of ``hivemesh join`` there, and it is revoked if the machine did not join.
+process except to the stdin of ``hivemesh pipe`` there, and it is revoked if the machine did not join.
 """
 
 from __future__ import annotations
@@ -11,22 +11,27 @@ import json
 import re
 import signal
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from base64 import b64decode
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage
+from mesh.overlay.dial_policy import dialable
 from node import VERSION
 from node.base.operations.caller import agents_behind_me
-from node.base.system.ssh import Output, SshConnection, open_ssh
+from node.base.system.launchd import INSTALL_DAEMON
+from node.base.system.ssh import OnReply, Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
-from node.cli.client import NodeError, call
+from node.cli.client import ANSWER_S, Conversation, NodeError, call
 from node.cli.console import Console, counted, shown
+from node.cli.machines.connect import add_ssh_route
 from node.cli.machines.offered_rights import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
-from node.cli.node.service import judge, start_node
+from node.cli.machines.server_address import is_private, resolve, to_advertise
+from node.cli.node.service import LINGER, judge, start_node
 from node.cli.setup.first_start import offer_setup
 from node.cli.setup.init import HOOK_EFFECTS
 from node.cli.table import machine
@@ -176,21 +181,24 @@ class RemoteMachine:
         joined = added is None
         if added is None:
             console.note("joining the mesh")
-            added = self._join(invite)
-        if not console.as_json:
-            how_now = "joined" if joined else "is already in this mesh"
-            console.text(
-                f"{shown(machine(added))} {how_now}, a machine of {shown(added['owner'])}: "
-                f"{shown(', '.join(added['roles']))}"
-            )
-        if joined and is_guided:
+            added, is_linked = self._join(invite)
+        else:
+            is_linked = added["link"] == "direct"
+        is_relay = added["roles"] == ["relay"]
+        self._print_member(added, "joined" if joined else "is already in this mesh")
+        name, is_lasting = shown(added["name"]), invite["ephemeral_s"] is None
+        if is_relay and invite["roles"] == ["relay"] and is_lasting:
+            self._start_at_boot(name)
+        elif joined and is_guided:
             self._offer_rights(added, has_sandbox=status["sandbox"] != "none")
-            self._offer_setup(shown(added["name"]))
-        elif joined:
+            self._offer_setup(name)
+        elif joined and not is_relay:
             if mine and status["runs"] == "ask":
-                self._offer_tasks(shown(added["name"]), status["sandbox"])
-            if invite["ephemeral_s"] is None:
+                self._offer_tasks(name, status["sandbox"])
+            if is_lasting:
                 self._offer_service()
+        if is_relay or not is_linked:
+            self._reach(added, is_relay=is_relay, must=joined and not is_linked)
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
         return {
             "ssh": self._host,
@@ -211,6 +219,11 @@ class RemoteMachine:
                 f"{self._host} has no hivemesh", hint=f"to add that machine: hivemesh invite --ssh {quote(self._host)}"
             )
         return bool(self._install(found))
+
+    def _print_member(self, added: Mapping[str, Any], how: str) -> None:
+        if not self._console.as_json:
+            roles = shown(", ".join(added["roles"]))
+            self._console.text(f"{shown(machine(added))} {how}, a machine of {shown(added['owner'])}: {roles}")
 
     def _survey(self) -> tuple[Mapping[str, str], Mapping[str, Any] | None]:
         """Connect, and look at what the machine has.
@@ -235,16 +248,16 @@ class RemoteMachine:
             self._check_mesh(status)
         return found, status
 
-    def _run(self, *words: str, stdin: bytes = b"", on_reply: Callable[[str], None] = lambda name: None) -> Output:
+    def _run(self, *words: str, stdin: bytes = b"", on_reply: OnReply = lambda name, value: None) -> Output:
         return self._connection.run(self._script, words, stdin, on_reply)
 
-    def _call(self, *words: str, stdin: str = "") -> Any:
+    def _call(self, *words: str) -> Any:
         """Run a ``hivemesh`` command there, and return its JSON result.
 
         Raises:
             NodeError: The command failed.
         """
-        return self._judge(self._run("call", self._command, *words, stdin=stdin.encode()))
+        return self._judge(self._run("call", self._command, *words))
 
     def _read_status(self, output: Output) -> Mapping[str, Any] | None:
         """Return the result of ``status``; None if no node runs there."""
@@ -300,7 +313,7 @@ class RemoteMachine:
         other = "another build of " if _numbers(found.get("version", "")) == _numbers(VERSION) else ""
         self._console.note(f"copying {other}hivemesh {VERSION} ({len(wheel.content) / 1e6:.1f} MB)")
 
-        def on_reply(name: str) -> None:
+        def on_reply(name: str, value: str) -> None:
             if name == "copied":
                 self._console.note("installing it and what it needs; this can take some minutes")
 
@@ -374,28 +387,100 @@ class RemoteMachine:
             )
         return None
 
-    def _join(self, invite: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _join(self, invite: Mapping[str, Any]) -> tuple[Mapping[str, Any], bool]:
+        """Join the machine; if it does not reach this one, carry the messages between the two nodes.
+
+        Returns:
+            The result of ``join``, and whether it has reached this machine by itself.
+        """
+        home = self._console.home
+        own: Any = call(home, "status")
+        request = json.dumps({"invite": invite["link"], "addresses": own["advertise"]}).encode() + b"\n"
+        issuer: Conversation | None = None
+        with ExitStack() as stack:
+
+            def answer(name: str, value: str) -> bytes | None:
+                nonlocal issuer
+                if name != "message":
+                    return None
+                issuer = issuer or stack.enter_context(Conversation(home, "pipe.admit", {}, ANSWER_S, sends_later=True))
+                try:
+                    issuer.send(b64decode(value))
+                    return f"{next(issuer.events())[0]['base64']}\n".encode()
+                except (ValueError, StopIteration):
+                    raise OurFault(f"{self._host} sent something that is no part of a join") from None
+
+            output = self._connection.run(self._script, ["join_fleet", self._command], request, answer, answers=True)
         try:
-            joined: Mapping[str, Any] = self._call("join", "-", stdin=invite["link"])
+            return self._judge(output), issuer is None
         except NodeError as error:
-            if error.kind == "unreachable":
-                addresses = ", ".join(invite["addresses"]) or "any address"
-                hint = (
-                    "connect both to a VPN, or forward a port and set its address: "
-                    "hivemesh config set advertise HOST:PORT"
-                )
-                own: Any = call(self._console.home, "status")
-                if own["mesh"]["members"] == 1:
-                    # This machine may still reach the other one, as a laptop does a server.
-                    hint = (
-                        f"let this machine join that one instead: {self._there('invite').replace(' -t ', ' ', 1)} | "
-                        "hivemesh join -"
-                    )
-                raise Unreachable(f"{self._host} did not reach this machine at {addresses}", hint=hint) from None
             if error.reason == "in_a_mesh":
                 error.hint = f"to leave it: {self._there('leave')}"
             raise
-        return joined
+
+    def _reach(self, added: Mapping[str, Any], *, is_relay: bool, must: bool) -> None:
+        """Connect to the machine at its port, or else through ssh; unless it ``must`` work, a failure is a warning."""
+        console, name = self._console, shown(added["name"])
+        status = self._call("status")
+        port = int(status["listen"][0].rpartition(":")[2])
+        console.note(f"trying its port {port}")
+        if address := self._connect_directly(added["node"], status["advertise"], port):
+            console.note(f"connected to {name} at {shown(address)}")
+            if is_relay and is_private(address) and all(map(is_private, status["advertise"])):
+                console.warn(f"warning: {name} has only private addresses, so it relays only within that network")
+            return
+        if is_relay:
+            console.warn(
+                f"warning: {name} does not answer on TCP port {port}, so your other machines cannot use it as a relay. "
+                "Open that port in its firewall and at its provider, then repeat this command"
+            )
+        try:
+            route = add_ssh_route(console, added["node"], self._host)
+        except MeshError as error:
+            problem = f"{name} is in the fleet, but has no direct link: {error.message}"
+            hint = "; ".join(filter(None, (error.hint, "then repeat this command")))
+            if must:
+                raise Unreachable(problem, hint=hint) from None
+            console.warn(f"warning: {shown(problem)}; {shown(hint)}")
+        else:
+            console.note(f"connected to {name} through {shown(route['address'])}; this machine logs in by itself")
+
+    def _connect_directly(self, node: str, announced: Sequence[str], port: int) -> str | None:
+        """Connect to the machine's port, and have it announce the public address; returns the one that has answered."""
+        home, host = self._console.home, self._connection.host_name()
+        own: Any = call(home, "status")
+        is_local = all(address.startswith(("127.", "[::1]")) for address in own["listen"])
+        by_ssh = resolve(host, port)
+        addresses = [one for one in dict.fromkeys((*by_ssh, *announced)) if dialable(one, loopback=is_local)]
+        connect = partial(call, home, "connect.any", {"node": node, "addresses": addresses})
+        try:
+            reached = str(connect())
+        except NodeError:
+            return None
+        wanted = to_advertise(reached, host, by_ssh, announced)
+        if wanted and not self._call("config", "get", "advertise")["value"]:
+            self._console.note(f"it does not see its public address; setting advertise to {shown(wanted[0])}")
+            self._call("config", "set", "advertise", ",".join(wanted))
+            self._judge(self._run("restart", self._command))
+            connect()
+        return reached
+
+    def _start_at_boot(self, name: str) -> None:
+        """Install the service of a relay, at which nobody logs in."""
+        try:
+            facts = self._call("service", "install", "--yes")
+        except NodeError as error:
+            problem = error.message.removeprefix(f"{self._host}: ")
+            fix = f"add the line `@reboot {self._command} up -d` with `crontab -e`"
+        else:
+            if facts["enabled"] and facts["linger"]:
+                self._console.note("it starts at every boot")
+                return
+            _, _, problem, fix, _ = judge(facts)
+            if facts["enabled"]:
+                problem = "its service runs only while you are logged in"
+                fix = f"sudo {LINGER} $USER" if facts["manager"] == "systemd" else INSTALL_DAEMON
+        self._console.warn(f"warning: {name} does not start at boot: {shown(problem)}; to fix it, there: {shown(fix)}")
 
     def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> None:
         """Ask once what the two machines may do on each other, and set that on both."""

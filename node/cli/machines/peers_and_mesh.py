@@ -1,4 +1,4 @@
-"""``peers``, ``discover``, ``connect`` and ``mesh``: list and manage the machines of the mesh."""
+"""``peers``, ``discover`` and ``mesh``: list and manage the machines of the mesh."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
-from node.base.config.addresses import MESH_PORT, parse_endpoint
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown
 from node.cli.lists import Listing, fields, refuse_list_options
@@ -49,10 +48,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "discover":
         parser.add_argument("--timeout", metavar="3s", default="3s", help="how long to listen, at most 30s")
         parser.set_defaults(act=_discover)
-    elif name == "connect":
-        parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
-        parser.add_argument("address", metavar="HOST[:PORT]", help=f"its address; default port: {MESH_PORT}")
-        parser.set_defaults(act=_connect)
     elif name == "mesh":
         inner = parser.add_subparsers(required=True)
         inner.add_parser("show").set_defaults(act=_mesh_show)
@@ -151,17 +146,6 @@ def _discover(arguments: argparse.Namespace, console: Console) -> int:
 def _print_discovered(console: Console, found: Any) -> None:
     rows = [(row["known"] or "unknown", row["instance"], row["addresses"], row["port"]) for row in found]
     print_table(console, DISCOVER_HEADS, rows, empty="no node announces itself on this network")
-
-
-def _connect(arguments: argparse.Namespace, console: Console) -> int:
-    endpoint = parse_endpoint(arguments.address, port=MESH_PORT)
-    if not endpoint.host or not endpoint.port:
-        raise Usage(
-            f"{arguments.address[:80]!r} is not an address",
-            hint=f"write HOST or HOST:PORT; the default port is {MESH_PORT}",
-        )
-    found: Any = call(console.home, "connect", {"node": arguments.node, "address": str(endpoint)})
-    return console.show(found, lambda *_: console.line(f"connected to {shown(found['name'])} at {endpoint}"))
 
 
 def _renew(arguments: argparse.Namespace, console: Console) -> int:

@@ -126,6 +126,11 @@ call() {
   reply code "$code"
 }
 
+# join_fleet COMMAND: join with the invite from stdin. The command prints the messages of the join on stderr, as replies.
+join_fleet() {
+  call "$1" pipe --join 2>&1
+}
+
 # If a new terminal does not find programs in ~/.local/bin, print the command that changes it. The output of the login
 # shell goes through a file, because a profile may start programs that keep a pipe open.
 check_path() {

@@ -8,11 +8,12 @@ from functools import partial
 import pytest
 import trio
 
+from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, PeerFault
 from mesh.link.dial import run_dial
 from mesh.link.handshake import Incompatible
 from mesh.link.listener import PortTaken, open_listeners
-from mesh.link.upgrade import NOT_FOUND, write_hello
+from mesh.link.upgrade import CONNECTIONS_MAX, NOT_FOUND, write_hello
 from tests.fakes.links import HOST, Machines, Port, open_port, until
 from tests.unit.mesh.link.test_upgrade import head
 
@@ -66,6 +67,19 @@ STRANGERS = {
 async def test_every_unauthenticated_client_gets_the_same_answer(data: bytes) -> None:
     async with open_port(Machines()) as port:
         assert await ask(port, data) == NOT_FOUND
+
+
+async def test_connections_through_ssh_have_a_rate_limit_unlike_those_from_loopback() -> None:
+    pipe, piped = trio.open_memory_channel[trio.SocketStream](0)
+    now, answers = read_clock(), []
+    async with open_port(Machines(), clock=lambda: now, piped=piped):
+        for _ in range(CONNECTIONS_MAX + 1):
+            near, far = map(trio.SocketStream, trio.socket.socketpair())
+            async with near:
+                await near.send_eof()
+                await pipe.send(far)
+                answers.append(await near.receive_some())
+    assert answers == [*[NOT_FOUND] * CONNECTIONS_MAX, b""]
 
 
 async def test_a_member_with_another_version_gets_the_reason() -> None:
