@@ -61,13 +61,15 @@ class Unreachable(MeshError):
 
     Args:
         retry_after_s: After how many seconds a retry makes sense.
+        node: Id of the machine to which a link is missing; a command's hint then says why.
     """
 
     kind = "unreachable"
 
-    def __init__(self, message: str, *, retry_after_s: float = 5.0, hint: str = "") -> None:
+    def __init__(self, message: str, *, retry_after_s: float = 5.0, hint: str = "", node: bytes = b"") -> None:
         super().__init__(message, hint=hint)
         self.retry_after_s = retry_after_s
+        self.node = node
 
 
 class Refused(MeshError):

@@ -36,7 +36,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.printable import one_line
 from mesh.link.frames import PAYLOAD_BYTES_MAX
 from mesh.link.send_window import SocketState
-from mesh.link.upgrade import read_notice_untrusted
+from mesh.link.upgrade import NOT_FOUND, read_notice_untrusted
 from mesh.link.websocket import BINARY, CLOSE, NORMAL_CLOSURE, PING, PONG, TEXT, FrameBuffer, frame_head
 
 SUBPROTOCOL = "hivemesh.v1"
@@ -44,6 +44,7 @@ MESH_PATH = "/mesh"
 JOIN_PATH = "/join"
 PIPED = "ssh"
 """Stands for the address of a peer whose connection comes through ssh, on a Unix socket."""
+WEB_SERVER = "is a web server that answers with HTTP status"
 HELLO_HEADER = "Hivemesh-Hello"
 MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX + STREAM_OVERHEAD_BYTES
 """The largest message of a link; a larger one ends the link."""
@@ -430,6 +431,8 @@ def _refusal(fault: BaseException | None, remote: str, received_bytes: int) -> M
     if fault.status_code == 426:
         reason_shown = one_line(bytes(fault.body or b"").decode("ascii", errors="replace"), REFUSAL_CHARS_MAX)
         return Refused(f"{remote}: {reason_shown}", reason="version", hint="update hivemesh on the older machine")
+    if fault.status_code != 404 or bytes(fault.body or b"") != NOT_FOUND.partition(_HEAD_END)[2]:
+        return NotAdmitted(f"{remote} {WEB_SERVER} {fault.status_code}", notice=read_notice_untrusted(fault.headers))
     return NotAdmitted(f"{remote} refuses connections from this machine", notice=read_notice_untrusted(fault.headers))
 
 

@@ -48,6 +48,9 @@ forgotten and starts again."""
 YOUNG_LINK_S = 5.0
 """If two machines connect to each other while both links are younger than this, a common rule
 decides which link is kept."""
+PAUSED = "it has failed lately, and is tried again after a pause"
+NOT_YOURS = "it is public and another person's, so only `hivemesh machine connect` tries it"
+ONLY_THERE = "it has no meaning outside that machine or its own network"
 MOVED = "this machine slept, or its network changed"
 """Reason for the end of a link that does not count as a failure of the peer."""
 

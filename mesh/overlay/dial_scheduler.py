@@ -30,6 +30,9 @@ from mesh.overlay.dial_policy import (
     ADDRESS_BACKOFF_S_MAX,
     ADDRESS_BACKOFF_S_MIN,
     MOVED,
+    NOT_YOURS,
+    ONLY_THERE,
+    PAUSED,
     UNPROVED_A_S_MAX,
     UNPROVED_BURST,
     BackoffSchedule,
@@ -465,18 +468,19 @@ class DialScheduler:
         return not (missing or self._unknown_sightings(members, links))
 
     def _addresses_of(self, node: NodeId, now_s: float) -> tuple[str, ...]:
+        return tuple(address for address, why in self.judge_addresses(node, now_s).items() if not why)[:ADDRESSES_MAX]
+
+    def judge_addresses(self, node: NodeId, now_s: float) -> dict[str, str]:
+        """Return a member's addresses, the likeliest first, each with the reason why it is not tried, or empty."""
         proved, published = self._known_of(node)
         public = bool(published) and self._member(node).mine
-        stated = [
-            address
-            for address in published
-            if address in proved
-            or (
-                dialable(address, loopback=self._loopback, public=public)
-                and (node in self._urgent or self._unproved.may_dial(address, now_s))
-            )
-        ]
-        return tuple(dict.fromkeys((*proved[:2], *stated, *proved[2:])))[:ADDRESSES_MAX]
+        found = dict.fromkeys((*proved[:2], *published, *proved[2:]), "")
+        for address in found.keys() - proved:
+            if not dialable(address, loopback=self._loopback, public=public):
+                found[address] = NOT_YOURS if dialable(address, loopback=self._loopback) else ONLY_THERE
+            elif node not in self._urgent and not self._unproved.may_dial(address, now_s):
+                found[address] = PAUSED
+        return found
 
     def _known_of(self, node: NodeId) -> tuple[list[str], list[str]]:
         """Return the addresses where a machine proved its key, and those it published, its earlier keys included."""

@@ -178,7 +178,7 @@ class Overlay:
         held = self.links.get(node)
         if held is None:
             self.look_for(node)
-            raise Unreachable("there is no link to that machine now", hint="see `hivemesh machine list`")
+            raise Unreachable("there is no link to that machine now", hint="see `hivemesh machine list`", node=node)
         await held.wait_settled()
         if reduced := held.exchange.reduced:
             raise Unreachable(
@@ -211,6 +211,10 @@ class Overlay:
             Unreachable, Refused: The expected machine did not answer at any of them.
         """
         return await self._scheduler.connect(addresses, expected)
+
+    def addresses_of(self, node: NodeId) -> dict[str, str]:
+        """Return a member's addresses, each with the reason why it is not tried now, or empty."""
+        return self._scheduler.judge_addresses(node, self._read_clock().steady_s)
 
     def dial_failure(self, node: NodeId) -> MeshError | None:
         """Return why the last attempt to connect to a machine failed; None if none has since the last link."""

@@ -20,6 +20,7 @@ import trio
 
 from mesh.base.db import Database
 from mesh.base.errors import Unreachable
+from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
 from mesh.overlay.overlay import Overlay
 from mesh.records.sealing import AddressedSealer, FleetSealer
@@ -31,6 +32,7 @@ from node.base.home.paths import Home
 from node.base.journal.journal import Journal
 from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard
+from node.base.operations.checks import Check
 from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
 from node.base.peers.on_demand import OnDemandChannels
@@ -84,6 +86,7 @@ class Node:
         guard: Checks the callers of operations.
         is_restored: Tells whether the home was restored from a backup and has not resumed.
         end: Stops the node.
+        explain_absence: Returns why there is no link to a machine, and the mend.
         on_resume: Receives what must be done before a restored home resumes.
         warnings: Receives the sources of warnings in ``status``.
         handlers: The handlers of all operations. Calling one here passes no caller check.
@@ -104,6 +107,7 @@ class Node:
     guard: CallerGuard
     is_restored: Callable[[], bool]
     end: Callable[[], None]
+    explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     warnings: list[Callable[[], Sequence[str]]] = field(default_factory=list)
     operations: dict[str, Operation] = field(default_factory=dict)
@@ -201,7 +205,12 @@ class Node:
             self._nursery.keep_running(feature.name, serve, self.channels, self.replica, purpose, answer)
 
     async def _handle(self, feature: Feature[Any], method: str, request: Call | Incoming) -> Any:
-        return await attrgetter(method)(await self.load(feature))(request)
+        try:
+            return await attrgetter(method)(await self.load(feature))(request)
+        except Unreachable as away:
+            if away.node and not isinstance(request, Incoming) and (why := self.explain_absence(NodeId(away.node))):
+                away.hint = f"{why.found}; {why.mend}"
+            raise
 
     async def _load(self, feature: Feature[Any]) -> None:
         require_own_files()

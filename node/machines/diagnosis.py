@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
+from mesh.discovery.interfaces import LocalAddress, choose_networks, is_bridge
 from mesh.link.dial import may_be_denied
+from mesh.link.transport import WEB_SERVER
+from mesh.overlay.dial_policy import NOT_YOURS
 from mesh.records.certificates import LIFE_S, Certified
 from node.base.config.addresses import MESH_PORT
 from node.base.operations.checks import Check
@@ -24,6 +29,8 @@ EXPIRY_WARN_S = 14 * 86_400
 NAMED_MAX = 5
 """Machines that one kind of check names; further ones are counted."""
 
+_TAILNET = ip_network("100.64.0.0/10")
+_ADD_RELAY = "hivemesh invite --ssh SERVER --role relay"
 _WARNINGS = (
     ("was restored from a backup; grants", "restored", ". To resume, ", ""),
     ("duplicate identity", "clone", "; on the copy", "on the copy"),
@@ -78,31 +85,104 @@ def _apart(lead: Lead) -> str:
     return f"{'' if lead.measured else 'at least '}{span(lead.ms)} {'ahead of' if lead.ms > 0 else 'behind'}"
 
 
-def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check:
+@dataclass(frozen=True, slots=True)
+class Whereabouts:
+    """Where an absent machine and this one are.
+
+    Attributes:
+        addresses: That machine's, each with the reason why it is not tried, or empty.
+        local: This machine's.
+        relay: Name of a relay that this machine has reached at a public address, or empty.
+    """
+
+    addresses: Mapping[str, str]
+    local: Sequence[LocalAddress]
+    relay: str = ""
+
+
+def _ip_of(address: str) -> IPv4Address | IPv6Address | None:
+    try:
+        return ip_address(address.rpartition(":")[0].strip("[]"))
+    except ValueError:
+        return None
+
+
+def is_private(address: str) -> bool:
+    """Return whether ``HOST:PORT`` has an IP address that the internet does not route."""
+    return (ip := _ip_of(address)) is not None and not ip.is_global
+
+
+def _judge_place(name: str, where: Whereabouts) -> tuple[str, str] | None:
+    """Return cause and mend if the addresses alone show that no attempt can succeed."""
+    ips = [ip for ip in map(_ip_of, where.addresses) if ip is not None]
+    if not where.addresses or any(ip.is_loopback for ip in ips):
+        return None
+    networks = choose_networks(one for one in where.local if not is_bridge(one.interface))
+    if not choose_networks(where.local):
+        return "this machine is on no network", "connect it to one"
+    if NOT_YOURS in where.addresses.values():
+        return (
+            "its public address is not tried, as it is another person's",
+            f"hivemesh machine connect {name} HOST:PORT",
+        )
+    if any(network.network_address in _TAILNET for network in networks):
+        networks += (_TAILNET,)  # Its interface shows only this machine's own address.
+    own = {one.host for one in where.local}
+    is_near = any(ip in network for ip in ips if str(ip) not in own for network in networks)
+    if is_near or not all(map(is_private, where.addresses)):
+        return None
+    why = f"it has only a private address ({ips[0]}), and this machine is on another network"
+    if where.relay:
+        return f"{why}; {where.relay} does not lead to it either", "wake it; if it is on, there: hivemesh doctor"
+    return why, f"use a VPN, or add a relay from its network: {_ADD_RELAY}"
+
+
+def _judge_answer(name: str, failure: Refused, local_hosts: set[str], addresses: Sequence[str]) -> Check:
+    """Explain an answer that was no link."""
+    found, connect = f"{name} is not reached: ", f"hivemesh machine connect {name} HOST:PORT"
+    if WEB_SERVER in failure.message:
+        mend = f"let that server pass websockets on to the running node, or name the node's own address: {connect}"
+    elif failure.reason in ("self", "other_machine", "handshake"):
+        mend = f"wake it, or name an address that leads to it: {connect}"
+        shared = [ip for ip in map(_ip_of, addresses) if ip and not ip.is_loopback and str(ip) in local_hosts]
+        if shared and failure.reason == "self":
+            return Check("links", "warn", f"{found}this machine has its address {shared[0]} too", mend, "unreachable")
+    else:
+        mend = "compare `date` on both machines, which may differ by 36 h at most; then there: hivemesh doctor"
+        return Check("links", "warn", found + failure.message, failure.hint or mend, "refused")
+    return Check("links", "warn", found + failure.message, mend, "unreachable")
+
+
+def judge_absence(member: Member, name: str, failure: MeshError | None, where: Whereabouts | None = None) -> Check:
     """Explain why a member cannot be reached.
 
     Args:
         member: A machine that is not live.
         name: The name that commands find it by.
         failure: The error of the last attempt to connect to it, if there was one.
+        where: The addresses of both machines, if they are known.
     """
+    where = where or Whereabouts({}, ())
+    tried = [address for address, why_not in where.addresses.items() if not why_not]
     why = (
         failure.message
         if failure
-        else "no attempt to connect has ended yet"
+        else f"{', '.join(tried)} did not answer yet"
+        if tried
+        else "none of its addresses is tried now"
         if member.addresses
         else "none of its addresses is known"
     )
     found, connect = f"{name} is not reached: {why}", f"hivemesh machine connect {name} HOST:PORT"
     if isinstance(failure, Refused):
-        mend = (
-            failure.hint
-            or "compare `date` on both machines, which may differ by 36 h at most; then there: hivemesh doctor"
-        )
-        return Check("links", "warn", found, mend, "refused")
+        return _judge_answer(name, failure, {one.host for one in where.local}, tried)
     if hint := denial_hint(failure):
         return Check("links", "warn", found, hint, "local network")
-    if "did not answer" in why:
+    if failure is not None and failure.hint:
+        return Check("links", "warn", found, failure.hint, "unreachable")
+    if "connection refused" not in why and (placed := _judge_place(name, where)):
+        return Check("links", "warn", f"{name} is not reached: {placed[0]}", placed[1], "no route")
+    if "did not answer" in why and "connection refused" not in why:
         # The addresses are that machine's own words, of which only a number may become advice.
         port = next(filter(str.isdecimal, (address.rpartition(":")[2] for address in member.addresses)), MESH_PORT)
         return Check(
@@ -116,6 +196,8 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
         return Check(
             "links", "warn", found, f"start its node, there: hivemesh up -d; if it has moved: {connect}", "unreachable"
         )
+    if "no route to host" in why and tried and all(map(is_private, where.addresses)):
+        found += "; it is off, or this is another network with the same private addresses"
     gone = f"; if it is gone for good: hivemesh machine forget {name}" if member.state == "gone" else ""
     return Check(
         "links",

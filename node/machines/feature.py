@@ -11,6 +11,7 @@ from node import VERSION
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
+from node.machines.absences import Absences
 from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
 from node.machines.mesh import MESH
@@ -41,6 +42,7 @@ def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
         read_clock,
         forgotten,
         node.live.rights,
+        Absences(node.replica, node.overlay, mesh.reach),
     )
 
 

@@ -13,7 +13,7 @@ from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.discovery.announcements import Sighting
-from mesh.link.dial import ADDRESSES_MAX, MAY_BE_DENIED
+from mesh.link.dial import ADDRESSES_MAX
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import RENEW_GRACE_S
 from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
@@ -26,6 +26,7 @@ from node.base.config.addresses import MESH_PORT, Endpoint, parse_endpoint
 from node.base.operations.call import Call
 from node.base.peers.machine_names import GONE, find_gone, find_other, namesakes, title
 from node.base.peers.rights import RightSettings, explain
+from node.machines.absences import Absences
 from node.machines.diagnosis import denial_hint
 from node.machines.offline_root import apply_records
 
@@ -69,6 +70,7 @@ class MachineHandlers:
     read_clock: Callable[[], Now]
     forgotten: ForgottenMachines
     rights: Callable[[], RightSettings]
+    absences: Absences
     api: list[str] = field(default_factory=list)
 
     # Reading ---------------------------------------------------------------------------------------------------
@@ -201,22 +203,15 @@ class MachineHandlers:
 
     async def peers(self, call: Call) -> object:
         """List the other machines; with ``members``, none that has left. Events say if this machine is no member any
-        more, or if macOS may keep it from them.
+        more, and with ``explain`` why machines are not reached.
         """
         now = self.read_clock()
         if self.replica.me.state != "live":
             for warning in self._standing():
                 await call.event({"kind": "warning", "text": warning})
         listed = self._listed()
-        hints = [
-            (member, denial_hint(self.overlay.dial_failure(member.node)))
-            for member in listed
-            if member.state in ("stale", "gone")
-        ]
-        if denied := next(((member, hint) for member, hint in hints if hint), None):
-            await call.event(
-                {"kind": "warning", "text": f"{denied[0].name} is not reached: {MAY_BE_DENIED}; {denied[1]}"}
-            )
+        for check in self.absences.checks(listed) if call.flag("explain") else ():
+            await call.event({"kind": "note", "text": "; ".join(filter(None, (check.found, check.mend)))})
         me, settings = self.replica.me, self.rights()
         return [
             self._peer(member, now) | _rights_json(me, member, settings, in_full=call.flag("rights"))

@@ -47,6 +47,7 @@ from node.base.supervisor import run_supervised
 from node.base.system.account import user_name
 from node.base.system.build import software
 from node.base.system.port_owner import port_taken
+from node.machines.absences import Absences
 from node.machines.handshake import HandshakeFactory
 from node.machines.reachability import Reachability
 from node.machines.state_files import keep_damaged_state_files
@@ -255,6 +256,7 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
                 guard,
                 lambda: mark.restored,
                 end,
+                Absences(replica, overlay, reach).explain,
             )
             forwarder = JoinForwarder(issuer, node.channels, partial(_forwards_for, replica, live))
             node.give(

@@ -81,6 +81,7 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         user=user_name(),
         clock=read_clock,
         entropy=secrets.token_bytes,
+        explain_absence=node.explain_absence,
         ended=node.get(NOTIFIER).notify,
         entered=partial(_record_state, node.journal, node.replica),
     )

@@ -29,6 +29,7 @@ from node.base.messages.inbox import PERMISSION, QUESTION
 from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord, TaskSpec
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent
+from node.base.operations.checks import Check
 from node.base.peers.loopback import Loopback
 from node.base.peers.purposes import (
     PURPOSE_CANCEL,
@@ -490,6 +491,7 @@ async def open_tasks(
     entered: Callable[[Task, str], None] = lambda task, state: None,
     add_line: Callable[[str, int], Awaitable[None]],
     brakes: StartConditions | None = None,
+    explain_absence: Callable[[NodeId], Check | None] = lambda _: None,
 ) -> AsyncIterator[Tasks]:
     """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.
 
@@ -517,6 +519,7 @@ async def open_tasks(
         entered: Called for each state that a task has entered.
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
         brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
+        explain_absence: Returns why there is no link to a machine, and the mend.
 
     Yields:
         The tasks.
@@ -557,6 +560,7 @@ async def open_tasks(
         shell=UserShell(dict(environment)),
         clusters=ClusterTable(folder.with_name("clusters")),
         brakes=brakes,
+        explain_absence=explain_absence,
     )
     await context.probe.look()
     async with _run_services(context, journal, inbox, loopback, ended) as tasks:

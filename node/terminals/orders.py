@@ -70,7 +70,7 @@ async def open_order(terminals: Terminals, node: NodeId, order: TerminalOrder) -
         channel = await channels.open_channel(node, PURPOSE_TERMINAL.number, request, bulk=order.act == "collect")
     except Unreachable:
         raise Unreachable(
-            f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh machine list"
+            f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh machine list", node=node
         ) from None
     async with closing(channel):
         yield channel

@@ -69,7 +69,7 @@ def remote_error(reason: str, message: str) -> MeshError:
 def check_reachable(member: Member) -> None:
     """Raise ``Unreachable`` if a machine is away."""
     if not is_reachable(member):
-        raise Unreachable(f"{member.name} is away", hint="see hivemesh machine list")
+        raise Unreachable(f"{member.name} is away", hint="see hivemesh machine list", node=member.node)
 
 
 @asynccontextmanager
@@ -95,7 +95,7 @@ async def open_with_retries(
             except Unreachable:
                 await trio.sleep(RETRY_S)
     if channel is None:
-        raise Unreachable(f"{name} cannot be reached", hint="see hivemesh machine list")
+        raise Unreachable(f"{name} cannot be reached", hint="see hivemesh machine list", node=node)
     async with closing(channel, purpose.done_words):
         yield channel
 

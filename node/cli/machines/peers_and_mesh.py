@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown
-from node.cli.lists import Listing, fields, refuse_list_options
+from node.cli.lists import Listing, fields, filters_of, refuse_list_options
 from node.cli.table import Column, local_time, machine, print_fields, print_table
 
 DISCOVER_S_MAX = 30
@@ -79,10 +80,17 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _peers(arguments: argparse.Namespace, console: Console) -> int:
-    def fetch() -> tuple[Any, list[str]]:
-        return call(console.home, "peers", {"rights": arguments.rights}, on_event=console.show_event), []
+    explain = not (arguments.watch or console.as_json or filters_of(arguments))
+    below: list[Mapping[str, object]] = []
+    on_event = below.append if explain else console.show_event
 
-    return MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))
+    def fetch() -> tuple[Any, list[str]]:
+        return call(console.home, "peers", {"rights": arguments.rights, "explain": explain}, on_event=on_event), []
+
+    code = MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))
+    for event in below:
+        console.show_event(event)
+    return code
 
 
 def _print_peers(console: Console, found: Any, arguments: argparse.Namespace) -> None:

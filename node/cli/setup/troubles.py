@@ -58,6 +58,12 @@ TROUBLES = {
         "its node does not run, or its addresses do not lead to it from here",
         "`hivemesh up -d` there, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
+    "no route": Trouble(
+        "a machine is `stale` or `gone` while this one is elsewhere",
+        "it has only a private address of another network, or a public one that is not tried; "
+        "or this machine is offline",
+        "a VPN, `hivemesh invite --ssh SERVER --role relay`, or `hivemesh machine connect MACHINE HOST:PORT`",
+    ),
     "firewall": Trouble(
         "a machine is `stale` or `gone`",
         "nothing comes back: the machine is off or asleep, or a firewall drops the packets",

@@ -527,7 +527,7 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         if task.get("state") == "lost":
             console.note(f"to run it again: hivemesh task retry {shown(str(task.get('task'))[:12])}")
         if task.get("reason") == "unreachable":
-            why = f"{why}; see hivemesh machine list, or let the task wait for its machine: --detach"
+            console.note("with --detach, a task waits for its machine")
         # The error must be the last line on stderr.
         say = console.note if own else console.warn
         say(text if why in (None, "exit", task.get("state")) else f"{text}: {shown(why)}")

@@ -13,8 +13,6 @@ from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.peers.machine_names import title
 from node.machines.diagnosis import (
-    NAMED_MAX,
-    judge_absence,
     judge_certificate,
     judge_clocks,
     judge_sandbox,
@@ -89,9 +87,7 @@ class DoctorHandler:
         return Check("discovery", "warn", f"off: {reason}", mend, "multicast")
 
     async def _members(self) -> list[Check]:
-        """Check links, clocks and versions. Other people's machines come and go, so they are missed only if nobody is
-        reached.
-        """
+        """Check links, clocks and versions."""
         machines, replica = self.machines, self.machines.replica
         leads = await measure_leads(machines.overlay, replica, machines.read_clock)
         others = [member for member in replica.members() if member.is_in and not machines.forgotten.hides(member)]
@@ -101,17 +97,9 @@ class DoctorHandler:
             return title(member) if alike[member.name] > 1 else member.name
 
         named = {name_of(member): member for member in others}
-        away = [
-            member
-            for member in others
-            if member.state in ("stale", "gone") and (member.mine or not machines.overlay.links)
-        ]
         live = sum(member.state == "live" for member in others)
         checks = [Check("links", "ok", f"{live} of {len(others)} other machines")]
-        if replica.me.is_in:
-            checks += [
-                judge_absence(one, name_of(one), machines.overlay.dial_failure(one.node)) for one in away[:NAMED_MAX]
-            ]
+        checks += machines.absences.checks(others)
         checks += judge_clocks(
             {name: leads[one.node] for name, one in named.items() if one.node in leads}, sys.platform
         )

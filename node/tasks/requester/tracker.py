@@ -23,6 +23,7 @@ from mesh.base.crypto import Context
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channel
+from mesh.base.printable import truncate
 from mesh.records.kinds import LEAVING, PRESENCE
 from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.auto_setup import AUTO_SETUP
@@ -79,6 +80,8 @@ PAUSE_S_MIN = 0.05
 """First pause before an unreachable worker is tried again; each further pause is twice as long."""
 TREE_SENDS_MAX = 2
 """Number of times the tree of one offer is sent; a second time if the worker's own copy turned out to be incomplete."""
+FOUND_BYTES_MAX = 200
+"""A longer reason why a worker is not reached is cut in the detail of its task."""
 RENEWALS_MAX = 20
 """Number of times that the time for reaching a worker begins again, after a new link or a broken transfer. The count
 restarts when a transfer gets further than all before it.
@@ -342,7 +345,9 @@ class TaskTracker:
             self._unlinked[key] = task.worker
         # The time for reaching the worker begins again after a brake, and after progress.
         if self._context.now_ms() >= task.until_ms + self._waited_until_ms.get(key, task.created_ms) - task.created_ms:
-            await self._context.advance_requested(key, GaveUp())
+            why = self._context.explain_absence(task.worker) if task.state == "queued" else None
+            cause = f"{truncate(why.found, FOUND_BYTES_MAX)}; {why.mend}" if why else ""
+            await self._context.advance_requested(key, GaveUp(cause))
         if (lost := self._lost_event(task)) is not None:
             await self._context.advance_requested(key, lost)
         worker = self._context.directory.member(task.worker)

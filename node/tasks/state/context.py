@@ -25,6 +25,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror, Mirrors
 from node.base.messages.tasks import RIGHTS_REVISION, TaskSpec
+from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
 from node.base.system.inhibit_sleep import SleepInhibitor
 from node.base.system.open_at import open_folder
@@ -119,6 +120,7 @@ class TaskContext:
         add_line: Inserts a line into this machine's policy, at an index from 0.
         mirrors: Repositories that cache received trees.
         shell: The shell of this machine's user, with its toolchains.
+        explain_absence: Returns why there is no link to a machine, and the mend.
         clusters: The clusters for which this machine is the gateway.
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
@@ -150,6 +152,7 @@ class TaskContext:
     add_line: Callable[[str, int], Awaitable[None]]
     mirrors: Mirrors
     shell: UserShell
+    explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
     clusters: ClusterTable = field(default_factory=ClusterTable)
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: StartConditions = field(default_factory=StartConditions)

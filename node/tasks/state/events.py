@@ -56,7 +56,9 @@ class OfferRefused:
 
 @dataclass(frozen=True, slots=True)
 class GaveUp:
-    """Requester: the worker could not be reached in time."""
+    """Requester: the worker could not be reached in time; ``cause`` says why, and what to do."""
+
+    cause: str = ""
 
 
 @dataclass(frozen=True, slots=True)

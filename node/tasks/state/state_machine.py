@@ -87,7 +87,7 @@ def apply_requester_event(task: Task, event: RequesterEvent, now_ms: int) -> Tra
                 with_end(task, "refused", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
             )
         case GaveUp():
-            return _give_up(task, now_ms)
+            return _give_up(task, event.cause, now_ms)
         case Superseded():
             detail = (
                 f"the machine was unreachable and attempt {event.attempt} replaced this one, whose result is ignored"
@@ -166,7 +166,7 @@ def _merge_hops(own: tuple[Hop, ...], theirs: tuple[Hop, ...]) -> tuple[Hop, ...
     return (*own, *fresh)
 
 
-def _give_up(task: Task, now_ms: int) -> Transition:
+def _give_up(task: Task, cause: str, now_ms: int) -> Transition:
     """Give up a task that certainly never reached the worker; any other one is followed until its end is known."""
     if task.state != "queued":
         return Transition(task)
@@ -175,7 +175,7 @@ def _give_up(task: Task, now_ms: int) -> Transition:
         "failed",
         now_ms,
         reason="unreachable",
-        detail="the machine could not be reached in time; nothing was started",
+        detail=f"nothing was started, because {cause or 'the machine could not be reached in time'}",
     )
     return Transition(over, (Action.SETTLE,))
 

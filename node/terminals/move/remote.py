@@ -141,6 +141,6 @@ async def open_exchange(
             machine, PURPOSE_MOVE.number, MOVE_MESSAGES.encode(request), bulk=bulk
         )
     except Unreachable:
-        raise Unreachable(f"{name} cannot be reached", hint="see hivemesh machine list") from None
+        raise Unreachable(f"{name} cannot be reached", hint="see hivemesh machine list", node=machine) from None
     async with closing(channel, PURPOSE_MOVE.done_words):
         yield Exchange(channel, name)

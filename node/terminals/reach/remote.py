@@ -114,7 +114,9 @@ class Requests:
             return
         member = self.directory.member(node)
         if member is None or not is_reachable(member):
-            raise Unreachable(f"{member.name if member else 'that machine'} is away", hint="see hivemesh machine list")
+            raise Unreachable(
+                f"{member.name if member else 'that machine'} is away", hint="see hivemesh machine list", node=node
+            )
         channel, reason = await self.channels.open_channel(node, PURPOSE_REACH.number, encoded, bulk=bulk), "broken off"
         try:
             yield channel

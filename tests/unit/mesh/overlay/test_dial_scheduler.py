@@ -8,10 +8,11 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from mesh.base.errors import Unreachable
 from mesh.link.link import Link
 from mesh.overlay import dial_scheduler as room
 from mesh.overlay import peer_selection as degree
-from mesh.overlay.dial_policy import ACCEPTED_MAX
+from mesh.overlay.dial_policy import ACCEPTED_MAX, PAUSED
 from mesh.overlay.peer_selection import named_untrusted
 from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
 from tests.fakes.replicas import Cast
@@ -175,3 +176,49 @@ async def test_a_full_machine_turns_one_more_away_and_names_others(tmp_path: Pat
             await until(link.closed.is_set)
             assert named_untrusted(link.close_reason) == []
             assert not one.overlay.links
+
+
+async def test_a_long_pause_ends_on_a_new_network_and_is_skipped_now_and_then_for_a_command(cast: Cast):
+    mini = cast.mesh.machine("mini")
+    node, unused = cast.node(), None
+    await node.take(cast.presence(mini, []))
+    scheduler = room.DialScheduler(
+        node.replica,
+        node.database,
+        unused,
+        lambda: node.now,
+        lambda: 0.5,
+        gates=lambda: 1,
+        loopback=False,
+        links={},
+        keep=unused,
+    )
+    (address,) = scheduler.judge_addresses(mini.node, node.now.steady_s)
+
+    async def fail(nursery, addresses, expected, policy):
+        allowed.append(policy.allows(address))
+        raise Unreachable("no answer")
+
+    allowed, scheduler._dial = [], fail
+    for _ in range(20):
+        scheduler._policy_for(mini.node).failed(address)
+    for wait_s in (0, 1, room.URGENT_S):
+        node.pass_s(wait_s)
+        scheduler.look_for(mini.node)
+        await scheduler._try(unused, mini.node, (address,), mini.node)
+    assert allowed == [True, False, True]
+    assert scheduler.judge_addresses(mini.node, node.now.steady_s) == {address: PAUSED}
+    scheduler.network_changed()
+    assert (scheduler.judge_addresses(mini.node, node.now.steady_s), scheduler.failures) == ({address: ""}, {})
+
+
+async def test_a_change_of_network_ends_only_links_that_are_dead(tmp_path: Path):
+    async with open_two(tmp_path) as (one, two):
+        await until(lambda: all(m.addresses for m in (*one.replica.members(), *two.replica.members())))
+        held = one.overlay.links[two.id]
+        one.overlay.network_changed({"192.0.2.1"})
+        await until(lambda: held.probed is not None and held.probed.is_set())
+        assert not held.link.close_reason
+        one.overlay.network_changed({"127.0.0.1"})
+        assert held.link.close_reason == room.MOVED
+        await until(lambda: one.overlay.links.get(two.id, held) is not held)

@@ -10,9 +10,11 @@ import pytest
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.ports import Member
+from mesh.discovery.interfaces import LocalAddress
+from mesh.overlay.dial_policy import NOT_YOURS, PAUSED
 from node.base.messages.clock import CLOCK_MESSAGES, MESSAGE_BYTES_MAX, ClockReading
 from node.base.operations.checks import Check
-from node.machines.diagnosis import NAMED_MAX, judge_absence, judge_clocks, judge_versions, judge_warning
+from node.machines.diagnosis import NAMED_MAX, Whereabouts, judge_absence, judge_clocks, judge_versions, judge_warning
 from node.machines.peer_clocks import Lead
 
 MINI = Member(
@@ -95,3 +97,22 @@ def test_the_error_of_the_last_attempt_says_why_a_machine_is_away():
 
 def test_an_unknown_warning_is_passed_on_whole():
     assert judge_warning("the moon is on hold") == Check("warning", "warn", "the moon is on hold")
+
+
+@pytest.mark.parametrize(
+    ("here", "there", "relay", "said"),
+    [
+        ("10.5.0.2/24", {"10.0.0.2:1": ""}, "", "--role relay"),
+        ("10.5.0.2/24", {"10.0.0.2:1": PAUSED}, "vps", "vps does not lead to it either; wake it"),
+        ("10.0.0.3/24", {"10.0.0.2:1": ""}, "", "firewall"),
+        ("100.64.0.1/32", {"100.99.0.2:1": "", "[fd00::1]:1": ""}, "", "firewall"),
+        ("10.5.0.2/24", {"10.0.0.2:1": "", "home.example.org:1": "", "\x1b[": ""}, "", "firewall"),
+        ("10.5.0.2/24", {"11.0.0.2:1": NOT_YOURS}, "", "another person's; hivemesh machine connect mini"),
+        ("127.0.0.1/8", {"10.0.0.2:1": ""}, "", "this machine is on no network"),
+    ],
+)
+def test_the_addresses_of_both_machines_say_why_nothing_answers(here: str, there: dict, relay: str, said: str):
+    host, bits = here.split("/")
+    where = Whereabouts(there, [LocalAddress("eth0", 2, host, int(bits), True)], relay)
+    check = judge_absence(MINI, "mini", Unreachable("it did not answer"), where)
+    assert said in f"{check.found}; {check.mend}"

@@ -1,0 +1,57 @@
+"""Gathers why machines are not reached, so that ``doctor``, ``peers`` and failed commands say the same."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice
+
+from mesh.base.names import NodeId
+from mesh.base.ports import Member
+from mesh.overlay.overlay import Overlay
+from mesh.replica.replica import Replica
+from node.base.operations.checks import Check
+from node.base.peers.machine_names import title
+from node.machines.diagnosis import NAMED_MAX, Whereabouts, is_private, judge_absence
+from node.machines.reachability import Reachability
+
+
+@dataclass(frozen=True, slots=True)
+class Absences:
+    """Explains missing links."""
+
+    replica: Replica
+    overlay: Overlay
+    reach: Reachability
+
+    def checks(self, members: list[Member]) -> list[Check]:
+        """Explain absent machines, and list addresses that are not tried.
+
+        Other people's machines come and go, so they are missed only if nobody is reached.
+        """
+        links = self.overlay.links
+        apart = [one for one in members if one.is_in and not (one.node in links and links[one.node].is_direct)]
+        away = [one for one in apart if one.state in ("stale", "gone") and (one.mine or not links)]
+        untried = (
+            Check("addresses", "ok", f"{address} of {self._name(one)} is not tried: {why}")
+            for one in apart
+            for address, why in self.overlay.addresses_of(one.node).items()
+            if why
+        )
+        return [*map(self._judge, away[:NAMED_MAX]), *islice(untried, NAMED_MAX)] if self.replica.me.is_in else []
+
+    def explain(self, node: NodeId) -> Check | None:
+        """Explain why there is no link to a member; None if there is one."""
+        member = self.replica.member(node)
+        if member is None or not member.is_in or member.linked or not self.replica.me.is_in:
+            return None
+        return self._judge(member)
+
+    def _judge(self, member: Member) -> Check:
+        public = (node for node, held in self.overlay.links.items() if held.address and not is_private(held.address))
+        relay = next((one.name for one in map(self.replica.member, public) if one and "relay" in one.roles), "")
+        where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay)
+        return judge_absence(member, self._name(member), self.overlay.dial_failure(member.node), where)
+
+    def _name(self, member: Member) -> str:
+        alike = sum(one.name == member.name for one in (self.replica.me, *self.replica.members()))
+        return title(member) if alike > 1 else member.name
