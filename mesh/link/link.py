@@ -102,6 +102,7 @@ class Link:
         initiator: True if this side opened the connection.
         remote: The peer's address and port, as text; proves nothing.
         local_host: This machine's IP address on the connection; empty if it has none, as in a circuit.
+        is_punched: True if ``remote`` was reached by hole punching, so that dialling it would fail.
         opened_at: When the peer's first payload was decrypted.
         rtt_ms: The last measured round trip in milliseconds, or None.
         messages: The peer's record messages; at most one flow-control window of each stream waits.
@@ -116,6 +117,7 @@ class Link:
         self.initiator = pipe.is_client
         self.remote = pipe.remote
         self.local_host = pipe.local_host if isinstance(pipe, Pipe) else ""
+        self.is_punched = False
         self.opened_at = clock()
         self.rtt_ms: float | None = None
         self.closed = trio.Event()

@@ -171,7 +171,7 @@ async def run_listener(
         listeners: From :func:`open_listeners`; closed on the way out.
         handlers: Functions that serve the connections.
         links: Receives the links that members open; while it is full, the next member waits, for at most HANDSHAKE_S.
-        piped: Connections that have come through ssh. Together they have the limits of one address on the internet.
+        piped: Connections made by ssh or by hole punching. Those of ssh share the limits of one address.
         clock: Reads both clocks.
         task_status: Started when connections are accepted.
 

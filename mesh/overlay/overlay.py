@@ -391,7 +391,7 @@ class Overlay:
             nursery.start_soon(self._run_clone_notices, held)
             if circuit := self._draining.get(held.link.peer):
                 nursery.start_soon(self._drain, circuit, held)
-            if held.address is not None and held.address != PIPED:
+            if held.address is not None and held.address != PIPED and not held.link.is_punched:
                 nursery.start_soon(self._scheduler.remember, held.link.peer, held.address)
             await held.link.closed.wait()
             nursery.cancel_scope.cancel()

@@ -69,7 +69,7 @@ class Mesh:
     Attributes:
         reopen: Set to close the node and open it again, as after a join or a new key.
         arrivals: Both ends of the channel that brings new links to the overlay.
-        piped: Both ends of the channel that brings connections from ssh to the listener.
+        piped: Both ends of the channel that brings connections from ssh and hole punching to the listener.
     """
 
     grants: Register

@@ -367,7 +367,7 @@ _PARTS = re.compile(r"""(?:"[^"]*"|'[^']*'|[^,"']|["'])+""")
 
 def _read_number(key: str, text: str) -> int | None:
     """Read a number, which may have a unit that fits the end of its key: ``2h`` for ``_s``, ``10GB`` for bytes."""
-    if key.endswith("bytes_max"):
+    if key.endswith(("bytes_max", "bytes_s")):
         return read_bytes(text)
     if (unit_s := _UNITS_S.get(key[-2:])) is None:
         return read_count(text)

@@ -65,6 +65,8 @@ PURPOSE_PROMOTION = Purpose(34, "owner's key", role="admin")
 
 PURPOSE_INVITES = Purpose(40, "invites to forward", own_only=False, role="admin", failure_words="refused")
 PURPOSE_JOIN = Purpose(41, "forwarded join", own_only=False, role="relay", at_once=16, serve_s=120)
+PURPOSE_OBSERVED = Purpose(26, "observed address", own_only=False, serve_s=10)
+PURPOSE_PUNCH = Purpose(27, "hole punch", own_only=False, serve_s=20)
 PURPOSE_OFFER = Purpose(64, "task offer", RUN, own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_FOLLOW = Purpose(65, "task output", own_only=False, at_once=TASKS_AT_ONCE)
 PURPOSE_CANCEL = Purpose(66, "task cancellation", own_only=False, at_once=TASKS_AT_ONCE)

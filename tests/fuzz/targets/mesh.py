@@ -38,6 +38,7 @@ from mesh.link.messages import (
 )
 from mesh.overlay.clone_guard import CloneGuard
 from mesh.overlay.peer_selection import NAMED_MAX, full_reason, named_untrusted
+from mesh.overlay.punch_policy import public_address_untrusted
 from mesh.overlay.relay_routes import RefusalReason, RelayState, RelayTable, read_answer_untrusted, read_open_untrusted
 from mesh.records import kinds, presence
 from mesh.records.certificates import (
@@ -60,6 +61,7 @@ from mesh.replica.reconcile import CATEGORIES, Reconciler
 from mesh.replica.replica import Replica
 from mesh.replica.store import put_secret
 from mesh.replica.sync import control_only
+from node.base.messages import hole_punch
 from node.machines.offline_root import learn_untrusted
 from tests.fakes.meshes import NOW, NOW_S, Drawn
 from tests.fuzz.fixed import GATE, MEMBERS, MESH, MINI, PRESENCE, RECORD, SESSION, opened
@@ -354,6 +356,13 @@ MESH_TARGETS = {
         take_message, (MESSAGES.encode(RANGES), MESSAGES.encode(Keys((bytes(32),) * 2)))
     ),
     "mesh.replica.reconcile.Reconciler.on_ranges_untrusted": Target(take_ranges, (MESSAGES.encode(RANGES),)),
+    "mesh.overlay.punch_policy.public_address_untrusted": Target(
+        lambda data: public_address_untrusted(data.decode(errors="replace")), (b"11.0.1.2:9847", b"[2e00::1]:9847")
+    ),
+    "mesh.base.codec.Registry.decode_untrusted hole punch": Target(
+        lambda data: hole_punch.PUNCH_MESSAGES.decode_untrusted(data, bytes_max=hole_punch.MESSAGE_BYTES_MAX),
+        (hole_punch.PUNCH_MESSAGES.encode(hole_punch.Punch("11.0.1.2:9847")),),
+    ),
     "mesh.overlay.relay_routes.read_open_untrusted": Target(take_circuit, (CIRCUIT,)),
     "mesh.overlay.relay_routes.read_answer_untrusted": Target(
         read_answer_untrusted, (CIRCUIT_MESSAGES.encode(CircuitAnswer(bytes(300))),)

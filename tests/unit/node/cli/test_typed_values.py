@@ -38,6 +38,7 @@ def test_since_takes_days_ages_and_dates(text: str, time: str) -> None:
         ("tasks.keep_d", "2w", 14),
         ("sessions.listed_h", "2 days", 48),
         ("tasks.disk_bytes_max", "10GB", 10**10),
+        ("relay_bytes_s", "10MB", 10**7),
         ("jobs.handoff_tokens", "150k", 150_000),
     ],
 )
