@@ -84,7 +84,7 @@ async def test_one_machine_that_takes_all_channels_does_not_lock_out_the_owners_
 
 HERE, THERE = NodeId(b"h" * 16), NodeId(b"t" * 16)
 SERVED = [one for one in PURPOSES if one not in (PURPOSE_CIRCUIT, PURPOSE_ROTATION, PURPOSE_PROMOTION)]
-FAILURE_WORDS = dict.fromkeys((100, 110, 122, 170, 180, 215, 240, 253, 254), "refused") | {
+FAILURE_WORDS = dict.fromkeys((40, 100, 110, 122, 170, 180, 215, 240, 253, 254), "refused") | {
     200: "done",
     220: "done",
     255: "failed",
