@@ -29,7 +29,7 @@ ASK_FOR_MORE = {"self backup", "join -", "machine key root sign"}
 LAST = ("leave", "down")
 SERVERS = {("mcp",), ("query", "stdio")}
 """Commands that end only with their input."""
-NOT_JSON = {("hook",), ("help",), *SERVERS}
+NOT_JSON = {("hook",), ("pipe",), ("help",), *SERVERS}
 """Commands whose output is help, or a protocol of another program."""
 
 

@@ -30,11 +30,12 @@ from node.cli.client import ANSWER_S, Conversation, NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.machines.connect import add_ssh_route
 from node.cli.machines.offered_rights import LATER_MACHINES, change_here, choose, describe, grant, offered_rights
-from node.cli.machines.server_address import is_private, resolve, to_advertise
+from node.cli.machines.server_address import resolve, to_advertise
 from node.cli.node.service import LINGER, judge, start_node
 from node.cli.setup.first_start import offer_setup
 from node.cli.setup.init import HOOK_EFFECTS
 from node.cli.table import machine
+from node.machines.diagnosis import is_private
 
 INVITE_TTL = "1h"
 """How long the invite is valid, if this process is killed and cannot revoke it; the installation must end before."""

@@ -4,21 +4,12 @@ own, so the one that ssh uses is tried too.
 
 from __future__ import annotations
 
-import ipaddress
 import socket
 from collections.abc import Sequence
 
-from node.base.config.addresses import Endpoint, read_endpoint
+from node.base.config.addresses import Endpoint
+from node.machines.diagnosis import is_private
 from node.machines.reachability import STATED_BYTES_MAX, STATED_MAX
-
-
-def is_private(address: str) -> bool:
-    """Return whether ``IP:PORT`` is not on the public internet; False for a name."""
-    endpoint = read_endpoint(address)
-    try:
-        return endpoint is not None and not ipaddress.ip_address(endpoint.host).is_global
-    except ValueError:
-        return False
 
 
 def resolve(host: str, port: int) -> list[str]:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -14,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.process.cli.test_install import build_wheel, run_with_a_tree
-from tests.process.nodes import PROGRAM, ROOT, Node, open_network, until
+from tests.process.nodes import ROOT, Node, open_network, until
 from tests.process.ssh_host import SshHost
 from tests.released.updates import open_pair, status, variant
 
@@ -131,7 +129,7 @@ def test_the_whole_product_runs_however_it_was_installed(how: str, tmp_path: Pat
             assert "All 7 steps passed" in laptop.run("demo", timeout_s=180).out
 
 
-def test_a_machine_that_cannot_reach_this_one_gets_everything_and_is_joined_from_here(tmp_path: Path) -> None:
+def test_a_machine_that_cannot_reach_this_one_gets_everything_and_joins_through_the_login(tmp_path: Path) -> None:
     """Installs all packages into a virtual environment of Debian's Python, so it needs what pip needs."""
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up("--advertise", "127.0.0.1:9")
@@ -142,12 +140,7 @@ def test_a_machine_that_cannot_reach_this_one_gets_everything_and_is_joined_from
         mini.environ["PIP_CONFIG_FILE"] = str(Path.home() / ".config/pip/pip.conf")
         mini.write()
         try:
-            failed = json.loads(laptop.run("--json", "invite", "--ssh", "mini", code=4, timeout_s=600).out)["error"]
-            assert "did not reach this machine at 127.0.0.1:9" in failed["message"]
-            before, _, command = failed["hint"].partition(": ")
-            assert before == "let this machine join that one instead"
-            command = command.replace("| hivemesh ", f"| {shlex.join(PROGRAM)} ")
-            subprocess.run(command, shell=True, env=laptop.environ, check=True, timeout=120)
+            laptop.run("invite", "--ssh", "mini", timeout_s=600)
             until("the machines are linked", lambda: laptop.peer("mini").get("link") == "direct")
         finally:
             mini.close()

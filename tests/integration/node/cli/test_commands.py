@@ -193,7 +193,7 @@ def test_every_command_is_called_here():
     with_their_own_tests = (
         "undo record skills claim project role send mail mcp slash job jobs goal goals profile models idle up down "
         "dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules "
-        "notify import claudectl anthrex attach tui help"
+        "notify import claudectl anthrex attach tui help pipe"
     )
     assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(
         with_their_own_tests.split()
