@@ -277,6 +277,8 @@ class RelayService:
         since_s = self._now_s()
         await self._run_inside(*opened)
         now_s = self._now_s()
+        if opened[0].close_reason.endswith("replaced") and target not in self._links:
+            self._openings.rejected(target, now_s)
         if opened[0].close_reason != MOVED:
             self._openings.lived(target, now_s - since_s, now_s, self._draw())
 

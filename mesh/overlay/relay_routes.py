@@ -58,6 +58,9 @@ APART_S = 3.0
 """Time that direct connections get to succeed before a circuit is opened."""
 NEEDED_S = 0.3
 """Time that direct connections get if a command waits for the machine."""
+REJECTED_S = 3.5
+"""Pause after a machine has rejected a circuit for a link that is dead. Released versions do so until that link times
+out, and quicker attempts would use up OPENS_A_MINUTE_MAX."""
 OTHER_SIDE_S = 5.0
 """Extra time that the machine with the greater id waits before it opens a circuit, so that
 the two do not open one each."""
@@ -251,6 +254,10 @@ class RouteBook:
     def failed(self, node: NodeId, now_s: float, draw: float) -> None:
         """Record that no route to a machine worked; ``draw`` is a number in [0, 1)."""
         self._tries.failed(node, now_s, draw)
+
+    def rejected(self, node: NodeId, now_s: float) -> None:
+        """Record that a machine prefers a link which this one no longer has."""
+        self._apart_since_s[node] = now_s + REJECTED_S
 
     def lived(self, node: NodeId, lived_s: float, now_s: float, draw: float) -> None:
         """Record the end of a circuit."""

@@ -157,7 +157,7 @@ def judge_absence(member: Member, name: str, failure: MeshError | None, where: W
     """Explain why a member cannot be reached.
 
     Args:
-        member: A machine that is not live.
+        member: A machine without a link.
         name: The name that commands find it by.
         failure: The error of the last attempt to connect to it, if there was one.
         where: The addresses of both machines, if they are known.
@@ -180,6 +180,9 @@ def judge_absence(member: Member, name: str, failure: MeshError | None, where: W
         return Check("links", "warn", found, hint, "local network")
     if failure is not None and failure.hint:
         return Check("links", "warn", found, failure.hint, "unreachable")
+    if member.state == "live":
+        found += "; it is on, but no machine has relayed to it"
+        return Check("links", "warn", found, f"try again in a minute, or add a relay: {_ADD_RELAY}", "unreachable")
     if "connection refused" not in why and (placed := _judge_place(name, where)):
         return Check("links", "warn", f"{name} is not reached: {placed[0]}", placed[1], "no route")
     if "did not answer" in why and "connection refused" not in why:

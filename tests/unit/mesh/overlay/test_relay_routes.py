@@ -326,3 +326,14 @@ def test_each_message_is_read_where_it_belongs_and_nowhere_else(message):
         wrong(data)
     with pytest.raises(Malformed):
         right(data + b"\0" * room.MESSAGE_BYTES_MAX)
+
+
+def test_a_command_gets_a_circuit_soon_but_does_not_hurry_a_machine_that_rejected_one():
+    book, other = RouteBook(NODES[1]), NODES[0]
+    book.ask_for(other, 0.0)
+    assert (book.due([other], 0.0), book.wait_s(0.0)) == ([], room.NEEDED_S)
+    assert book.due([other], room.NEEDED_S) == [other]
+    book.rejected(other, 10.0)
+    book.ask_for(other, 11.0)
+    assert book.due([other], 10.0 + room.REJECTED_S) == []
+    assert book.due([other], 11.0 + room.REJECTED_S) == [other]

@@ -114,5 +114,5 @@ def test_an_unknown_warning_is_passed_on_whole():
 def test_the_addresses_of_both_machines_say_why_nothing_answers(here: str, there: dict, relay: str, said: str):
     host, bits = here.split("/")
     where = Whereabouts(there, [LocalAddress("eth0", 2, host, int(bits), True)], relay)
-    check = judge_absence(MINI, "mini", Unreachable("it did not answer"), where)
+    check = judge_absence(replace(MINI, state="stale"), "mini", Unreachable("it did not answer"), where)
     assert said in f"{check.found}; {check.mend}"
