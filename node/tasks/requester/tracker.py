@@ -24,7 +24,7 @@ from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channel
 from mesh.base.printable import truncate
-from mesh.records.kinds import LEAVING, PRESENCE
+from mesh.records.kinds import LEAVING
 from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.steps import StepFileChunk, WantStepFiles
@@ -45,6 +45,7 @@ from node.base.messages.transfer import BOUNDARY, ResultChunk, ResultTaken, Want
 from node.base.messages.workspace import WORKSPACE
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import closing, receive_message
+from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
 from node.base.system.open_at import open_folder
@@ -205,7 +206,7 @@ class TaskTracker:
                 self.wake(key)
 
     async def _follow_links(self) -> None:
-        async for _ in self._context.records.changes((PRESENCE,)):
+        async for _ in self._context.records.changes((MEMBER_CHANGED,)):
             for key in [key for key, worker in self._unlinked.items() if self._is_linked(worker)]:
                 del self._unlinked[key]
                 self._renew(key)
@@ -343,8 +344,7 @@ class TaskTracker:
             _log.warning("task %s: %s", task.text_id, fault)
         if not self._is_linked(task.worker):
             self._unlinked[key] = task.worker
-        # The time for reaching the worker begins again after a brake, and after progress.
-        if self._context.now_ms() >= task.until_ms + self._waited_until_ms.get(key, task.created_ms) - task.created_ms:
+        if self._context.now_ms() >= self._deadline_ms(task):
             why = self._context.explain_absence(task.worker) if task.state == "queued" else None
             cause = f"{truncate(why.found, FOUND_BYTES_MAX)}; {why.mend}" if why else ""
             await self._context.advance_requested(key, GaveUp(cause))
@@ -355,6 +355,14 @@ class TaskTracker:
             await self._end_expelled(key)
         elif task.state == "offered" or task.until_ms > self._context.now_ms() + LONG_WAIT_MS:
             await self._pack_sender.detach_tree(task)
+
+    def _deadline_ms(self, task: Task) -> int:
+        """Return when a task that has not reached its worker is given up, counted from its last brake or progress."""
+        until_ms = task.until_ms + self._waited_until_ms.get(task.key, task.created_ms) - task.created_ms
+        worker = self._context.directory.member(task.worker)
+        # Other machines reach it; a released version takes a circuit only after its dead link has timed out.
+        is_near = worker is not None and worker.state == "live" and not worker.linked
+        return until_ms + is_near * int(self._context.times.reach_s * 1000)
 
     def _lost_event(self, task: Task) -> TaskLost | None:
         """Return the event that gives up an unreachable task; None while it may still report, and for one that was
