@@ -84,10 +84,10 @@ class Mesh:
     started: Now
     reopen: trio.Event
     arrivals: tuple[trio.MemorySendChannel[Link], trio.MemoryReceiveChannel[Link]] = field(
-        default_factory=lambda: trio.open_memory_channel(ARRIVALS_WAITING_MAX)
+        default_factory=lambda: trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
     )
     piped: tuple[trio.MemorySendChannel[trio.SocketStream], trio.MemoryReceiveChannel[trio.SocketStream]] = field(
-        default_factory=lambda: trio.open_memory_channel(0)
+        default_factory=lambda: trio.open_memory_channel[trio.SocketStream](0)
     )
 
     async def run_links(self, node: Node, *, task_status: trio.TaskStatus[None]) -> None:

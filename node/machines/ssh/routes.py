@@ -27,10 +27,10 @@ from node.base.system.ssh import SshTarget, parse_target
 from node.base.wakeup import Wakeup
 from node.machines.mesh import MESH
 from node.machines.ssh.failures import LoginRefused
-from node.machines.ssh.feature import SSH_ROUTES
 from node.machines.ssh.login import run_login
 from node.machines.ssh.retry import LOGINS_BURST, LoginSchedule
 
+_SUBJECT = "links through ssh"
 HEAD_START_S = 0.5
 """Time that a machine's addresses get before a login begins."""
 
@@ -75,7 +75,7 @@ class SshRoutes:
         self._file = StateFile[list[_Route]](node.home.ssh_routes_file, [], _decode, _encode)
         self._changed = Wakeup()
         node.overlay.other_dialler = self
-        nursery.keep_running(SSH_ROUTES.name, self._run_changes, node.replica.changes({PRESENCE}))
+        nursery.keep_running(_SUBJECT, self._run_changes, node.replica.changes({PRESENCE}))
         for route in self._file.state:
             nursery.start_soon(self._keep, route)
 
@@ -168,7 +168,7 @@ class SshRoutes:
 
     async def _keep(self, route: _Route) -> None:
         with route.scope:
-            await run_supervised(SSH_ROUTES.name, self._run_route, route)
+            await run_supervised(_SUBJECT, self._run_route, route)
 
     async def _run_route(self, route: _Route) -> None:
         while True:
@@ -217,7 +217,7 @@ class SshRoutes:
         """Run a login and its link, which the overlay keeps like any other, until that ends."""
         mesh, name = self._node.get(MESH), str(route.target)
         initiator = partial(mesh.handshakes.initiator, peer, route.older)
-        with contained(SSH_ROUTES.name):
+        with contained(_SUBJECT):
             async with trio.open_nursery() as nursery:
                 try:
                     stream = await nursery.start(run_login, route.target, route.agent, self._node.home.run_dir)
