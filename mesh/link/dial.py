@@ -1,27 +1,26 @@
 """Outgoing connections: opens a link to a member by trying its known addresses.
 
 An address proves nothing. All are tried, each a little later than the one before. The first connection whose
-handshake proves the expected key becomes the link, the others are dropped. No proxy is used and no redirect
-is followed. If another machine sent a host name as its address, each address the name resolves to is checked
-like one it had sent directly.
+handshake proves the expected key becomes the link, the others are dropped.
 """
 
 from __future__ import annotations
 
-import errno
 import ipaddress
 import math
-import os
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from typing import Protocol
 
 import trio
 
 from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.link.address import Address, read_url
+from mesh.link.connector import AddressPolicy, Connector, NotTried
 from mesh.link.handshake import Session
+from mesh.link.http_proxy import Blocked
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.transport import (
     HELLO_HEADER,
@@ -32,7 +31,6 @@ from mesh.link.transport import (
     Pipe,
     PipeLost,
     open_client_pipe,
-    tune,
 )
 from mesh.link.upgrade import write_hello
 
@@ -47,13 +45,6 @@ JOIN_DIAL_S = 10.0
 """Time limit for connecting to a machine whose mesh this one wants to join."""
 ADDRESS_CHARS_MAX = 280
 """The longest text that is accepted as an address."""
-NOT_TRIED = "is not tried now"
-"""End of the message for an address that the policy does not allow at present."""
-RESOLVED_MAX = 4
-"""Maximum number of addresses of one host name that are tried, one after the other."""
-MAY_BE_DENIED = "no route to host, or macOS denies access to the local network"
-"""Message for an error that has both meanings since macOS 15 (Apple's technical note TN3179)."""
-_DARWIN = sys.platform == "darwin"
 
 
 class HandshakeInitiator(Protocol):
@@ -67,18 +58,6 @@ class HandshakeInitiator(Protocol):
 
     def left_untrusted(self, notice: bytes) -> MeshError:
         """Decrypt the record by which the machine left the mesh; returns the error that contains it."""
-        ...
-
-
-class AddressPolicy(Protocol):
-    """Decides which addresses sent by other machines may be tried, and is notified of failures."""
-
-    def allows(self, address: str) -> bool:
-        """Return whether to connect to this address, ``IP:PORT``, now; True counts as an attempt."""
-        ...
-
-    def failed(self, address: str) -> None:
-        """Record that no machine proved its key at this address."""
         ...
 
 
@@ -107,6 +86,10 @@ def parse_address(text: str, *, port: int | None = None) -> tuple[str, int]:
     return host, number
 
 
+def _parse(text: str) -> Address:
+    return read_url(text) or Address(*parse_address(text))
+
+
 def is_usable(host: str) -> bool:
     """Return whether a host can be connected to at all; for example, a link-local IPv6 address without its interface
     cannot.
@@ -131,7 +114,7 @@ async def run_dial(
     """Open a link to a member and run it until it ends: ``link = await nursery.start(run_dial, addresses, initiator)``.
 
     Args:
-        addresses: ``HOST:PORT`` each, the likeliest first; at most ADDRESSES_MAX are tried, within DIAL_S together.
+        addresses: The likeliest first; at most ADDRESSES_MAX are tried, within DIAL_S together.
         initiator: Makes the initiating side of one handshake; called once per address.
         clock: Reads both clocks.
         policy: Checks addresses that other machines sent; None if the user gave them.
@@ -144,15 +127,15 @@ async def run_dial(
     If cancelled: every connection is reset, and the link is closed.
     """
     race = _Race(initiator, clock, policy, task_status)
-    targets: list[tuple[str, int]] = []
+    targets: list[Address] = []
     for text in addresses[:ADDRESSES_MAX]:
         try:
-            host, port = parse_address(text)
+            target = _parse(text)
         except Usage as wrong:
             race.faults.append(Unreachable(wrong.message))
             continue
-        if is_usable(host):
-            targets.append((host, port))
+        if is_usable(target.host):
+            targets.append(target)
         else:
             race.faults.append(Unreachable(f"{text} cannot be reached from this machine"))
     async with trio.open_nursery() as nursery:
@@ -177,7 +160,7 @@ async def run_dial_over(
 ) -> None:
     """Like :func:`run_dial`, over a stream that is connected already; ``name`` stands for it in errors."""
     with trio.move_on_after(DIAL_S) as limit:
-        async with _open_link(stream, "localhost", initiator(), read_clock) as link:
+        async with _open_link(partial(open_client_pipe, stream, "localhost"), initiator(), read_clock) as link:
             limit.deadline = math.inf
             task_status.started(link)
             await run_link(link)
@@ -187,12 +170,14 @@ async def run_dial_over(
 
 @asynccontextmanager
 async def _open_link(
-    stream: trio.SocketStream, host: str, initiator: HandshakeInitiator, clock: Callable[[], Now]
+    open_pipe: Callable[[str, list[tuple[bytes, bytes]]], AbstractAsyncContextManager[Pipe]],
+    initiator: HandshakeInitiator,
+    clock: Callable[[], Now],
 ) -> AsyncIterator[Link]:
-    """Perform upgrade and handshake on a stream, which is closed on exit."""
+    """Open a websocket, which is closed on exit, and perform the handshake."""
     headers = [(HELLO_HEADER.encode(), write_hello(initiator.hello))]
     try:
-        async with open_client_pipe(stream, host, MESH_PATH, headers) as pipe:
+        async with open_pipe(MESH_PATH, headers) as pipe:
             closing, session = initiator.answer_untrusted(await pipe.receive())
             await pipe.send(closing)
             try:
@@ -227,29 +212,28 @@ class _Race:
         self.faults: list[MeshError] = []
         self.won = False
 
-    async def try_one(self, target: tuple[str, int], deadline: float, over: trio.Event) -> None:
+    async def try_one(self, target: Address, deadline: float, over: trio.Event) -> None:
         """Try one address. The attempt that wins runs the link in this method."""
+        connector = Connector(target, self._policy)
         with trio.CancelScope(deadline=deadline) as scope:
             self._scopes.add(scope)
             try:
-                await self._link(target, scope, over)
+                await self._link(connector, scope, over)
             except MeshError as fault:
                 self._failed(target, fault)
             finally:
                 self._scopes.discard(scope)
                 over.set()
         if scope.cancelled_caught and not self.won:
-            self._failed(target, Unreachable(f"{_shown(*target)} did not answer"))
+            self._failed(target, connector.failure())
 
-    def _failed(self, target: tuple[str, int], fault: MeshError) -> None:
+    def _failed(self, target: Address, fault: MeshError) -> None:
         self.faults.append(fault)
-        if self._policy is not None and not isinstance(fault, _NotTried):
-            self._policy.failed(_shown(*target))
+        if self._policy is not None and not isinstance(fault, NotTried):
+            self._policy.failed(str(target))
 
-    async def _link(self, target: tuple[str, int], scope: trio.CancelScope, over: trio.Event) -> None:
-        initiator = self._initiator()
-        stream = await self._connect(*target)
-        async with _open_link(stream, _host_of(stream), initiator, self._clock) as link:
+    async def _link(self, connector: Connector, scope: trio.CancelScope, over: trio.Event) -> None:
+        async with _open_link(connector.open, self._initiator(), self._clock) as link:
             if self.won:
                 return
             self.won = True
@@ -260,52 +244,13 @@ class _Race:
             self._task_status.started(link)
             await run_link(link)
 
-    async def _connect(self, host: str, port: int) -> trio.SocketStream:
-        """Connect to a host.
-
-        If another machine sent it, connect only to those of its addresses that the policy allows.
-        """
-        if self._policy is None:
-            return await _connect(host, port)
-        fault: MeshError = _NotTried(f"{_shown(host, port)} {NOT_TRIED}")
-        for address in await _resolve(host, port):
-            if self._policy.allows(_shown(address, port)):
-                try:
-                    return await _connect(address, port)
-                except Unreachable as failed:
-                    fault = failed
-                    if address != host:
-                        self._policy.failed(_shown(address, port))
-        raise fault
-
-
-class _NotTried(Unreachable):
-    """The address policy did not allow a connection, so no address failed."""
-
-
-async def _resolve(host: str, port: int) -> list[str]:
-    """Resolve a host name to at most RESOLVED_MAX addresses; an IP address is returned as it is.
-
-    Raises:
-        Unreachable: The name cannot be resolved.
-    """
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        try:
-            found = await trio.socket.getaddrinfo(host, port, type=trio.socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
-            raise Unreachable(f"{_shown(host, port)}: {_why(error, host)}") from None
-        return list(dict.fromkeys(str(entry[4][0]) for entry in found))[:RESOLVED_MAX]
-    return [host]
-
 
 @asynccontextmanager
 async def open_join(address: str) -> AsyncIterator[Pipe]:
     """Open a connection to a machine's ``/join``, to join its mesh.
 
     Args:
-        address: ``HOST:PORT``.
+        address: ``HOST:PORT`` or ``wss://NAME/PATH``.
 
     Raises:
         Refused: A machine answered, but has no open invite.
@@ -314,65 +259,16 @@ async def open_join(address: str) -> AsyncIterator[Pipe]:
     If cancelled: the connection is reset.
     """
     try:
-        target = parse_address(address)
+        connector = Connector(_parse(address), bytes_max=JOIN_BYTES_MAX)
     except Usage as wrong:
         raise Unreachable(wrong.message, hint=wrong.hint) from None
     with trio.CancelScope(deadline=trio.current_time() + JOIN_DIAL_S) as scope:
-        stream = await _connect(*target)
-        async with open_client_pipe(stream, _host_of(stream), JOIN_PATH, [], bytes_max=JOIN_BYTES_MAX) as pipe:
+        async with connector.open(JOIN_PATH, []) as pipe:
             scope.deadline = math.inf
             yield pipe
             await pipe.aclose()
     if scope.cancelled_caught:
-        raise Unreachable(f"{_shown(*target)} did not answer")
-
-
-async def _connect(host: str, port: int) -> trio.SocketStream:
-    """Connect to a host at whichever of its addresses answers first."""
-    try:
-        stream = await trio.open_tcp_stream(host, port)
-    except (OSError, UnicodeError) as error:
-        raise Unreachable(f"{_shown(host, port)}: {_why(error, host)}") from None
-    tune(stream)
-    return stream
-
-
-def may_be_denied(failure: MeshError | None) -> bool:
-    """Return whether a connection may have failed because macOS keeps this process from the local network."""
-    return failure is not None and MAY_BE_DENIED in failure.message
-
-
-def _is_local(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_private
-    except ValueError:
-        return "." not in host or host.endswith(".local")
-
-
-def _why(error: BaseException, host: str) -> str:
-    """Describe why a connection failed; trio hides the system's message in an exception group."""
-    cause = error.__cause__ or error
-    while isinstance(cause, BaseExceptionGroup):
-        cause = cause.exceptions[0]
-    number = getattr(cause, "errno", None)
-    if _DARWIN and number == errno.EHOSTUNREACH and _is_local(host):
-        return MAY_BE_DENIED
-    text = os.strerror(number) if number and number > 0 else getattr(cause, "strerror", None) or str(cause)
-    return str(text).lower() or "no connection"
-
-
-def _shown(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def _host_of(stream: trio.SocketStream) -> str:
-    """Format the peer's address for the Host header, without the interface of a link-local address."""
-    try:
-        host, port = stream.socket.getpeername()[:2]
-    except OSError:
-        # The connection is gone already: opening the pipe will notice, and closes the stream.
-        return "gone"
-    return _shown(str(host).split("%")[0], port)
+        raise connector.failure()
 
 
 def _verdict(faults: Sequence[MeshError]) -> MeshError:
@@ -392,6 +288,8 @@ def _verdict(faults: Sequence[MeshError]) -> MeshError:
         return Unreachable(
             "no address is known for that machine", hint="name one: hivemesh machine connect MACHINE HOST:PORT"
         )
+    faults = sorted(faults, key=lambda fault: not isinstance(fault, Blocked))
+    hint = faults[0].hint if isinstance(faults[0], Blocked) else ""
     if len(faults) == 1:
-        return Unreachable(faults[0].message)
-    return Unreachable("no address answered: " + "; ".join(fault.message for fault in faults[:4]))
+        return Unreachable(faults[0].message, hint=hint)
+    return Unreachable("no address answered: " + "; ".join(fault.message for fault in faults[:4]), hint=hint)

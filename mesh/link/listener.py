@@ -80,6 +80,7 @@ class ListenerHandlers:
         host_names: Names, in lower case, under which this machine is advertised.
         leaving_notice: Returns the encrypted record of this machine's leaving if a first handshake message comes from a
             member of a mesh that it has left; else None.
+        has_web_server: True if this machine is advertised behind a web server.
     """
 
     responder: Callable[[], HandshakeResponder]
@@ -87,6 +88,7 @@ class ListenerHandlers:
     join: Callable[[Pipe, Callable[[], None]], Awaitable[None]]
     host_names: Callable[[], Collection[str]]
     leaving_notice: Callable[[bytes], bytes | None] = lambda hello: None
+    has_web_server: bool = False
 
 
 async def open_listeners(addresses: Sequence[tuple[str, int]]) -> list[trio.SocketListener]:
@@ -199,7 +201,7 @@ class _Port:
         self._handlers = handlers
         self._links = links
         self._clock = clock
-        self._admission = PendingLimit()
+        self._admission = PendingLimit(has_web_server=handlers.has_web_server)
         self._unauthenticated: dict[int, trio.CancelScope] = {}
 
     async def accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:

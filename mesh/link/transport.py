@@ -68,8 +68,21 @@ UPGRADE_BYTES_MAX = 256 * 1024
 """Maximum data read before the upgrade completes; without a limit, the library would store
 an endless answer in memory."""
 
+Stream = trio.SocketStream | trio.SSLStream[trio.SocketStream]
+
 _HEAD_END = b"\r\n\r\n"
 _SWITCHING = b"HTTP/1.1 101"
+
+_WEB_SERVER_MENDS = {
+    400: "if that port expects TLS, write the address as wss://NAME/PATH",
+    404: "check name and path, and let that server pass websockets on to the node",
+    **dict.fromkeys((301, 302, 307, 308), "no redirect is followed; write the final address, as wss://NAME/PATH"),
+    **dict.fromkeys((502, 503, 504), "that server does not reach the node; start it, there: hivemesh up -d"),
+}
+_PASS_ON = (
+    "the web server before it must pass on the headers Upgrade and Connection and strip its path, "
+    "and the setting advertise there must have its name"
+)
 
 _LIBRARY_FAULTS = (
     trio_websocket.HandshakeError,
@@ -96,8 +109,8 @@ class NotAdmitted(Refused):
         notice: The encrypted record of its leaving, untrusted, if it has left this mesh; else empty.
     """
 
-    def __init__(self, message: str, *, notice: bytes) -> None:
-        super().__init__(message, reason="not_let_in")
+    def __init__(self, message: str, *, notice: bytes, hint: str = "") -> None:
+        super().__init__(message, reason="not_let_in", hint=hint)
         self.notice = notice
 
 
@@ -113,6 +126,10 @@ _TCP_NOTSENT_LOWAT = 25
 _UNSENT_BYTES_MAX = 16 * 1024
 
 
+def _below_tls(stream: Stream) -> trio.SocketStream:
+    return stream.transport_stream if isinstance(stream, trio.SSLStream) else stream
+
+
 class _Wire(trio.abc.Stream):
     """The socket, as the library sees it: for the library, the data ends with the upgrade; :meth:`read` returns the
     rest.
@@ -122,8 +139,9 @@ class _Wire(trio.abc.Stream):
         request: On the accepting side, the head of the request, which is all that the library reads.
     """
 
-    def __init__(self, stream: trio.SocketStream, request: bytes = b"") -> None:
+    def __init__(self, stream: Stream, request: bytes = b"") -> None:
         self._stream = stream
+        self._socket = _below_tls(stream).socket
         self._request = request
         self._head = b""
         self._sending = trio.StrictFIFOLock()
@@ -176,7 +194,7 @@ class _Wire(trio.abc.Stream):
         if sys.platform != "linux":
             return None
         try:
-            info = self._stream.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_BYTES)
+            info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_BYTES)
         except OSError:
             return None
         if len(info) < _TCP_INFO_BYTES:
@@ -192,18 +210,23 @@ class _Wire(trio.abc.Stream):
             bool(info[7] & 1),
         )
 
+    def has_web_server(self) -> bool:
+        """Return whether the answer to the upgrade has passed a web server: a node sends neither of these headers."""
+        head = self._head.partition(_HEAD_END)[0].lower()
+        return b"\r\nserver:" in head or b"\r\nvia:" in head
+
     def local_host(self) -> str:
         """Return this machine's IP address on the connection; empty if it has none."""
         with suppress(OSError):
-            if isinstance(name := self._stream.socket.getsockname(), tuple):
+            if isinstance(name := self._socket.getsockname(), tuple):
                 return str(name[0]).removeprefix("::ffff:").partition("%")[0]
         return ""
 
     def abort(self) -> None:
         """Reset the connection now; unsent data is lost."""
         with suppress(OSError):
-            self._stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        self._stream.socket.close()
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self._socket.close()
 
 
 class _ReaderGuard:
@@ -253,6 +276,7 @@ class Pipe:
         self.remote = remote
         self.is_client = is_client
         self.local_host = wire.local_host()
+        self.has_web_server = wire.has_web_server()
 
     @property
     def received_bytes(self) -> int:
@@ -391,10 +415,11 @@ def remote_of(stream: trio.SocketStream) -> str:
 
 @asynccontextmanager
 async def _open_pipe(
-    stream: trio.SocketStream,
+    stream: Stream,
     request: bytes,
     upgrade: Callable[[_ReaderGuard, _Wire], Awaitable[trio_websocket.WebSocketConnection]],
     bytes_max: int,
+    remote: str = "",
 ) -> AsyncIterator[Pipe]:
     """Open the websocket, and run the library's reader while the pipe is in use.
 
@@ -402,7 +427,7 @@ async def _open_pipe(
     """
     failure: MeshError | None = None
     keep_freed_memory()
-    remote = remote_of(stream)
+    remote = remote or remote_of(_below_tls(stream))
     wire = _Wire(stream, request)
     async with trio.open_nursery() as nursery:
         guard = _ReaderGuard(nursery)
@@ -411,7 +436,7 @@ async def _open_pipe(
             with guard.upgrading, suppress(*_LIBRARY_FAULTS):
                 connection = await upgrade(guard, wire)
             if connection is None:
-                raise _refusal(guard.fault, remote, wire.received_bytes)
+                raise _refusal(guard.fault, remote, wire)
             yield Pipe(wire, remote, is_client=not request, bytes_max=bytes_max)
         except MeshError as error:
             failure = error
@@ -422,27 +447,30 @@ async def _open_pipe(
         raise failure
 
 
-def _refusal(fault: BaseException | None, remote: str, received_bytes: int) -> MeshError:
+def _refusal(fault: BaseException | None, remote: str, wire: _Wire) -> MeshError:
     """Make the error that describes why the websocket was not opened."""
     if not isinstance(fault, trio_websocket.ConnectionRejected):
-        if not received_bytes:
+        if not wire.received_bytes:
             return PipeLost(f"{remote} closed the connection without an answer; it may be overloaded")
         return PipeLost(f"{remote} did not answer with the hivemesh protocol")
     if fault.status_code == 426:
         reason_shown = one_line(bytes(fault.body or b"").decode("ascii", errors="replace"), REFUSAL_CHARS_MAX)
         return Refused(f"{remote}: {reason_shown}", reason="version", hint="update hivemesh on the older machine")
-    if fault.status_code != 404 or bytes(fault.body or b"") != NOT_FOUND.partition(_HEAD_END)[2]:
-        return NotAdmitted(f"{remote} {WEB_SERVER} {fault.status_code}", notice=read_notice_untrusted(fault.headers))
-    return NotAdmitted(f"{remote} refuses connections from this machine", notice=read_notice_untrusted(fault.headers))
+    status, notice = fault.status_code, read_notice_untrusted(fault.headers)
+    if status != 404 or bytes(fault.body or b"") != NOT_FOUND.partition(_HEAD_END)[2]:
+        return NotAdmitted(f"{remote} {WEB_SERVER} {status}", notice=notice, hint=_WEB_SERVER_MENDS.get(status, ""))
+    hint = _PASS_ON if wire.has_web_server() else ""
+    return NotAdmitted(f"{remote} refuses connections from this machine", notice=notice, hint=hint)
 
 
 def open_client_pipe(
-    stream: trio.SocketStream,
+    stream: Stream,
     host: str,
     path: str,
     headers: list[tuple[bytes, bytes]],
     *,
     bytes_max: int = MESSAGE_BYTES_MAX,
+    remote: str = "",
 ) -> AbstractAsyncContextManager[Pipe]:
     """Open a websocket as a client.
 
@@ -451,6 +479,7 @@ def open_client_pipe(
         host: Value of the Host header.
         path: Path of the request.
         headers: Additional headers.
+        remote: The peer's address, where that of the socket does not lead to it.
         bytes_max: The largest message to accept.
 
     Returns:
@@ -471,7 +500,7 @@ def open_client_pipe(
             extra_headers=headers,
         )
 
-    return _open_pipe(stream, b"", upgrade, bytes_max)
+    return _open_pipe(stream, b"", upgrade, bytes_max, remote)
 
 
 def open_server_pipe(

@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
+from mesh.link.address import Address
 
 HEAD_BYTES_MAX = 8 * 1024
 """The longest request head; a client that sends more gets the plain 404 and is disconnected."""
@@ -32,7 +33,8 @@ UNAUTHENTICATED_S_MIN = 1.0
 had this much time."""
 CONNECTIONS_MAX, CONNECTIONS_WINDOW_S = 30, 10.0
 """Maximum number of connections from one address (IPv6: one /64), and the seconds over which they are counted. The next
-one is closed without an answer. This machine itself has no limit."""
+one is closed without an answer. This machine itself has no limit, nor have private addresses if `advertise` has a
+`wss://` address."""
 ADDRESSES_MAX = 1024
 """Maximum number of addresses whose connections are counted for CONNECTIONS_MAX; the one unseen for longest is
 forgotten first."""
@@ -188,9 +190,14 @@ class PendingSlot:
 class PendingLimit:
     """Limits unauthenticated connections: UNAUTHENTICATED_MAX at a time, and CONNECTIONS_MAX from one address in
     CONNECTIONS_WINDOW_S.
+
+    Args:
+        has_web_server: Private addresses have no rate limit. All clients of a web server share its address, so one of
+            them could lock the others out.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_web_server: bool = False) -> None:
+        self._has_web_server = has_web_server
         self._unauthenticated: dict[int, float] = {}
         self._recent: dict[str, deque[float]] = {}
         self._last_number = 0
@@ -225,7 +232,8 @@ class PendingLimit:
 
     def _in_rate(self, address: str, now_s: float) -> bool:
         key = _network_of(address)
-        if key is None:
+        ip = Address(address, 0).ip
+        if key is None or (self._has_web_server and ip and not ip.is_global):
             return True
         times = self._recent.pop(key, None) or deque(maxlen=CONNECTIONS_MAX)
         while times and times[0] <= now_s - CONNECTIONS_WINDOW_S:

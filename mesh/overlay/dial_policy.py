@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 
 from mesh.base.names import NodeId
+from mesh.link.address import endpoint_of
 
 BACKOFF_S_MIN = 0.5
 """Upper limit of the random pause after the first failure to reach a machine; it doubles with each further failure."""
@@ -197,11 +198,11 @@ def dialable(address: str, *, loopback: bool, public: bool = True) -> bool:
     Never one with a different meaning on this machine.
 
     Args:
-        address: ``host:port``. A host name is allowed here; the addresses it resolves to are checked again.
+        address: ``host:port`` or a URL. A name is allowed here; the addresses it resolves to are checked again.
         loopback: True if this node listens on loopback only, so that others' loopback addresses are on this host.
         public: True if that machine may direct this one to addresses on the public internet.
     """
-    host = address.rpartition(":")[0].strip("[]").split("%")[0].rstrip(".").lower()
+    host = endpoint_of(address).rpartition(":")[0].strip("[]").split("%")[0].rstrip(".").lower()
     try:
         found = ipaddress.ip_address(host)
     except ValueError:

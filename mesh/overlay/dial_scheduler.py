@@ -22,7 +22,8 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
-from mesh.link.dial import ADDRESSES_MAX, NOT_TRIED, HandshakeInitiator, run_dial
+from mesh.link.connector import NOT_TRIED
+from mesh.link.dial import ADDRESSES_MAX, HandshakeInitiator, run_dial
 from mesh.link.handshake import HandshakeRefused
 from mesh.link.link import Link
 from mesh.link.ticks import next_tick
@@ -551,7 +552,7 @@ class DialScheduler:
 
 @dataclass(frozen=True, slots=True)
 class _MachinePolicy:
-    """The address policy for one attempt to connect to a machine; implements ``mesh.link.dial.AddressPolicy``.
+    """The address policy for one attempt to connect to a machine; implements ``mesh.link.connector.AddressPolicy``.
 
     An address that was allowed once stays allowed in this attempt, so that it is also tried with older network keys.
     """
@@ -567,16 +568,25 @@ class _MachinePolicy:
     urgent: bool = False
     begun: set[str] = field(default_factory=set)
 
-    def allows(self, address: str) -> bool:
+    def allows(self, address: str, given: str) -> bool:
         if address in self.proved:
             return True
         now_s = self.read_clock().steady_s
-        sound = self.judged or dialable(address, loopback=self.loopback, public=self.public)
-        due = self.urgent or address in self.begun or self.unproved.may_dial(address, now_s)
+        is_proved = given in self.proved
+        sound = self.judged or dialable(address, loopback=self.loopback, public=self.public or is_proved)
+        due = (
+            self.urgent
+            or (is_proved and self.public)
+            or address in self.begun
+            or self.unproved.may_dial(address, now_s)
+        )
         if not (sound and due and self.allowance.take(now_s)):
             return False
         self.begun.add(address)
         return True
+
+    def allows_proxy(self, given: str) -> bool:
+        return self.public or given in self.proved
 
     def failed(self, address: str) -> None:
         if address not in self.proved:

@@ -10,7 +10,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
 from mesh.discovery.interfaces import LocalAddress, choose_networks, is_bridge
-from mesh.link.dial import may_be_denied
+from mesh.link.address import endpoint_of
+from mesh.link.connector import may_be_denied
 from mesh.link.transport import WEB_SERVER
 from mesh.overlay.dial_policy import NOT_YOURS
 from mesh.records.certificates import LIFE_S, Certified
@@ -102,7 +103,7 @@ class Whereabouts:
 
 def _ip_of(address: str) -> IPv4Address | IPv6Address | None:
     try:
-        return ip_address(address.rpartition(":")[0].strip("[]"))
+        return ip_address(endpoint_of(address).rpartition(":")[0].strip("[]"))
     except ValueError:
         return None
 
@@ -141,7 +142,8 @@ def _judge_answer(name: str, failure: Refused, local_hosts: set[str], addresses:
     """Explain an answer that was no link."""
     found, connect = f"{name} is not reached: ", f"hivemesh machine connect {name} HOST:PORT"
     if WEB_SERVER in failure.message:
-        mend = f"let that server pass websockets on to the running node, or name the node's own address: {connect}"
+        there = failure.hint or "let that server pass websockets on to the running node"
+        mend = f"{there}; or name the node's own address: {connect}"
     elif failure.reason in ("self", "other_machine", "handshake"):
         mend = f"wake it, or name an address that leads to it: {connect}"
         shared = [ip for ip in map(_ip_of, addresses) if ip and not ip.is_loopback and str(ip) in local_hosts]
@@ -187,7 +189,7 @@ def judge_absence(member: Member, name: str, failure: MeshError | None, where: W
         return Check("links", "warn", f"{name} is not reached: {placed[0]}", placed[1], "no route")
     if "did not answer" in why and "connection refused" not in why:
         # The addresses are that machine's own words, of which only a number may become advice.
-        port = next(filter(str.isdecimal, (address.rpartition(":")[2] for address in member.addresses)), MESH_PORT)
+        port = next(filter(str.isdecimal, (endpoint_of(one).rpartition(":")[2] for one in member.addresses)), MESH_PORT)
         return Check(
             "links",
             "warn",

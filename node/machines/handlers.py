@@ -22,7 +22,7 @@ from mesh.replica.directory import is_over
 from mesh.replica.forgotten import ForgottenMachines
 from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
-from node.base.config.addresses import MESH_PORT, Endpoint, parse_endpoint
+from node.base.config.addresses import Endpoint, parse_remote
 from node.base.operations.call import Call
 from node.base.peers.machine_names import GONE, find_gone, find_other, namesakes, title
 from node.base.peers.rights import RightSettings, explain
@@ -344,13 +344,13 @@ class MachineHandlers:
     async def connect(self, call: Call) -> object:
         """Connect to a member at a given address."""
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
-        endpoint = parse_endpoint(call.text("address", bytes_max=256), port=MESH_PORT)
+        endpoint = parse_remote(call.text("address", bytes_max=256))
         try:
             link = await self.overlay.connect([str(endpoint)], member.node)
         except Unreachable as error:
             raise Unreachable(
                 f"{title(member)} was not reached: {error.message}",
-                hint=denial_hint(error) or "check the address, and that hivemesh runs there",
+                hint=denial_hint(error) or error.hint or "check the address, and that hivemesh runs there",
             ) from None
         return {
             "node": base32(link.peer),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
@@ -19,6 +20,7 @@ from mesh.base.errors import PortTaken
 from mesh.base.names import NodeId, base32, clean_name
 from mesh.join.forwarder import JoinForwarder
 from mesh.join.invite_issuer import InviteIssuer
+from mesh.link.http_proxy import PROXY, read_proxy
 from mesh.link.link import Link
 from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
@@ -47,6 +49,7 @@ from node.base.supervisor import run_supervised
 from node.base.system.account import user_name
 from node.base.system.build import software
 from node.base.system.port_owner import port_taken
+from node.base.system.service_proxy import load_proxy
 from node.machines.absences import Absences
 from node.machines.handshake import HandshakeFactory
 from node.machines.reachability import Reachability
@@ -94,7 +97,12 @@ class Mesh:
         """Accept and dial other machines until cancelled; an error here ends the node."""
         handshakes, joins, overlay = self.handshakes, self.forwarder, node.overlay
         handlers = ListenerHandlers(
-            handshakes.responder, joins.is_open, joins.serve, lambda: self.reach.host_names, handshakes.leaving_notice
+            handshakes.responder,
+            joins.is_open,
+            joins.serve,
+            lambda: self.reach.host_names,
+            handshakes.leaving_notice,
+            self.reach.has_web_server,
         )
         accepted, arrivals = self.arrivals
         async with trio.open_nursery() as nursery:
@@ -203,6 +211,7 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
         PortTaken, Refused, Damaged, OurFault: A port, a key or a database cannot be used.
     """
     settings, started = live.current, read_clock()
+    PROXY.set(read_proxy(os.environ) or read_proxy(load_proxy(home)))
     identity, database = _identity(home, settings)
     with closes(database), _open_stores(home, database) as (databases, grants):
         mark = RestoreMarkFile(home.mark_file, base32(identity.node_id), stamped_databases(home))

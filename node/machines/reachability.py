@@ -11,6 +11,7 @@ import trio
 from mesh.base.errors import Usage
 from mesh.discovery.address_events import open_address_events
 from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addresses
+from mesh.link.address import Address
 from mesh.link.ticks import next_tick
 from node.base.config.addresses import Endpoint
 
@@ -39,7 +40,7 @@ class Reachability:
     def __init__(
         self,
         bound: Sequence[Endpoint],
-        advertise: Sequence[Endpoint],
+        advertise: Sequence[Endpoint | Address],
         look: Callable[[], list[LocalAddress]] = read_addresses,
     ) -> None:
         for endpoint in advertise:
@@ -88,12 +89,22 @@ class Reachability:
         """Names that are allowed in the Host header of HTTP requests, in lower case."""
         return tuple(endpoint.host.lower() for endpoint in self._advertise)
 
+    @property
+    def has_web_server(self) -> bool:
+        """True if the node is announced behind a web server."""
+        return any(isinstance(address, Address) for address in self._advertise)
+
     def addresses(self) -> tuple[str, ...]:
         """Return the addresses to announce, best first; at most STATED_MAX."""
         fixed = self.fixed
         if fixed is not None:
             return tuple(fixed[:STATED_MAX])
-        return tuple(str(Endpoint(host, self.port)) for host in self._own)[:STATED_MAX]
+        ports = [one.port for one in self.bound if _is_any(one.host)]
+        everywhere = [Endpoint(host, port) for port in ports for host in self._own]
+        single = [one for one in self.bound if one.host in self._own and not _is_loopback(one.host)]
+        # Each port comes once before any comes twice, since a network may let only one of them out.
+        best = [one for one in everywhere if one.host == self._own[0]]
+        return tuple(map(str, dict.fromkeys((*best, *single, *everywhere))))[:STATED_MAX]
 
     async def run_look(self, changed: Callable[[Collection[str]], None]) -> None:
         """Watch this machine's network addresses until cancelled.

@@ -28,8 +28,7 @@ from mesh.base.codec import encode
 from mesh.base.crypto import SigningKey
 from mesh.base.db import Database
 from mesh.base.names import NodeId, node_id
-from mesh.link import dial as dialer
-from mesh.link import listener
+from mesh.link import connector, listener
 from mesh.link.messages import MESSAGE_BYTES_MAX
 from mesh.overlay.dial_scheduler import DialScheduler
 from mesh.overlay.peer_selection import DEGREE_MAX, INBOUND_MAX, OtherMember, choose, may_enter, surplus
@@ -179,9 +178,8 @@ class BigWorld(World):
 def bench_whole(count: int, options: argparse.Namespace) -> None:
     world = BigWorld(count, options.budget)
     patches = (
-        (dialer, "_connect", world.network.connect),
-        (dialer, "_host_of", lambda end: end.there.address),
-        (dialer, "open_client_pipe", network.open_client_pipe),
+        (connector, "_connect", world.network.connect),
+        (connector, "open_client_pipe", network.open_client_pipe),
         (listener, "open_server_pipe", network.open_server_pipe),
     )
     logging.disable(logging.CRITICAL)

@@ -211,6 +211,8 @@ class End:
 class SimPipe:
     """Whole messages over an end; what ``mesh.link.transport.Pipe`` is over a websocket."""
 
+    has_web_server = False
+
     def __init__(self, end: End, *, is_client: bool, bytes_max: int) -> None:
         self._end, self.is_client, self._bytes_max = end, is_client, bytes_max
         self.remote = end.there.address if is_client else f"{end.there.address.rpartition(':')[0]}:40000"
@@ -394,7 +396,13 @@ def _head(host: str, path: str, headers: list[tuple[bytes, bytes]]) -> bytes:
 
 @asynccontextmanager
 async def open_client_pipe(
-    stream: End, host: str, path: str, headers: list[tuple[bytes, bytes]], *, bytes_max: int = MESSAGE_BYTES_MAX
+    stream: End,
+    host: str,
+    path: str,
+    headers: list[tuple[bytes, bytes]],
+    *,
+    bytes_max: int = MESSAGE_BYTES_MAX,
+    remote: str = "",
 ) -> AsyncIterator[SimPipe]:
     """Stand in for ``mesh.link.transport.open_client_pipe``: the same request, the same refusals, no websocket."""
     try:

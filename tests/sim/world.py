@@ -19,8 +19,8 @@ from mesh.base.errors import MeshError
 from mesh.base.names import MeshId, NodeId, node_id
 from mesh.join import protocol
 from mesh.join.client import join_over
+from mesh.link import connector, listener
 from mesh.link import dial as dialer
-from mesh.link import listener
 from mesh.records import certificates, kinds, presence
 from mesh.records.certificates import mesh_id
 from mesh.records.kinds import LESSON, SESSION
@@ -318,16 +318,15 @@ def play(
     """
     logging.disable(logging.CRITICAL)
     patches = (
-        (dialer, "_connect", None),
-        (dialer, "_host_of", lambda end: end.there.address),
-        (dialer, "open_client_pipe", open_client_pipe),
+        (connector, "_connect", None),
+        (connector, "open_client_pipe", open_client_pipe),
         (listener, "open_server_pipe", open_server_pipe),
         (supervisor, "report_bug", _crash),
     )
     try:
         with _slowed(plan.slower), mutant or contextlib.nullcontext():
             world = kind(plan)
-            connect = (dialer, "_connect", world.network.connect)
+            connect = (connector, "_connect", world.network.connect)
             with replaced(*patches, connect), world.checks.watching():
                 clockwork.run(plan.seed, world._watched)
             return world.outcome()

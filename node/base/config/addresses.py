@@ -7,6 +7,7 @@ import re
 from typing import NamedTuple
 
 from mesh.base.errors import Usage
+from mesh.link.address import Address, read_url
 
 MESH_PORT = 9847
 """Default port for connections between nodes."""
@@ -64,6 +65,19 @@ def read_endpoint(text: str, *, port: int | None = None) -> Endpoint | None:
     if host.startswith("[") and host.endswith("]"):
         return Endpoint(host[1:-1], int(digits)) if _is_ipv6(host[1:-1]) else None
     return Endpoint(host, int(digits)) if not host or _HOST.match(host) else None
+
+
+def parse_remote(text: str) -> Endpoint | Address:
+    """Parse the address of another machine: ``HOST[:PORT]`` or ``wss://NAME[:PORT][/PATH]``.
+
+    Raises:
+        Usage: The text is neither.
+    """
+    if "://" not in text:
+        return parse_endpoint(text, port=MESH_PORT)
+    if url := read_url(text.strip()):
+        return url
+    raise Usage("that URL is not the address of a machine", hint="write wss://NAME[:PORT][/PATH], or HOST:PORT")
 
 
 def _with_port(text: str, port: int) -> str:

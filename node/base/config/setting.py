@@ -10,6 +10,7 @@ from typing import Literal
 from mesh.base.errors import Usage
 from mesh.base.names import NAME_BYTES_MAX, clean_name
 from mesh.base.quantities import parse_duration_s, read_bytes, read_count
+from mesh.link.address import read_url
 from node.base.agents.roles import check_field, split_key
 from node.base.config.addresses import read_endpoint
 from node.base.config.egress_rules import is_place
@@ -129,7 +130,8 @@ _EXPECTED = {
     "folder of a tree": "a path from the top of a repository, without blanks, such as docs/design",
     "words": f"a list of at most {PATHS_MAX} names without blanks",
     "text": f"text of at most {NAME_BYTES_MAX} bytes",
-    "addresses": f"HOST:PORT, or a list of at most {ADDRESSES_MAX} of them; :PORT is every interface",
+    "addresses": f"HOST:PORT, or a list of at most {ADDRESSES_MAX} of them; :PORT is every interface, "
+    "and advertise also takes wss://NAME/PATH",
     "address or off": "HOST:PORT with an address of this machine, or off",
     "folders": f"an absolute path, or a list of at most {PATHS_MAX} of them",
     "places": f"a list of at most {PATHS_MAX} of HOST or HOST:PORT",
@@ -173,7 +175,8 @@ def _check_addresses(setting: Setting, raw: object) -> Value | None:
     texts = [raw] if isinstance(raw, str) else raw
     if not isinstance(texts, list) or len(texts) > ADDRESSES_MAX or (not texts and setting.key == "listen"):
         return None
-    found = [read_endpoint(text) for text in texts if isinstance(text, str)]
+    takes_urls = setting.key == "advertise"
+    found = [(takes_urls and read_url(text.strip())) or read_endpoint(text) for text in texts if isinstance(text, str)]
     if len(found) != len(texts) or None in found:
         return None
     if setting.key == "advertise" and any(one is not None and not (one.host and one.port) for one in found):

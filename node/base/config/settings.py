@@ -14,6 +14,7 @@ from pathlib import Path
 
 from mesh.base.errors import Usage
 from mesh.base.names import clean_name
+from mesh.link.address import Address, read_url
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
@@ -47,7 +48,7 @@ SETTINGS: tuple[Setting, ...] = (
         [],
         "Addresses to announce instead of this machine's own.",
         stops=True,
-        details="Example: `home.example.org:9847`.",
+        details="Example: `home.example.org:9847`, or `wss://example.org/hive` behind a web server with TLS.",
     ),
     Setting("discovery", "switch", True, "Announce this machine on the LAN and look for others.", stops=True),
     Setting("relay", "switch", True, "Relay connections between machines that cannot reach each other directly."),
@@ -678,7 +679,7 @@ class Settings:
 
     name: str
     listen: tuple[Endpoint, ...]
-    advertise: tuple[Endpoint, ...]
+    advertise: tuple[Endpoint | Address, ...]
     discovery: bool
     relay: bool
     relay_on_battery: bool
@@ -834,7 +835,7 @@ def _with_types(
         value = values[setting.key]
         if setting.kind == "addresses":
             assert isinstance(value, list)
-            typed[setting.field] = tuple(parse_endpoint(text) for text in value)
+            typed[setting.field] = tuple(read_url(text) or parse_endpoint(text) for text in value)
         elif setting.kind == "address or off":
             typed[setting.field] = None if value == "off" else parse_endpoint(str(value))
         elif setting.kind == "folders":

@@ -435,6 +435,7 @@ PARTS = (
             ),
             DataFile("attendance.json", "checksum", RENEW, "when you were present, for `fleet report`"),
             DataFile("update/*.json", "json", RENEW, "the result of the last update, or a waiting offer"),
+            DataFile("proxy.env", "text", STAY, "the proxy of the service, until `self service install`"),
             DataFile("claude.token", "text", STAY, "the login of delegated Claude Code, until `config claude-token`"),
             DataFile("mail/*.txt", "", REWRITE),
             DataFile("serve/address.json", "", REWRITE),

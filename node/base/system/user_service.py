@@ -27,6 +27,8 @@ KEPT_VARIABLES = (
     "CLAUDE_CONFIG_DIR",
     "CODEX_HOME",
     "GEMINI_CLI_HOME",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
     "LANG",
     "TZ",
 )

@@ -6,7 +6,7 @@ import argparse
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.base.config.addresses import MESH_PORT, parse_endpoint
+from node.base.config.addresses import MESH_PORT, parse_remote
 from node.base.system.ssh import SCHEME, parse_target
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -23,7 +23,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "address",
         metavar="ADDRESS",
         nargs="?",
-        help=f"HOST[:PORT] (default port: {MESH_PORT}) or ssh://[USER@]HOST[:PORT]",
+        help=f"HOST[:PORT] (default port: {MESH_PORT}), wss://NAME/PATH or ssh://[USER@]HOST[:PORT]",
     )
     parser.add_argument("--remove", action="store_true", help="remove the ssh route to the machine")
     parser.set_defaults(act=_connect)
@@ -50,7 +50,7 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _checked(address: str) -> str:
-    endpoint = parse_endpoint(address, port=MESH_PORT)
+    endpoint = parse_remote(address)
     if not endpoint.host or not endpoint.port:
         raise Usage(
             f"{address[:80]!r} is not an address", hint=f"write HOST or HOST:PORT; the default port is {MESH_PORT}"

@@ -23,6 +23,7 @@ from node.base.operations.checks import Check
 from node.base.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
 from node.base.system.processes import DARWIN
 from node.base.system.program import installed_command
+from node.base.system.service_proxy import store_proxy
 from node.base.system.systemd import SystemdService
 from node.base.system.user_service import Definition, service_environment
 from node.cli.client import call
@@ -110,6 +111,7 @@ def _set_up(console: Console, service: Service) -> None:
     _require(service)
     home = ["--home", console.home.data_dir] if console.home.one_folder else []
     changed = service.register([*installed_command(), *home, "up"], service_environment(console.environ))
+    changed |= store_proxy(console.home, console.environ)
     pid = lock_holder(console.home)
     restarts = pid is not None and (changed or pid != service.state().pid)
     before = _status_of(console.home) if restarts else {}
@@ -297,6 +299,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         if by_service:
             stop_node(console.home)
         service.remove()
+        store_proxy(console.home, {})
         if by_service:
             run_in_background(console, {})
             console.note("the node continues in the background; to stop it: hivemesh down")

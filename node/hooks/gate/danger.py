@@ -402,7 +402,7 @@ def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
     patterns = (
         *(f"~/{name}" for name in KEYS),
         "//etc/shadow",
-        *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token", "undo")),
+        *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token", "proxy.env", "undo")),
     )
     from_above = access.use == READS_TREE and access.real not in TEMPORARY
     return "/.ssh/" in access.path + "/" or any(

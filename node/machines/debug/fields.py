@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
+from mesh.link.address import endpoint_of
 from node.base.config.addresses import parse_endpoint
 from node.base.config.setting import Setting, check_value
 from node.base.config.settings import SETTINGS
@@ -40,7 +41,7 @@ def version(value: object) -> str | None:
 def address(value: object) -> str | None:
     """Allow the class of an address, and its port."""
     try:
-        endpoint = parse_endpoint(str(value))
+        endpoint = parse_endpoint(endpoint_of(str(value)))
     except Usage:
         return None if value is None else GAP
     try:

@@ -21,6 +21,8 @@ from mesh.join.invite_issuer import InviteIssuer
 from mesh.join.pipe import JoinPipe
 from mesh.join.protocol import Joined
 from mesh.join.short_code import Code, read_code_untrusted
+from mesh.link.http_proxy import Blocked
+from mesh.link.transport import WEB_SERVER, NotAdmitted
 from mesh.records.invite import (
     ADDRESSES_MAX,
     LIFE_S_MAX,
@@ -499,16 +501,25 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
     """Choose the error to report from those at the invite's own addresses; errors of other machines on the LAN do not
     matter.
     """
-    if any(isinstance(error, Refused) for error in failures):
+    refusals = [error for error in failures if isinstance(error, Refused) and WEB_SERVER not in error.message]
+    if refusals:
         # A forwarder that has restarted knows no invite until the inviting machine is back.
         is_silent = any(isinstance(error, Unreachable) for error in failures)
         first = "check that the inviting machine is online and " if is_silent else ""
+        last = next(
+            (f". If that fails too: {one.hint}" for one in refusals if isinstance(one, NotAdmitted) and one.hint), ""
+        )
         return BadInvite(
             "the other machine does not accept this invite: it was used, has expired or belongs to another machine, "
             "or too many machines are joining now",
             reason="no_open_invite",
-            hint=f"{first}try again, or create a new one on the inviting machine, there: hivemesh invite",
+            hint=f"{first}try again, or create a new one on the inviting machine, there: hivemesh invite{last}",
         )
+    for error in failures:
+        if isinstance(error, Blocked | Refused):
+            return Unreachable(
+                f"the machine that created this invite was not reached: {error.message}", hint=error.hint
+            )
     where = ", ".join(invite.addresses) or "the LAN"
     detail = f" ({failures[-1].message})" if failures else ""
     return Unreachable(

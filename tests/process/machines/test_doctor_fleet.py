@@ -164,10 +164,10 @@ def test_a_node_of_another_version_here_and_there(network: Network):
 
 
 DENIED = """
-import errno, sys, trio, mesh.link.dial
+import errno, sys, trio, mesh.link.connector
 from node.cli.entry import main
 async def denied(*_): raise OSError(errno.EHOSTUNREACH, "No route to host")
-trio.open_tcp_stream, mesh.link.dial._DARWIN = denied, True
+trio.open_tcp_stream, mesh.link.connector._DARWIN = denied, True
 sys.exit(main())
 """
 """A node whose connections fail as they do on a Mac that denies it the local network."""

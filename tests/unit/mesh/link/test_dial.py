@@ -15,7 +15,8 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused, Unreachable, Usage
-from mesh.link.dial import is_usable, may_be_denied, open_join, parse_address, run_dial
+from mesh.link.connector import may_be_denied
+from mesh.link.dial import is_usable, open_join, parse_address, run_dial
 from mesh.link.handshake import HandshakeRefused
 from tests.fakes.links import HOST, Machines, open_port
 
@@ -270,7 +271,7 @@ class Wary:
         self.asked: list[str] = []
         self.failures: list[str] = []
 
-    def allows(self, address: str) -> bool:
+    def allows(self, address: str, given: str) -> bool:
         self.asked.append(address)
         return address in self.allowed
 
@@ -333,7 +334,7 @@ async def test_no_route_to_the_local_network_may_be_a_refusal_by_macos(
         raise OSError("all attempts failed") from ExceptionGroup("", [OSError(number, "")])
 
     monkeypatch.setattr(trio, "open_tcp_stream", fail)
-    monkeypatch.setattr("mesh.link.dial._DARWIN", platform == "darwin")
+    monkeypatch.setattr("mesh.link.connector._DARWIN", platform == "darwin")
     with pytest.raises(Unreachable) as caught:
         async with open_join(address):
             pass

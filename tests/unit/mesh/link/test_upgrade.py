@@ -179,3 +179,9 @@ def test_the_table_of_addresses_is_bounded() -> None:
         assert entry is not None
         admission.leave(entry.number)
     assert len(admission._recent) == ADDRESSES_MAX
+
+
+@pytest.mark.parametrize(("address", "is_limited"), [("172.17.0.2", False), ("11.0.0.1", True), ("ssh", True)])
+def test_the_clients_of_a_web_server_do_not_share_a_rate_limit(address: str, is_limited: bool) -> None:
+    limit = PendingLimit(has_web_server=True)
+    assert (None in [limit.enter(address, 0.0) for _ in range(CONNECTIONS_MAX + 1)]) == is_limited

@@ -196,7 +196,7 @@ async def test_a_long_pause_ends_on_a_new_network_and_is_skipped_now_and_then_fo
     (address,) = scheduler.judge_addresses(mini.node, node.now.steady_s)
 
     async def fail(nursery, addresses, expected, policy):
-        allowed.append(policy.allows(address))
+        allowed.append(policy.allows(address, address))
         raise Unreachable("no answer")
 
     allowed, scheduler._dial = [], fail

@@ -99,6 +99,18 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     assert lock_holder(here.home), "the node goes on"
 
 
+def test_the_password_of_a_proxy_is_kept_where_only_the_user_reads_it(machine):
+    here = machine()
+    here.environ |= {"HTTPS_PROXY": "http://ana:sesame@127.0.0.1:1", "SSL_CERT_FILE": "/etc/own-ca.pem"}
+    here.ask("service", "install")
+    (file,) = [path for path in here.user.rglob("*") if path.is_file() and b"sesame" in path.read_bytes()]
+    assert (file.name, file.stat().st_mode & 0o777) == ("proxy.env", 0o600)
+    assert "SSL_CERT_FILE=/etc/own-ca.pem" in (here.user / UNIT).read_text()
+    here.ask("down")
+    here.ask("service", "remove")
+    assert not file.exists()
+
+
 def test_a_service_that_cannot_start_the_node_says_why_at_up(machine):
     here = machine()
     (here.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "192.0.2.1:1"\n')

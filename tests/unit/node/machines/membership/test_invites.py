@@ -15,7 +15,7 @@ from mesh.base.errors import Unreachable
 from mesh.discovery.discovery import Sighting
 from mesh.join.pake import CodeIssuer
 from mesh.join.short_code import read_code_untrusted, slot_payload, write_code
-from mesh.link.dial import MAY_BE_DENIED
+from mesh.link.connector import MAY_BE_DENIED
 from mesh.records.invite import BadInvite, InviteBody, write_link
 from node.machines.membership.invites import JOIN_TIMEOUT_S, TRIES_MAX, InviteHandlers
 from tests.fakes.meshes import NOW

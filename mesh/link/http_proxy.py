@@ -1,0 +1,117 @@
+"""Tunnels through the proxy that ``HTTPS_PROXY`` names, by HTTP's CONNECT (RFC 9110, section 9.3.6).
+
+The variable may hold a password, and the proxy may repeat it. So no error quotes either of them.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from base64 import b64encode
+from collections.abc import Mapping
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from urllib.parse import unquote_to_bytes, urlsplit
+
+import trio
+
+from mesh.base.errors import Unreachable
+from mesh.link.address import Address
+
+ANSWER_BYTES_MAX = 16 * 1024
+"""The longest head of a proxy's answer; after more, the attempt fails."""
+SET_PROXY = (
+    "set HTTPS_PROXY to http://[USER:PASSWORD@]HOST:PORT, then restart the node; "
+    "for a service: hivemesh self service install"
+)
+
+_HOST = re.compile(r"[\w.:-]+", re.ASCII)
+_STATUS = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
+
+
+class Blocked(Unreachable):
+    """A proxy or a failure of TLS stands between this machine and the other one; the hint names the mend."""
+
+
+@dataclass(frozen=True, slots=True)
+class Proxy:
+    """The values of ``HTTPS_PROXY`` and ``NO_PROXY``."""
+
+    url: str = field(repr=False)
+    exceptions: str = ""
+
+    def serves(self, target: Address) -> bool:
+        """Return whether the proxy may be asked for an address. A private one would mean something else there."""
+        host, ip = target.host.lower().rstrip("."), target.ip
+        is_public = ip.is_global if ip else "." in host and not host.endswith((".local", ".localhost"))
+        entries = self.exceptions.lower().replace(",", " ").split()
+        return is_public and bool(_HOST.fullmatch(host)) and not any(_matches(one, target) for one in entries)
+
+    @property
+    def address(self) -> Address:
+        """Where the proxy listens.
+
+        Raises:
+            Blocked: The variable does not name an HTTP proxy.
+        """
+        # urlsplit would take a part of a password with an unescaped slash for the port.
+        with suppress(ValueError):
+            url = urlsplit("//" + self.url.removeprefix("http://").rpartition("@")[2])
+            if url.hostname and (self.url.startswith("http://") or "://" not in self.url):
+                return Address(url.hostname, url.port or 80)
+        raise Blocked("HTTPS_PROXY does not name an http:// proxy", hint=SET_PROXY)
+
+    async def tunnel(self, stream: trio.abc.Stream, target: Address) -> None:
+        """Turn a connection to the proxy into one to the target.
+
+        Raises:
+            Blocked: The proxy did not connect.
+        """
+        login = self.url.removeprefix("http://").rpartition("@")[0].encode(errors="surrogateescape")
+        request = f"CONNECT {target.endpoint} HTTP/1.1\r\nHost: {target.endpoint}\r\n".encode()
+        if login:
+            basic = unquote_to_bytes(login if b":" in login else login + b":")
+            request += b"Proxy-Authorization: Basic %s\r\n" % b64encode(basic)
+        head = b""
+        with suppress(trio.BrokenResourceError):
+            await stream.send_all(request + b"\r\n")
+            # The target is silent until it is asked, so nothing of it is read here.
+            while b"\r\n\r\n" not in head and (left := ANSWER_BYTES_MAX - len(head)):
+                if not (more := await stream.receive_some(left)):
+                    break
+                head += more
+        found, proxy = _STATUS.match(head), f"the proxy {self.address}"
+        if found is None or b"\r\n\r\n" not in head:
+            raise Blocked(f"{proxy} did not answer in HTTP", hint=SET_PROXY)
+        status = int(found[1])
+        if status in (401, 407):
+            why = "refuses the user or password" if login else "asks for a user and password"
+            raise Blocked(f"{proxy} {why} (HTTP {status})", hint=SET_PROXY)
+        if status >= 500:
+            raise Unreachable(f"{proxy} did not reach {target.endpoint} (HTTP {status})")
+        if status // 100 != 2:
+            other = "" if target.port == 443 else "most proxies allow only port 443: let that machine use it, or "
+            raise Blocked(
+                f"{proxy} does not allow {target.endpoint} (HTTP {status})",
+                hint=f"{other}ask the proxy's administrator to allow it",
+            )
+
+
+PROXY: ContextVar[Proxy | None] = ContextVar("proxy", default=None)
+"""The proxy for all links and joins of a node, which sets it when it opens."""
+
+
+def read_proxy(environ: Mapping[str, str]) -> Proxy | None:
+    """Read the variables; as in curl, those in lower case come first."""
+    url, exceptions = (environ.get(name) or environ.get(name.upper(), "") for name in ("https_proxy", "no_proxy"))
+    return Proxy(url.strip(), exceptions) if url.strip() else None
+
+
+def _matches(entry: str, target: Address) -> bool:
+    """Check an entry of NO_PROXY: ``*``, a domain with its subdomains, an IP address or a network."""
+    entry = entry.removesuffix(f":{target.port}").strip("[]")
+    if target.ip:
+        with suppress(ValueError):
+            return target.ip in ipaddress.ip_network(entry, strict=False)
+    return entry == "*" or f".{target.host.lower().rstrip('.')}".endswith(f".{entry.strip('*.')}")
