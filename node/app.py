@@ -62,6 +62,7 @@ from node.machines.feature import EVENTS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
 from node.machines.hole_punch import HOLE_PUNCH
 from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION
 from node.machines.mesh import MESH, open_mesh
+from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.ssh.feature import PIPES, SSH_ROUTES
 from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
@@ -91,7 +92,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     PROMOTION, PIPES, SSH_ROUTES, DOCTOR,
-    PROTECTIONS, BACKUP, UPKEEP, HOLE_PUNCH,
+    PORT_MAPPING, PROTECTIONS, BACKUP, UPKEEP, HOLE_PUNCH,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, PHONES,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip

@@ -53,6 +53,9 @@ class Reachability:
         self.bound = tuple(dict.fromkeys(bound))
         self._advertise = tuple(advertise)
         self._look = look
+        self.mapped: Endpoint | None = None
+        """The router's address that is forwarded to this node."""
+        self.on_change: list[Callable[[], None]] = []
         try:
             self.local = look()
         except OSError as error:
@@ -96,15 +99,18 @@ class Reachability:
 
     def addresses(self) -> tuple[str, ...]:
         """Return the addresses to announce, best first; at most STATED_MAX."""
-        fixed = self.fixed
-        if fixed is not None:
-            return tuple(fixed[:STATED_MAX])
+        found = self.fixed or self._detected()
+        if self.mapped:
+            found.insert(1, str(self.mapped))  # Early enough for an invite.
+        return tuple(dict.fromkeys(found))[:STATED_MAX]
+
+    def _detected(self) -> list[str]:
         ports = [one.port for one in self.bound if _is_any(one.host)]
         everywhere = [Endpoint(host, port) for port in ports for host in self._own]
         single = [one for one in self.bound if one.host in self._own and not _is_loopback(one.host)]
         # Each port comes once before any comes twice, since a network may let only one of them out.
         best = [one for one in everywhere if one.host == self._own[0]]
-        return tuple(map(str, dict.fromkeys((*best, *single, *everywhere))))[:STATED_MAX]
+        return [str(one) for one in (*best, *single, *everywhere)]
 
     async def run_look(self, changed: Callable[[Collection[str]], None]) -> None:
         """Watch this machine's network addresses until cancelled.
@@ -126,6 +132,8 @@ class Reachability:
                 # An interface loses its carrier first, and its address later.
                 if self._own != before or not gone.isdisjoint(announced):
                     changed(gone)
+                    for listener in self.on_change:
+                        listener()
                 announced = {*announced, *self._own} - gone
 
 

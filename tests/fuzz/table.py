@@ -43,6 +43,7 @@ from tests.fuzz.targets.pair import PAIR
 from tests.fuzz.targets.phone import PHONE
 from tests.fuzz.targets.plans import PLAN_TARGETS
 from tests.fuzz.targets.plugins import PLUGINS
+from tests.fuzz.targets.port_mapping import TARGETS as PORT_MAPPING_TARGETS
 from tests.fuzz.targets.profile import PROFILE_TARGETS
 from tests.fuzz.targets.query import QUERY
 from tests.fuzz.targets.quota import QUOTA
@@ -113,6 +114,7 @@ TARGETS |= MAIL_TARGETS
 TARGETS |= TOOL_TARGETS
 TARGETS |= SKILL_TARGETS
 TARGETS |= SSH_TARGETS
+TARGETS |= PORT_MAPPING_TARGETS
 
 for _name, _target in TARGETS.items():
     _target.seeds.extend([*_target.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

@@ -50,6 +50,14 @@ SETTINGS: tuple[Setting, ...] = (
         stops=True,
         details="Example: `home.example.org:9847`, or `wss://example.org/hive` behind a web server with TLS.",
     ),
+    Setting(
+        "port_mapping",
+        "switch",
+        False,
+        "Ask the router to forward a port from the internet to this machine.",
+        details="The default gateway of every network that this machine joins is asked, for IPv4, by PCP, NAT-PMP and "
+        "UPnP. UPnP needs the extra `hivemesh[upnp]`. The address is announced, also beside `advertise`.",
+    ),
     Setting("discovery", "switch", True, "Announce this machine on the LAN and look for others.", stops=True),
     Setting("relay", "switch", True, "Relay connections between machines that cannot reach each other directly."),
     Setting(
@@ -680,6 +688,7 @@ class Settings:
     name: str
     listen: tuple[Endpoint, ...]
     advertise: tuple[Endpoint | Address, ...]
+    port_mapping: bool
     discovery: bool
     relay: bool
     relay_on_battery: bool

@@ -57,6 +57,9 @@ def _print_status(console: Console, found: Any) -> None:
         indent=12,
     )
     console.text(f"  listens   {shown(', '.join(found['listen'])) or 'nowhere'}", indent=12)
+    if mapping := found.get("port_mapping"):
+        text = mapping["reason"] or "forwards {address} ({protocol})".format_map(mapping)
+        console.text(f"  router    {shown(text)}", indent=12)
     console.text(f"  api       {shown(found['api'] or 'off')}", indent=12)
     discovery = found["discovery"]
     console.text(

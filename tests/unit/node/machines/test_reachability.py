@@ -131,3 +131,9 @@ async def test_a_look_that_the_system_refuses_changes_nothing(monkeypatch: pytes
     with trio.fail_after(30), trio.CancelScope() as scope:
         await reach.run_look(changed)
     assert told == [(f"{WIFI.host}:9847",), (f"{TAILNET.host}:9847",)]
+
+
+def test_every_port_and_the_mapped_address_come_before_a_second_interface():
+    reach = Reachability([Endpoint("0.0.0.0", 9847), Endpoint("0.0.0.0", 443)], [], looking(WIFI, TAILNET))
+    reach.mapped = Endpoint("11.0.0.1", 9848)
+    assert reach.addresses() == ("192.168.1.7:9847", "11.0.0.1:9848", "192.168.1.7:443", "100.100.2.3:9847")

@@ -1,0 +1,37 @@
+"""Declaration of the port mapping."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+from node.base.features import Feature, Node
+from node.base.operations.call import Call
+from node.base.operations.server import OperationHandler
+from node.base.supervisor import Supervisor
+from node.machines.mesh import MESH
+from node.machines.port_mapping.mapper import PortMapper
+
+
+def _open(node: Node, nursery: Supervisor) -> PortMapper:
+    reach = node.get(MESH).reach
+    nonce = hashlib.blake2b(node.identity.node_id, digest_size=12, person=b"pcp").digest()
+    mapper = PortMapper(reach, lambda: node.live.current.port_mapping, node.overlay.speak, nonce)
+
+    async def status(handler: OperationHandler, call: Call) -> object:
+        found: Any = await handler(call)
+        return {**found, "port_mapping": mapper.state()}
+
+    async def doctor(handler: OperationHandler, call: Call) -> object:
+        found: Any = await handler(call)
+        return [*found, *(check._asdict() for check in mapper.checks())]
+
+    node.wrap("status", status)
+    node.wrap("doctor", doctor)
+    node.live.on_reload(mapper.look)
+    reach.on_change.append(mapper.look)
+    nursery.keep_running(PORT_MAPPING.name, mapper.run)
+    return mapper
+
+
+PORT_MAPPING: Feature[PortMapper] = Feature("port mapping", _open)
