@@ -165,7 +165,7 @@ class Connector:
                 if pipe.has_web_server:
                     pipe.remote = str(target)  # It is stored for the next time, and that server may need the name.
             except (NotAdmitted, PipeLost) as by_name:
-                if target.has_tls or target.ip or getattr(by_name, "notice", b""):
+                if target.has_tls or target.ip or (isinstance(by_name, NotAdmitted) and by_name.notice):
                     raise
                 # A web server needs the name, but a node refuses one that it does not advertise.
                 stream = await (self._tunnel(proxy, stack) if proxy else _connect(peer.host, peer.port))

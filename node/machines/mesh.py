@@ -37,6 +37,7 @@ from node.base.config.live import LiveSettings, keep_host_name, machine_name
 from node.base.config.settings import Settings
 from node.base.features import Feature, Node
 from node.base.home.paths import Home
+from node.base.home.service_proxy import load_proxy
 from node.base.journal.journal import open_journal
 from node.base.operations.caller import CallerGuard
 from node.base.peers import record_readers
@@ -49,7 +50,6 @@ from node.base.supervisor import run_supervised
 from node.base.system.account import user_name
 from node.base.system.build import software
 from node.base.system.port_owner import port_taken
-from node.base.system.service_proxy import load_proxy
 from node.machines.absences import Absences
 from node.machines.handshake import HandshakeFactory
 from node.machines.reachability import Reachability

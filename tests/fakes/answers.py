@@ -119,6 +119,7 @@ STATUS: dict[str, Any] = {
     "runs": "ask",
     "sandbox": "none",
     "sandbox_reason": HOSTILE,
+    "port_mapping": {"address": None, "protocol": None, "reason": HOSTILE},
     "sleep_reason": HOSTILE,
     "agents": {"claude": HOSTILE},
     "warnings": [f"beware {HOSTILE}"],

@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from node.base.home.paths import find_home
-from node.base.system.service_proxy import store_proxy
+from node.base.home.service_proxy import store_proxy
 from tests.lan.internet import PORT, Host, Internet, Site, open_internet
 from tests.process.nodes import until
 from tests.process.terminals import ask
@@ -169,7 +169,7 @@ def test_caddy_and_plain_nginx_lead_to_the_node_although_the_proxy_is_wrong(worl
     laptop = world.restart(world.home, HTTPS_PROXY=world.proxy("wrong"))
     until("it is linked", lambda: address_of_link(laptop) == URL, WAIT_S)
     for address in (f"wss://{NAME}:8443/hive", f"{NAME}:80", f"{world.web.address}:81"):
-        assert ask(laptop, "connect.any", **{"node": "vps"}, addresses=[address]) == address
+        assert ask(laptop, "connect.any", node="vps", addresses=[address]) == address
     laptop.resolve({"not-advertised.example.org": world.vps.address})
     laptop.run("connect", "vps", "not-advertised.example.org")
 

@@ -111,6 +111,7 @@ STATUS = {
     "runs": {"mine", "ask", "off"},
     "sandbox": text,
     "sandbox_reason": maybe(text),
+    "port_mapping": maybe({"address": maybe(text), "protocol": maybe(text), "reason": maybe(text)}),
     "sleep_reason": maybe(text),
     "agents": {},
     "warnings": [text],

@@ -18,12 +18,12 @@ from mesh.base.errors import MeshError, OurFault, Usage
 from node.base.config.file import Value
 from node.base.home.lock import lock_holder, make_home, write_note
 from node.base.home.paths import Home
+from node.base.home.service_proxy import store_proxy
 from node.base.operations.caller import refuse_agents_here
 from node.base.operations.checks import Check
 from node.base.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
 from node.base.system.processes import DARWIN
 from node.base.system.program import installed_command
-from node.base.system.service_proxy import store_proxy
 from node.base.system.systemd import SystemdService
 from node.base.system.user_service import Definition, service_environment
 from node.cli.client import call

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from ipaddress import IPv4Address
+from typing import Any
 from urllib.parse import urlsplit
 
 import h11
@@ -84,7 +85,7 @@ class Upnp:
         self._port = port
         self._location = location
         self._services: list[UpnpService] = []
-        self._mapped: tuple[UpnpService, dict[str, object]] | None = None
+        self._mapped: tuple[UpnpService, dict[str, Any]] | None = None
 
     async def map(self, outer_port: int, life_s: int) -> Lease:
         """Make or renew the mapping."""
@@ -92,7 +93,7 @@ class Upnp:
             service, ip = await self._connection()
             asked_s, last_port = life_s, outer_port + PORTS_MAX - 1
             while True:
-                key = {"NewRemoteHost": "", "NewExternalPort": outer_port, "NewProtocol": "TCP"}
+                key: dict[str, Any] = {"NewRemoteHost": "", "NewExternalPort": outer_port, "NewProtocol": "TCP"}
                 try:
                     await service.action("AddPortMapping").async_call(
                         **key,
