@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Mapping
 from itertools import islice
-from urllib.parse import urlsplit
 
 import trio
 
 from mesh.base.clock import Now
+from mesh.base.errors import Usage
 from mesh.base.names import NodeId, suffix
 from mesh.base.ports import Channels, Incoming, Member
 from mesh.join.forwarder import FORWARD_MESSAGES, ChannelPipe, ForwardInvites
 from mesh.join.invite_issuer import InviteIssuer
+from mesh.link.address import Address, endpoint_of
+from mesh.link.dial import parse_address
 from mesh.overlay.dial_policy import dialable
 from mesh.overlay.overlay import HeldLink
 from mesh.records.invite import TTL_S_MAX, InviteBody
@@ -84,7 +85,7 @@ class Forwarders:
 
     def _dialled(self, member: Member) -> str | None:
         held = self._links.get(member.node)
-        return held.address if held and held.address and is_public(held.address) else None
+        return held.address if held and held.address and not held.link.is_punched and is_public(held.address) else None
 
     def _addresses(self, member: Member) -> list[str]:
         """List a member's public addresses. Another person's machine must have proved its key there."""
@@ -131,13 +132,11 @@ class Forwarders:
 def is_public(address: str) -> bool:
     """Return whether an address fits into an invite and has the same meaning in every network."""
     try:
-        url = urlsplit(address if "://" in address else f"//{address}")
-    except ValueError:
+        found = Address(*parse_address(endpoint_of(address)))
+    except Usage:
         return False
-    host = url.hostname or ""
-    if url.scheme == "ssh" or len(address.encode()) > STATED_BYTES_MAX or not dialable(f"{host}:1", loopback=False):
+    if len(address.encode()) > STATED_BYTES_MAX or not dialable(address, loopback=False):
         return False
-    try:
-        return ipaddress.ip_address(host).is_global
-    except ValueError:
-        return "." in host and not host.endswith((".local", ".lan", ".internal", ".home.arpa"))
+    if found.ip is not None:
+        return found.ip.is_global
+    return "." in found.host and not found.host.endswith((".local", ".lan", ".internal", ".home.arpa"))

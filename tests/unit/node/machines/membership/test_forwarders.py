@@ -49,7 +49,10 @@ async def test_only_members_that_agree_are_chosen_and_another_persons_word_does_
         SimpleNamespace(unexpired=list),
         SimpleNamespace(members=lambda: members, heard={}),
         network.join(b"me"),
-        {b"proved": SimpleNamespace(address="11.0.5.2:1")},
+        {
+            b"proved": SimpleNamespace(address="11.0.5.2:1", link=SimpleNamespace(is_punched=False)),
+            b"mini": SimpleNamespace(address="11.0.6.2:1", link=SimpleNamespace(is_punched=True)),
+        },
         lambda: NOW,
     )
     assert list(await forwarders.choose(9)) == ["11.0.5.2:1", "wss://example.org/a", "[2e00::2]:1", "11.0.2.2:1"]
