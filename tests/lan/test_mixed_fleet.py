@@ -16,6 +16,8 @@ from tests.process.nodes import until
 from tests.released.installation import V0_1_0, V0_2_0, Installation, version_of
 
 pytestmark = needs("nginx")
+WAIT_S = 180
+"""A relay that has opened many circuits refuses more for up to a minute."""
 CERTIFY = (
     "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=test "
     f"-addext subjectAltName=DNS:{NAME}"
@@ -34,7 +36,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Host, Host
         vps.up("--advertise", URL, "--advertise", f"{vps.address}:{PORT}")
         net.add_server(mini, home, vps, "--role", "relay")
         laptop.ask("join", mini.ask("invite")["link"])
-        until("the hole is punched", lambda: laptop.sees(mini) and mini.sees(laptop), 180)
+        until("the hole is punched", lambda: laptop.sees(mini) and mini.sees(laptop), WAIT_S)
         yield laptop, mini, vps
 
 
@@ -50,6 +52,7 @@ def test_a_machine_with_only_port_443_joins_through_the_relays_url(fleet: tuple[
     desk.up().ask("join", invite["link"])
     until("it has its links", lambda: desk.sees(vps) and desk.link_to(mini) == mini.link_to(desk) == "circuit")
     check_run(desk, mini)
+    desk.end()
 
 
 @pytest.mark.parametrize("wheel", [V0_1_0, V0_2_0], ids=version_of)
@@ -70,11 +73,11 @@ def test_a_released_machine_joins_through_the_relay_and_stays(
     def is_relayed() -> bool:
         return all(old.link_to(other) == other.link_to(old) == "circuit" for other in (laptop, mini))
 
-    until("it has its circuits", is_relayed)
+    until("it has its circuits", is_relayed, WAIT_S)
     check_run(old, mini)
     old.end()
     old.up(*RUNS)
-    until("it is back by itself", is_relayed)
+    until("it is back by itself", is_relayed, WAIT_S)
     check_run(laptop, old)
     assert old.peer(vps)["addresses"] == [URL, f"{vps.address}:{PORT}"]
     old.end()

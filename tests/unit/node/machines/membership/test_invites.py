@@ -119,8 +119,8 @@ class Issuer:
         await trio.lowlevel.checkpoint()
         return b"HJ-used"
 
-    async def join(self) -> object:
-        """Join by a link with one address, while discovery is off."""
+    async def join(self, *earlier: str) -> object:
+        """Join by a link whose last address is this machine's, while discovery is off."""
         body = InviteBody(
             1,
             bytes(16),
@@ -132,7 +132,7 @@ class Issuer:
             NOW.wall_ms // 1000 + 600,
             True,
             "ana",
-            ("10.0.0.9:9847",),
+            (*earlier, "10.0.0.9:9847"),
         )
         invite = write_link(KEY, body)
         me = SimpleNamespace(name="mini", state="live")
@@ -163,6 +163,24 @@ async def test_join_tries_for_a_while_to_reach_a_machine_that_is_down(autojump_c
         await Issuer(2 * JOIN_TIMEOUT_S).join()
     assert "hivemesh config set advertise HOST:PORT" in failed.value.hint
     assert "an admin machine that this one can reach" in failed.value.hint
+
+
+async def test_join_passes_a_silent_address_and_talks_at_one_at_a_time(autojump_clock: trio.testing.MockClock) -> None:
+    hellos = []
+
+    class Slow(Issuer):
+        async def dial(self, address: str, converse: Any) -> None:
+            if address == "silent:1":
+                await trio.sleep_forever()
+            await converse(self)
+
+        async def send(self, message: bytes) -> None:
+            hellos.append(message)
+            await trio.sleep(10)
+
+    with pytest.raises(BadInvite, match="used already"):
+        await Slow(0).join("silent:1", "slow:1")
+    assert len(hellos) == 1
 
 
 async def test_the_issuer_is_found_behind_one_that_guesses():
