@@ -22,12 +22,12 @@ from mesh.link.dial import run_dial_over
 from mesh.link.link import Link
 from mesh.link.shared_port import connect_from
 from mesh.overlay.punch_policy import PAUSES_S, PunchBudget, public_address_untrusted
-from mesh.records.kinds import PRESENCE
 from node.base.config.addresses import Endpoint
 from node.base.features import Feature, Node
 from node.base.messages.hole_punch import MESSAGE_BYTES_MAX, PUNCH_MESSAGES, ObservedAddress, Punch
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import Conversation
+from node.base.peers.member_changes import PRESENCES_CAME
 from node.base.peers.purposes import PURPOSE_OBSERVED, PURPOSE_PUNCH, Purpose
 from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor
@@ -44,7 +44,7 @@ class HolePuncher:
 
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._overlay, self._mesh, self._nursery = node.overlay, node.get(MESH), nursery
-        self._changes = node.replica.changes({PRESENCE})  # Also notified when links change.
+        self._changes = node.replica.changes({PRESENCES_CAME})  # Also notified when links change.
         self._budget = PunchBudget()
         self._seen: set[Link] = set()
 

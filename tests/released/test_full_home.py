@@ -96,6 +96,8 @@ def printed(home: FullHome) -> dict[str, Any]:
     found = {line: laptop.lines(*line.format(**home.made).split(), cwd=home.shop) for line in COMMANDS}
     sessions = laptop.ask("fleet", "--all")
     return found | {
+        # A later version has more settings.
+        "config show": {row["key"]: row for row in found["config show"][0]},
         # The last week begins later as time passes.
         "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],
         "fleet": {

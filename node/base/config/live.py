@@ -31,6 +31,7 @@ LIVE_KEYS = frozenset(
         "relay",
         "relay_on_battery",
         "relay_bytes_s",
+        "port_mapping",
         "runs",
         "updates",
         "policy",

@@ -17,10 +17,10 @@ from mesh.base.ports import Member
 from mesh.link.dial import run_dial_over
 from mesh.link.handshake import HandshakeRefused
 from mesh.link.link import Link
-from mesh.records.kinds import PRESENCE
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.peers.machine_names import find_other, title
+from node.base.peers.member_changes import PRESENCES_CAME
 from node.base.storage.state_file import Json, StateFile
 from node.base.supervisor import Supervisor, contained, run_supervised
 from node.base.system.ssh import SshTarget, parse_target
@@ -75,7 +75,7 @@ class SshRoutes:
         self._file = StateFile[list[_Route]](node.home.ssh_routes_file, [], _decode, _encode)
         self._changed = Wakeup()
         node.overlay.other_dialler = self
-        nursery.keep_running(_SUBJECT, self._run_changes, node.replica.changes({PRESENCE}))
+        nursery.keep_running(_SUBJECT, self._run_changes, node.replica.changes({PRESENCES_CAME}))
         for route in self._file.state:
             nursery.start_soon(self._keep, route)
 

@@ -9,7 +9,7 @@ from tests.manual.scenes import TYPE_BACK, alone, paste, scene
 from tests.process.ssh_host import SshHost
 
 
-@scene("guides/machines.md")
+@scene("guides/machines.md", not_run={"--role relay": "needs NATs and a server; tests/lan/test_ssh_servers.py runs it"})
 def machines(read: Reader) -> None:
     laptop, mini = alone(read), read.machines["mini"]
     read.run("join", keys=paste(read.run("invite")))
