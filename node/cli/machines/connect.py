@@ -23,7 +23,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "address",
         metavar="ADDRESS",
         nargs="?",
-        help=f"HOST[:PORT] (default port: {MESH_PORT}), wss://NAME/PATH or ssh://[USER@]HOST[:PORT]",
+        help=f"HOST[:PORT] (default port: {MESH_PORT}), wss://NAME/PATH, or an ssh:// URL with any user and port",
     )
     parser.add_argument("--remove", action="store_true", help="remove the ssh route to the machine")
     parser.set_defaults(act=_connect)
