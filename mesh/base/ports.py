@@ -88,6 +88,11 @@ class Member:
         return self.mine and not self.roles.isdisjoint(READING_ROLES)
 
     @property
+    def is_mere_relay(self) -> bool:
+        """True if its only role is relay."""
+        return self.roles == {"relay"}
+
+    @property
     def is_mere_worker(self) -> bool:
         """True for a worker of this owner that may not read; it gets only holds, quotas and what comes with a task."""
         return self.mine and "worker" in self.roles and not self.is_reader

@@ -202,7 +202,9 @@ class InboxHandlers:
         """List the owner's machines, each with ``hooks``: true, false, or null if it did not answer."""
         me = self.replica.me
         others = [
-            member for member in self.replica.members() if member.mine and member.is_in and member.state != "gone"
+            member
+            for member in self.replica.members()
+            if member.mine and member.is_in and member.state != "gone" and not member.is_mere_relay
         ]
         found: dict[NodeId, bool | None] = {me.node: self.has_hooks()}
 

@@ -7,6 +7,7 @@ from itertools import islice
 
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
+from mesh.overlay.dial_policy import PAUSED
 from mesh.overlay.overlay import Overlay
 from mesh.replica.replica import Replica
 from node.base.operations.checks import Check
@@ -31,11 +32,12 @@ class Absences:
         links = self.overlay.links
         apart = [one for one in members if one.is_in and not (one.node in links and links[one.node].is_direct)]
         away = [one for one in apart if one.state in ("stale", "gone") and (one.mine or not links)]
+        away.sort(key=lambda one: not one.is_mere_relay)  # It may be why the others are away.
         untried = (
             Check("addresses", "ok", f"{address} of {self._name(one)} is not tried: {why}")
             for one in apart
             for address, why in self.overlay.addresses_of(one.node).items()
-            if why
+            if why and (why != PAUSED or one.state != "live")
         )
         return [*map(self._judge, away[:NAMED_MAX]), *islice(untried, NAMED_MAX)] if self.replica.me.is_in else []
 
@@ -49,7 +51,9 @@ class Absences:
     def _judge(self, member: Member) -> Check:
         public = (node for node, held in self.overlay.links.items() if held.address and not is_private(held.address))
         relay = next((one.name for one in map(self.replica.member, public) if one and "relay" in one.roles), "")
-        where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay)
+        relays = (one for one in self.replica.members() if one.is_mere_relay and one.is_in and one.node != member.node)
+        absent_relay = next((one.name for one in relays if not one.linked), "")
+        where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay, absent_relay)
         return judge_absence(member, self._name(member), self.overlay.dial_failure(member.node), where)
 
     def _name(self, member: Member) -> str:

@@ -94,11 +94,13 @@ class Whereabouts:
         addresses: That machine's, each with the reason why it is not tried, or empty.
         local: This machine's.
         relay: Name of a relay that this machine has reached at a public address, or empty.
+        absent_relay: Name of a machine that only relays and is not reached, or empty.
     """
 
     addresses: Mapping[str, str]
     local: Sequence[LocalAddress]
     relay: str = ""
+    absent_relay: str = ""
 
 
 def _ip_of(address: str) -> IPv4Address | IPv6Address | None:
@@ -134,7 +136,10 @@ def _judge_place(name: str, where: Whereabouts) -> tuple[str, str] | None:
         return None
     why = f"it has only a private address ({ips[0]}), and this machine is on another network"
     if where.relay:
-        return f"{why}; {where.relay} does not lead to it either", "wake it; if it is on, there: hivemesh doctor"
+        mend = "wake it, or wait a minute if the relay has just started; else there: hivemesh doctor"
+        return f"{why}; {where.relay} does not lead to it either", mend
+    if where.absent_relay:
+        return f"{why}; the relay {where.absent_relay} is not reached either", "to see why: hivemesh machine list"
     return why, f"use a VPN, or add a relay from its network: {_ADD_RELAY}"
 
 

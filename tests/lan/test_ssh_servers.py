@@ -88,3 +88,11 @@ def test_a_relay_with_a_private_address_carries_the_fleet_and_reads_nothing(tmp_
         assert b"GET /mesh" in packets
         assert PLANTED.encode() in mini.bytes_at_rest()
         assert PLANTED.encode() not in packets + vps.bytes_at_rest()
+
+        assert "promote mini" in laptop.run("--json", "doctor", code=None).out
+        assert "cannot read your sessions" in laptop.run("machine", "key", "promote", "vps", code=None).err
+        assert "vps" not in laptop.run("inbox").err
+        vps.run("down")
+        until("the cause is named", lambda: "the relay vps is not reached" in laptop.run("peers").err, WAIT_S)
+        laptop.run("--yes", "machine", "remove", "mini")
+        assert "promote vps" not in laptop.run("--json", "doctor", code=None).out

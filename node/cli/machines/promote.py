@@ -6,6 +6,7 @@ import argparse
 from typing import Any
 
 from mesh.base.errors import Refused
+from mesh.base.ports import READING_ROLES
 from node.cli.client import call
 from node.cli.console import Console, shown
 
@@ -30,6 +31,8 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
             f"{name} will be able to invite, approve, expel and renew"
             + (f", and gets {shown(plan['owner'])}'s key" if plan["owner_key"] else "; no key is sent to it")
         )
+        if plan["mine"] and set(plan["roles"]).isdisjoint(READING_ROLES):
+            console.warn(f"warning: {name} cannot read your sessions, lessons and spending now; as an admin it can")
     if not console.ask(f"Promote {name}?"):
         raise Refused(f"{name} was not promoted", reason="needs_yes", hint="to confirm, answer y or add --yes")
     found: Any = call(console.home, "mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})

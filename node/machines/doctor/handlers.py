@@ -122,12 +122,13 @@ class DoctorHandler:
     def _admins(self) -> list[Check]:
         """Check that another machine of the owner is an admin too, in case this one is lost."""
         replica = self.machines.replica
-        own = [member for member in replica.members() if member.mine and member.is_in]
+        # A relay or a worker was invited so that it cannot read, which a promotion would end.
+        own = [member for member in replica.members() if member.is_reader and member.is_in]
         if "admin" not in replica.me.roles:
             return []
         if not own:
             found = (
-                "this is your only machine; if it is lost, no other one of yours can invite, approve, expel and renew"
+                "this is your only machine with your keys; if it is lost, no other can invite, approve, expel and renew"
             )
             return [Check("admins", "ok", found, "when a second one has joined: hivemesh machine key promote MACHINE")]
         if names := [member.name for member in own if "admin" in member.roles]:
