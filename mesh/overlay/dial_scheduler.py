@@ -341,8 +341,9 @@ class DialScheduler:
             for what, addresses, expected in candidates:
                 if len(self._connecting) >= DIALS_AT_ONCE_MAX:
                     break
-                self._connecting.add(what)
-                nursery.start_soon(self._attempt, nursery, what, addresses, expected)
+                if what not in self._connecting:  # After a restart, a machine is announced twice for a while.
+                    self._connecting.add(what)
+                    nursery.start_soon(self._attempt, nursery, what, addresses, expected)
             with trio.move_on_at(float("inf") if settled else next_tick(LOOK_S)):
                 await self._look_now.wait()
 

@@ -26,7 +26,7 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         )
     if not console.as_json:
         console.note(f"{name} of {shown(plan['owner'])}: {shown(plan['fingerprint'])}")
-        console.note("compare this fingerprint with the one that the machine shows, there: hivemesh mesh identity")
+        console.note("compare this fingerprint with the one that the machine shows, there: hivemesh machine key show")
         console.note(
             f"{name} will be able to invite, approve, expel and renew"
             + (f", and gets {shown(plan['owner'])}'s key" if plan["owner_key"] else "; no key is sent to it")
