@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from mesh.base.errors import Refused, Usage
 from node.jobs.lead import lead
 from node.jobs.plan.plan import Plan
@@ -104,7 +106,10 @@ def handle(job: Job, event: Event, now: float) -> list[Action]:
         (lead.on_order if _is_for_lead(job, event.verb, event.step) else orders.carry_out)(turn, event)
     elif isinstance(event, Conditions):
         job.held, job.left_usd, job.machines = event.held, event.left_usd, event.machines
-        job.profile = job.profile or event.profile
+        if event.base and job.profile is None and not job.lead.is_begun:
+            job.base = job.line = event.base
+        if event.profile is not None:
+            job.profile = replace(event.profile, models=(job.profile or event.profile).models)
     elif isinstance(event, Started):
         _on_started(turn, event)
     elif not isinstance(event, Tick) and (pending := job.pending.pop(event.id, None)) is not None:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Size
 from node.base.messages.agents import COST_MICRO_MAX
+from node.base.messages.auto_setup import AutoSetup
 
 FILES_MAX = 256
 """Files that are put into the home of one task."""
@@ -28,6 +29,14 @@ Seconds = Annotated[int, Range(0, 1 << 22)]
 
 
 @dataclass(frozen=True, slots=True)
+class SecondSandbox:
+    """Setup of the sandbox in which a read-only agent can have commands run; the fields are those of a task."""
+
+    setup: Annotated[bytes, Size(0, 32)] = b""
+    auto_setup: AutoSetup | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class StepSpec:
     """Terms of a task that belongs to a job.
 
@@ -43,6 +52,7 @@ class StepSpec:
         is_begun: It continues begun work, and passes a hold.
         tool_calls: With ``polite_s``, the budget at which the agent is told to finish; 0 for none.
         stall_s: Time without any sign of work after which the agent is ended; 0 for none.
+        second_sandbox: None if a read-only agent can have nothing run.
     """
 
     job: Annotated[str, Size(1, 64)]
@@ -59,6 +69,7 @@ class StepSpec:
     tool_calls: Annotated[int, Range(0, 1 << 20)] = 0
     polite_s: Seconds = 0
     stall_s: Seconds = 0
+    second_sandbox: SecondSandbox | None = None
 
 
 @dataclass(frozen=True, slots=True)

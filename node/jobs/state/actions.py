@@ -80,6 +80,9 @@ class RunAgent(_Action, frozen=True, kw_only=True):
         tool_calls: With ``polite_s``, the budget at which it is told to finish; it is ended at 1.5 times.
         is_begun: Continues begun work, so a hold lets it pass.
         offer: Made first; an agent is started only if no session takes it.
+        without_cache: The setup runs anew, and its result replaces the cached one.
+        setup_may_fail: The agent starts even if the setup fails, since the step's own changes may have broken it.
+        may_run_code: A read-only agent can have commands run in a second sandbox.
     """
 
     step: str
@@ -101,6 +104,9 @@ class RunAgent(_Action, frozen=True, kw_only=True):
     polite_s: int | None = None
     is_begun: bool = False
     offer: Offer | None = None
+    without_cache: bool = False
+    setup_may_fail: bool = False
+    may_run_code: bool = False
 
 
 class RunCommand(_Action, frozen=True, kw_only=True):
@@ -112,6 +118,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
         must_run: A check whose earlier pass says nothing, because it is not about files.
         is_unproved: Found in the repository and not agreed to, so it needs a sandbox and gets no private files.
         expects_failure: It is meant to be red, so its failure teaches nothing.
+        without_cache: The setup runs anew, and its result replaces the cached one.
     """
 
     step: str
@@ -128,6 +135,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
     is_unproved: bool = False
     expects_failure: bool = False
     is_begun: bool = False
+    without_cache: bool = False
 
 
 class AskModel(_Action, frozen=True, kw_only=True):

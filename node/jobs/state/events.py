@@ -48,6 +48,9 @@ class Ended(_Result, frozen=True, kw_only=True):
         output: More of a failed command's output than ``tail``, for the history, which clears it.
         is_quarantined: Only tests in quarantine failed.
         by_session: A role's session did the work, and ``task`` is the id of its message.
+        lacks: What a failed task's environment seems to lack: ``setup`` if the setup failed and nothing else ran, else
+            words such as ``the program uv`` or ``the module hypothesis``. Equal for the same cause.
+        diagnosis: Sentences for the user about ``lacks``, with the remedy if one is known.
     """
 
     outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
@@ -69,6 +72,8 @@ class Ended(_Result, frozen=True, kw_only=True):
     output: str = ""
     is_quarantined: bool = False
     by_session: bool = False
+    lacks: str = ""
+    diagnosis: str = ""
 
 
 class Judged(_Result, frozen=True, kw_only=True):
@@ -76,12 +81,15 @@ class Judged(_Result, frozen=True, kw_only=True):
 
     Attributes:
         is_answered: False if no model could be asked, which another attempt of the writer would not change.
+        cost_usd: None if unknown.
     """
 
     passed: bool
     reasons: tuple[str, ...] = ()
     took_ms: int = 0
     is_answered: bool = True
+    cost_usd: float | None = None
+    tokens: int = 0
 
 
 class Inspected(_Result, frozen=True, kw_only=True):
@@ -181,13 +189,15 @@ class Conditions(Struct, frozen=True, kw_only=True):
         held: The reason why no new step may start, or empty.
         left_usd: Money that the limits leave to this job, or None.
         machines: Machines that can take its tasks.
-        profile: The repository's profile, once it is in use.
+        profile: The repository's profile, once it is in use, and again when a person has changed it.
+        base: With the first profile, the commit from which the job starts if it is not the one that it was made with.
     """
 
     held: str = ""
     left_usd: float | None = None
     machines: int = 1
     profile: Profile | None = None
+    base: str = ""
 
 
 class Tick(Struct, frozen=True):

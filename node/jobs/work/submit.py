@@ -23,7 +23,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in, take_snapshot
 from node.base.git.tree_refs import STORED, stored_tree_refs, storing_tree_refs
 from node.base.messages.agents import BUDGET_CENTS_MAX, AgentSpec
-from node.base.messages.steps import StepSpec
+from node.base.messages.steps import SecondSandbox, StepSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
@@ -133,6 +133,8 @@ class StepSubmitter:
         else:
             step = replace(step, is_unproved=action.is_unproved, drops_changes=action.is_check)
         setup = b"" if step.read_only else await self.setup_of(repository, action.commit)
+        if isinstance(action, RunAgent) and action.may_run_code:
+            step = replace(step, second_sandbox=SecondSandbox(await self.setup_of(repository, action.commit)))
         if setup and not step.is_unproved and not context.store.has_agreed_setup(setup):
             step = replace(step, is_unproved=True, note=UNPROVED_NOTE)
         settings, kind = context.settings, KIND_AGENT if isinstance(action, RunAgent) else KIND_RUN
