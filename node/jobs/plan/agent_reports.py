@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from node.jobs.plan.document import DOCUMENT_BYTES_MAX, Document, read_document_untrusted
 from node.jobs.plan.errors import PlanError, Problem, quoted
-from node.jobs.plan.fields import Fields
+from node.jobs.plan.fields import TEXT_CHARS_MAX, Fields
 
 __all__ = [
     "DOCUMENT_BYTES_MAX",
@@ -23,7 +23,21 @@ __all__ = [
 
 REASONS_CHARS_MAX = 4096
 """Characters that are kept of a summary, a finding or a verifier's reasons."""
-_REVISION = re.compile(r"\w[\w./~^-]*", re.ASCII)
+_REVISION = re.compile(r"\w[\w./~^-]{0,127}", re.ASCII)
+_LINE = re.compile(r"\D{0,8}(\d{1,8})(?!\d)", re.ASCII)
+_VERDICTS: dict[str, Literal["approve", "changes"]] = {
+    "approved": "approve",
+    **dict.fromkeys(("request_changes", "changes_requested", "needs_changes", "reject", "rejected"), "changes"),
+}
+_WEIGHTS: dict[str, Literal["critical", "important", "minor"]] = {
+    **dict.fromkeys(("blocker", "blocking"), "critical"),
+    **dict.fromkeys(("major", "high", "medium"), "important"),
+    **dict.fromkeys(("nit", "nitpick", "low", "trivial", "suggestion"), "minor"),
+}
+_SUBJECTS: dict[str, Literal["code", "brief"]] = dict.fromkeys(
+    ("test", "tests", "doc", "docs", "documentation", "style", "security", "performance", "config"), "code"
+)
+"""Other words for ``code``. ``brief`` has none, since a finding about the brief does not stop a step."""
 _PASS = re.compile(r"[\s*_`#]*+PASS[*_`]*+[ \t]*+(?:[:.!,\u2013\u2014]|- |\r?\n|\Z)")
 _FAIL = re.compile(r"^[ \t*_`#>-]*+FAIL(?:ED)?\b[*_`]*+:?[*_`]*+", re.MULTILINE)
 
@@ -35,6 +49,7 @@ class DoneReport(Struct, frozen=True, omit_defaults=True):
         test: The name of the test that it wrote.
         red: The revision at which that test fails.
         blocked: The reason why it cannot go on, which ``text`` explains.
+        disputed: Why it did not act on a finding of the review.
     """
 
     summary: str = ""
@@ -42,6 +57,7 @@ class DoneReport(Struct, frozen=True, omit_defaults=True):
     red: str = ""
     blocked: Literal["", "question", "size", "environment"] = ""
     text: str = ""
+    disputed: str = ""
 
 
 class Finding(Struct, frozen=True, omit_defaults=True):
@@ -68,38 +84,46 @@ def parse_done_untrusted(data: bytes) -> DoneReport:
         PlanError: With all its problems.
     """
     document, fields, problems = _open(data, "done.json")
+    red = fields.raw("red")
+    if document.value.get("blocked") is False:
+        fields.raw("blocked")
     report = DoneReport(
         summary=fields.text("summary")[:REASONS_CHARS_MAX],
         test=fields.text("test", chars_max=512).strip(),
-        red=fields.text("red", chars_max=128).strip(),
+        red=red if isinstance(red, str) and _REVISION.fullmatch(red) and ".." not in red else "",
         blocked=fields.word(("question", "size", "environment"), "blocked") or "",
         text=fields.text("text")[:REASONS_CHARS_MAX],
+        disputed="\n".join(fields.texts("disputed", chars_max=TEXT_CHARS_MAX) or ())[:REASONS_CHARS_MAX],
     )
-    if report.red and (not _REVISION.fullmatch(report.red) or ".." in report.red):
-        fields.report("red", f"'red' is the id of a commit, not {quoted(report.red)}")
     if report.test.startswith("-") or not report.test.isprintable():
         fields.report("test", f"'test' is the name of one test, not {quoted(report.test)}")
     if report.blocked and not report.text.strip():
         fields.report("blocked", "'blocked' needs a 'text' that says what blocks the work")
-    _close(document, fields, problems)
+    if not (report.summary or report.blocked):  # Then an unknown key may be its way to say that it is blocked.
+        fields.close()
+    _raise_any(document, problems)
     return report
 
 
 def parse_verdict_untrusted(data: bytes) -> Verdict:
-    """Read a ``verdict.json``.
+    """Read a ``verdict.json``. Unknown keys are ignored, except those of an approval that may hold an objection.
 
     Raises:
         PlanError: With all its problems.
     """
     document, fields, problems = _open(data, "verdict.json")
-    word = fields.word(("approve", "changes"), "verdict")
+    word = fields.word(("approve", "changes"), "verdict", synonyms=_VERDICTS)
     if word is None and not problems:
         fields.report("verdict", "'verdict' is missing; it is approve or changes")
     fields.text("summary")
-    findings = tuple(_finding(one) for one in fields.tables("findings"))
+    tables = fields.tables("findings", text_as="text")
+    findings = tuple(map(_finding, tables))
     if word == "changes" and not findings:
         fields.report("verdict", "'changes' needs at least one entry in 'findings'")
-    _close(document, fields, problems)
+    for table in () if word == "changes" and findings else (fields, *tables):
+        table.skip_remarks()
+        table.close()
+    _raise_any(document, problems)
     return Verdict("approve" if word == "approve" else "changes", findings)
 
 
@@ -123,17 +147,20 @@ def parse_pass_untrusted(text: str) -> tuple[bool, str]:
 
 
 def _finding(fields: Fields) -> Finding:
-    if not fields.has("text"):
+    text = next(filter(fields.has, ("text", "message", "description")), "")
+    if not text:
         fields.report("text", "a finding needs a 'text'")
-    finding = Finding(
-        weight=fields.word(("critical", "important", "minor"), "weight", "severity") or "important",
-        about=fields.word(("code", "brief"), "about") or "code",
-        file=fields.text("file", chars_max=1024).removeprefix("./"),
-        line=fields.whole("line", low=0, high=10**8) or None,
-        text=fields.text("text")[:REASONS_CHARS_MAX],
+    line = fields.raw("line")
+    line = line[0] if isinstance(line, list) and line else line
+    first = _LINE.match(line) if isinstance(line, str) else None
+    line = int(first[1]) if first else line
+    return Finding(
+        weight=fields.word(("critical", "important", "minor"), "weight", "severity", synonyms=_WEIGHTS) or "important",
+        about=fields.word(("code", "brief"), "about", synonyms=_SUBJECTS) or "code",
+        file=fields.text("file", "path", chars_max=1024).removeprefix("./"),
+        line=line if type(line) is int and 0 < line <= 10**8 else None,
+        text=fields.text(text or "text")[:REASONS_CHARS_MAX],
     )
-    fields.close()
-    return finding
 
 
 def _open(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
@@ -144,7 +171,6 @@ def _open(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
     return document, Fields(document.value, (), problems), problems
 
 
-def _close(document: Document, fields: Fields, problems: list[Problem]) -> None:
-    fields.close()
+def _raise_any(document: Document, problems: list[Problem]) -> None:
     if problems:
         raise PlanError(document.sentences(problems))

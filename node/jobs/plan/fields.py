@@ -73,10 +73,11 @@ class Fields:
         found = (self._text(item, place, chars_max) for item, place in self._items(value, self.places[keys[0]]))
         return tuple(dict.fromkeys(text for text in found if text.strip()))
 
-    def word(self, words: tuple[Word, ...], *keys: str) -> Word | None:
-        """Return one of some words, in any case; None if it is missing."""
+    def word(self, words: tuple[Word, ...], *keys: str, synonyms: Mapping[str, Word] | None = None) -> Word | None:
+        """Return one of some words, in any case; None if it is missing. In a synonym, ``_`` stands for a space too."""
         text = self.text(*keys).strip()
-        found = next((word for word in words if word.lower() == text.lower()), None)
+        meant = (synonyms or {}).get(re.sub("[ -]", "_", text.lower()))
+        found = next((word for word in words if word.lower() == text.lower()), meant)
         if text and found is None:
             self.report(keys[0], f"{self._spelled(keys[0])} is one of {', '.join(words)}, not {quoted(text)}")
         return found
@@ -128,6 +129,12 @@ class Fields:
             else:
                 self._add(place, f"{self._spelled(keys[0])} is a list of tables, and {_described(item)} is none")
         return found
+
+    def skip_remarks(self) -> None:
+        """Drop the unread keys that have a text, a number or an empty list, unless one looks like a misspelled key."""
+        for key, (value, _) in list(self._left.items())[:ITEMS_MAX]:
+            if (type(value) in (str, int, float) or value in ([], {})) and not suggestion(key, self._known):
+                del self._left[key]
 
     def close(self) -> None:
         """Report every key that nobody read."""
