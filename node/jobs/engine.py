@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from mesh.base.errors import Refused, Usage
 from node.jobs.lead import lead
 from node.jobs.plan.plan import Plan
@@ -31,6 +29,7 @@ from node.jobs.state.events import (
 )
 from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings, Step
 from node.jobs.steps import (
+    base_check,
     budget,
     documents,
     escalation,
@@ -38,6 +37,7 @@ from node.jobs.steps import (
     graph,
     merge_queue,
     orders,
+    profile_change,
     refresh,
     review,
     schedule,
@@ -51,7 +51,12 @@ LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", 
 TASKS_MAX: Final = 12
 """Ids of its writers' tasks that a step keeps."""
 _PASSES_MAX: Final = 10_000
-_ON_COMMIT: Final = {"merge": merge_queue.on_merged, "refresh": refresh.on_merged, "documents": documents.on_written}
+_ON_COMMIT: Final = {
+    "merge": merge_queue.on_merged,
+    "refresh": refresh.on_merged,
+    "documents": documents.on_written,
+    "strays": verify.on_strays_dropped,
+}
 
 _Outcome = Ended | Judged | Inspected | Merged | Answered | Done | Failed
 
@@ -109,11 +114,11 @@ def handle(job: Job, event: Event, now: float) -> list[Action]:
         if event.base and job.profile is None and not job.lead.is_begun:
             job.base = job.line = event.base
         if event.profile is not None:
-            job.profile = replace(event.profile, models=(job.profile or event.profile).models)
+            profile_change.adopt(turn, event.profile)
     elif isinstance(event, Started):
         _on_started(turn, event)
     elif not isinstance(event, Tick) and (pending := job.pending.pop(event.id, None)) is not None:
-        if isinstance(event, Ended):
+        if isinstance(event, Ended | Judged):
             budget.book(job, pending, event)
         if not pending.is_dropped:
             (lead.on_result if pending.is_lead else _on_result)(turn, pending, event)
@@ -191,6 +196,7 @@ def _on_started(turn: Turn, event: Started) -> None:
     if pending is None or event.task in ("", pending.task):
         return
     pending.task, pending.node, pending.name, pending.choice = event.task, event.node, event.name, event.choice
+    pending.since = turn.now
     if pending.is_dropped:
         return
     if event.note:
@@ -210,6 +216,9 @@ def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     """Hand a result to the part that awaits it."""
     if pending.step:
         _on_step_result(turn, turn.job.steps[pending.step], pending, event)
+    elif pending.stage == "base":
+        assert isinstance(event, Ended | Answered | Failed)
+        base_check.on_result(turn, pending, event)
     elif pending.kind == "Ask":
         assert isinstance(event, Answered | Failed)
         full_check.on_answer(turn, event)
@@ -228,7 +237,7 @@ def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -
             verify.on_command(turn, step, pending, event)
         case "model" | "agent" | "review", Ended() | Judged() | Failed():
             review.on_result(turn, step, pending, event)
-        case "merge" | "refresh" | "documents", Merged() | Failed():
+        case "merge" | "refresh" | "documents" | "strays", Merged() | Failed():
             _ON_COMMIT[pending.stage](turn, step, event)
         case "train", Ended() | Failed():
             merge_queue.on_checked(turn, step, pending, event)

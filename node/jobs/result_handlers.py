@@ -19,6 +19,7 @@ from node.jobs.branch.base import as_text
 from node.jobs.branch.branch import CUT_OFF, JobBranch, discarded_copy
 from node.jobs.engine import check_order
 from node.jobs.fleet_jobs import FleetJobs
+from node.jobs.lead.documents import cautions_of
 from node.jobs.service.check_claims import check_delivery
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
@@ -128,6 +129,7 @@ async def _accept(node: Node, jobs: FleetJobs, call: Call) -> object:
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
         "next": list(done.next),
+        "cautions": cautions_of(job),
         **done.written.json(as_text),
     }
 
@@ -167,4 +169,4 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
         top, plan, written = await apply(
             job_branch, job.line, _cwd(call), agree, yes_executes=call.flag("yes_executes")
         )
-        return shown(top, plan) | written.json()
+        return shown(top, plan) | written.json() | {"cautions": cautions_of(job)}

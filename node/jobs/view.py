@@ -9,8 +9,8 @@ import msgspec
 
 from mesh.base.clock import rfc3339
 from node.jobs import engine
-from node.jobs.lead import lead
-from node.jobs.state.job import STEP_ENDED, Job, Result, Step
+from node.jobs.lead import documents, lead
+from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
 from node.jobs.steps import budget, commands, full_check
 from node.jobs.steps.turn import brief
 
@@ -65,6 +65,7 @@ def job_json(
         lessons: Ids of the lessons that each step was shown.
         details: False leaves the log and the steps' checks, findings, reports and actions empty.
     """
+    running = {one.step: one for one in job.pending.values() if one.task and not one.is_dropped}
     actions = [one for one in _JOB_ACTIONS if job.is_planned or one[0] not in (*engine.LEAD_VERBS, "say")]
     return {
         "job": job.id,
@@ -83,7 +84,12 @@ def job_json(
         "base": {"branch": job.branch or None, "commit": job.base},
         "line": job.line,
         "checked": full_check.is_checked(job),
-        "steps": [_step_json(job, step, (lessons or {}).get(key, ()), details) for key, step in job.steps.items()],
+        "steps": [
+            _step_json(job, step, (lessons or {}).get(key, ()), details) | {"running": _running_json(running.get(key))}
+            for key, step in job.steps.items()
+        ],
+        "running": _running_json(running.get("")),
+        "cautions": documents.cautions_of(job) if details else [],
         "inbox": list(inbox),
         "handled": [],
         "untrusted": None,
@@ -134,6 +140,19 @@ def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _
         "tokens": step.tokens,
         "reason": step.reason or None,
         "actions": _actions(job, plan.name, _STEP_ACTIONS) if details else [],
+    }
+
+
+def _running_json(pending: Pending | None) -> _Row | None:
+    """Describe the task that runs now for a step, or for the job as a whole."""
+    if pending is None:
+        return None
+    return {
+        "what": pending.check.kind if pending.check else pending.stage,
+        "task": pending.task,
+        "name": pending.name or None,
+        "agent": pending.choice.agent or None,
+        "since": rfc3339(int(pending.since * 1000) or None),
     }
 
 

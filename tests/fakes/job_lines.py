@@ -101,10 +101,16 @@ class JobLine:
         return commit
 
     def passes(self, commit: str, command: str) -> bool:
-        """Run a check on a fresh copy of a commit."""
+        """Tell whether a check passes on a fresh copy of a commit."""
+        return self.run(commit, command).returncode == 0
+
+    def run(self, commit: str, command: str) -> subprocess.CompletedProcess[str]:
+        """Run a command on a fresh copy of a commit; ``stdout`` has both streams."""
         folder = self.top.with_name("checked")
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         git(self.top, "archive", "-o", str(folder.with_suffix(".tar")), commit)
         subprocess.run(["tar", "-xf", folder.with_suffix(".tar")], cwd=folder, check=True)
-        return subprocess.run(["sh", "-c", command], cwd=folder, capture_output=True, check=False).returncode == 0
+        return subprocess.run(
+            ["sh", "-c", f"exec 2>&1; {command}"], cwd=folder, capture_output=True, text=True, check=False
+        )

@@ -52,8 +52,8 @@ class Call:
 
 @dataclass
 class Reply:
-    """The end of a task. A file of None is deleted; ``red`` is committed before ``files``; a dictionary in ``letters``
-    becomes JSON.
+    """The end of a task. A file of None is deleted; ``red`` has files too, of which the report names the first as
+    the test; a dictionary in ``letters`` becomes JSON.
     """
 
     files: dict[str, str | None] = field(default_factory=dict)
@@ -68,6 +68,7 @@ class Reply:
     context_pct: int = 10
     outside: str = ""
     is_quarantined: bool = False
+    lacks: str = ""
 
 
 def prompt_of(action) -> str:
@@ -258,7 +259,8 @@ class World:
         if action.id not in self.nodes:
             turn = len(self.nodes) % len(MACHINES)
             self.nodes[action.id] = min(
-                MACHINES[turn:] + MACHINES[:turn], key=lambda one: one in action.placement.avoid
+                MACHINES[turn:] + MACHINES[:turn],
+                key=lambda one: (one != action.placement.prefer, one in action.placement.avoid),
             )
         node, wish = self.nodes[action.id], getattr(action, "choice", None)
         other = "codex" if getattr(action, "unlike", None) and action.unlike.agent == "claude" else "claude"
@@ -274,9 +276,8 @@ class World:
             return e.Ended(id=action.id, task=task, outcome="cancelled")
         if self.random and action.step not in self.was_lost and self.random.random() < self.losses:
             self.was_lost.add(action.step)
-            return e.Ended(
-                id=action.id, task=task, outcome=self.random.choice(("lost", "limited")), reason="its machine is gone"
-            )
+            outcome = self.random.choice(("lost", "limited"))
+            return e.Ended(id=action.id, task=task, outcome=outcome, reason="its machine is gone", cost_usd=0.0)
         self.was_lost.discard(action.step)
         number = sum(one.action.step == action.step and stage_of(one.action) == stage for one in self.calls)
         call = Call(action, self.commits[action.commit][0], number, node)
@@ -306,7 +307,7 @@ class World:
             del files["*"]
         if reply.red:
             commit = self.commit(call.tree | reply.red, commit)
-            done |= {"test": next(iter(reply.red)), "red": commit}
+            done |= {"test": next(iter(reply.red))}
         tree = {path: text for path, text in (self.commits[commit][0] | files).items() if text is not None}
         if tree != self.commits[commit][0]:
             commit = self.commit(tree, commit)
@@ -330,6 +331,8 @@ class World:
             context_pct=reply.context_pct,
             outside=reply.outside,
             is_quarantined=reply.is_quarantined,
+            lacks=reply.lacks,
+            diagnosis=reply.lacks and f"a remedy for {reply.lacks}",
         )
 
     def _cancel(self, action: a.Cancel) -> e.Done:
@@ -350,10 +353,7 @@ class World:
             for word in command.split()
             if word.endswith(".sh")
         }
-        between, commit = [], action.new
-        while commit and commit != action.old:
-            between.append(commit)
-            commit = self.commits[commit][1]
+        tests = {path: text for path, text in new.items() if path.startswith("tests/")}
         return e.Inspected(
             id=action.id,
             changed=changed,
@@ -366,12 +366,13 @@ class World:
             pinned=tuple(path for path in asked if path in words),
             weakened=tuple(f"{path} is removed" for path in changed if path.startswith("tests/") and path not in new),
             markers=tuple(path for path in changed if MARKER in new.get(path, "")),
-            red=action.red if action.red in between else "",
+            changed_tests=tuple(f"{path}:" for path in changed if path.startswith("tests/") and path in old),
+            red=self.commit(old | tests, action.old) if action.test else "",
         )
 
     def _merge(self, action: a.Merge) -> e.Merged:
         onto, old, new = (self.commits[one][0] for one in (action.onto, action.old, action.new))
-        changed = _changed(old, new)
+        changed = [path for path in _changed(old, new) if action.only is None or matches_any(action.only, path)]
         conflicts = tuple(path for path in changed if onto.get(path) not in (old.get(path), new.get(path)))
         tree = onto | {
             path: f"{MARKER} {onto.get(path)} | {new.get(path)}" if path in conflicts else new.get(path)
@@ -379,7 +380,9 @@ class World:
         }
         tree = {path: text for path, text in tree.items() if text is not None}
         steering = tuple(
-            path for path in changed if path in onto and (path.startswith("tests/") or path == "package.json")
+            path
+            for path in changed
+            if path in onto and ((path.startswith("tests/") and path not in action.approved) or path == "package.json")
         )
         steering = steering if action.commands and not conflicts else ()
         control = self.commit(tree | {path: onto[path] for path in steering}, action.onto) if steering else ""
@@ -407,7 +410,7 @@ class World:
     def _hold_to_invariants(self, actions: list[a.Action]) -> None:
         job = self.job
         if job.budget_usd is not None and any(isinstance(one, a.RunAgent) for one in actions):
-            assert (job.cost_usd or 0) + budget.reserved_usd(job) <= job.budget_usd + 1e-6, (
+            assert (job.cost_usd or 0) + job.lost_usd + budget.reserved_usd(job) <= job.budget_usd + 1e-6, (
                 "more is set aside than the budget has"
             )
             assert all(one.budget_usd for one in actions if isinstance(one, a.RunAgent)), (

@@ -9,6 +9,7 @@ from mesh.base.errors import Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
+from node.cli.jobs.job_text import caution_lines
 from node.cli.set_aside import print_losses
 
 TYPE_CHECKING = False
@@ -96,6 +97,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_accepted(console: Console, found: Any) -> None:
+    _list_cautions(console, found)
     _list_files(console, found["files"])
     print_losses(console, found, found["files"][:SHOWN_MAX])
     branch = shown(found["branch"] or "the detached HEAD")
@@ -147,6 +149,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_applied(console: Console, found: Any) -> None:
+    _list_cautions(console, found)
     _list_files(console, found["files"])
     print_losses(console, found, found["files"][:SHOWN_MAX])
     count = counted(len(found["files"]), "file")
@@ -162,6 +165,11 @@ def _print_applied(console: Console, found: Any) -> None:
             "deleted by the job, but left out of your sparse checkout, so not deleted here: "
             f"{_some(found['not_deleted'])}"
         )
+
+
+def _list_cautions(console: Console, found: Any) -> None:
+    for line in caution_lines(found)[1:]:
+        console.note(line, quotes=True)
 
 
 def _list_files(console: Console, files: Sequence[Mapping[str, str]]) -> None:

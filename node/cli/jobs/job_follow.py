@@ -11,6 +11,7 @@ from node.cli.client import NodeGone, stream
 from node.cli.console import Console, shown
 from node.cli.jobs.job_text import (
     ENDED,
+    caution_lines,
     fold,
     lacks_profile,
     next_steps,
@@ -95,7 +96,8 @@ def report_end(job: Any, console: Console) -> int:
             console.warn(f"  {shown(job['reason'])}")
         ways = next_steps(job, console)
         items = [] if console.quiet else waiting_lines(job, console)
-        for line in (*items, *[""] * bool(items and ways), *ways):
+        cautions = caution_lines(job) if job["state"] == "ready" else []
+        for line in (*cautions, *items, *[""] * bool(items and ways), *ways):
             console.note(fold(line, sys.stderr), quotes=True)
     return 1 if job["state"] in ("failed", "cancelled", "discarded") else EXIT_NEEDS_PERSON if needs_person else 0
 

@@ -10,6 +10,7 @@ from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.jobs.job import JOBS
 from node.cli.jobs.job_text import (
+    caution_lines,
     money,
     next_steps,
     notable,
@@ -30,6 +31,21 @@ LOG_SHOWN_MAX = 8
 """Entries of the log that are printed without ``--log``, the last."""
 REASON_LINES_MAX = 6
 """Lines of a failed check's reasons that are printed without ``--log``, the last."""
+_RUNNING = {
+    "write": "writing",
+    "test": "writing the test",
+    "red": "the new test without the code",
+    "prove": "the new test",
+    "run": "verify",
+    "agent": "verify",
+    "control": "check with the old tests",
+    "full": "check",
+    "plan": "planning",
+    "lead": "the lead's turn",
+    "read_spec": "review of the specification",
+    "read_plan": "review of the plan",
+    "read_result": "review of the whole",
+}
 
 
 def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
@@ -122,7 +138,7 @@ def _print_job(console: Console, found: Any, arguments: argparse.Namespace) -> N
     _print_head(found, console)
     _print_steps(found, console, is_whole=arguments.log)
     _print_log(found, console, is_whole=arguments.log)
-    for line in waiting_lines(found, console):
+    for line in (*(caution_lines(found)[:-1] if found["state"] == "ready" else ()), *waiting_lines(found, console)):
         console.text(line)
     console.flush()
     if ways := next_steps(found, console):
@@ -179,6 +195,7 @@ def _print_head(job: Any, console: Console) -> None:
         "goal" if job["planned"] else "name": job["text"],
         "state": job["state"] + (f": {job['reason']}" if job["reason"] else ""),
         "progress": summary(job),
+        "now": _running(job),
         "base": (
             f"{job['project']}, the work tree{f' on {branch}' if (branch := base['branch']) else ''} as it was at the "
             "start"
@@ -237,6 +254,7 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
         if step["state"] == "waiting" and step["after"]
         else []
     )
+    lines += [f"now: {now}"] if (now := _running(step)) else []
     for check in step["checks"]:
         if not is_whole and check["attempt"] != step["attempt"]:
             continue
@@ -264,6 +282,15 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
             f"{place}{' ' * bool(place)}{' '.join(finding['text'].split())}"
         )
     return lines
+
+
+def _running(row: Any) -> str:
+    """Describe the task that runs now for a job or a step; an older machine tells none."""
+    if not (now := row.get("running")):
+        return ""
+    since = now["since"] and f" for {age(time.time() - datetime.fromisoformat(now['since']).timestamp())}"
+    who = f"{' by ' + now['agent'] if now['agent'] else ''}{' on ' + now['name'] if now['name'] else ''}"
+    return f"{_RUNNING.get(now['what'], now['what'])}{who}{since or ''}, task {now['task'][:8]}"
 
 
 def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:

@@ -26,6 +26,7 @@ _PASSING = frozenset({"waiting", "ready", "running", "checking"})
 _COUNTED = {
     "running": "running",
     "checking": "in checks",
+    "lead": "with the lead",
     "needs_human": "need you",
     "failed": "failed",
     "skipped": "skipped",
@@ -62,7 +63,7 @@ def money(usd: float | None) -> str | None:
 
 def summary(job: Any) -> str:
     """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
-    counts = Counter(step["state"] for step in job["steps"])
+    counts = Counter("lead" if step.get("stage") == "lead" else step["state"] for step in job["steps"])
     total = len(job["steps"])
     parts = [
         f"{counts['done']} of {total} step{'s' * (total != 1)} done"
@@ -120,6 +121,11 @@ def _without_repeat(item: Any) -> Any:
     """Cut an item's title where it goes on as its text begins."""
     start = item["command"].partition("\n")[0][:20]
     return item | {"what": item["what"].partition(f": {start}")[0]} if start else item
+
+
+def caution_lines(found: Any) -> list[str]:
+    """Return the changed tests and open findings of a job's result, between empty lines; an older machine has none."""
+    return ["", *map(shown, found["cautions"]), ""] if found.get("cautions") else []
 
 
 def next_steps(job: Any, console: Console) -> list[str]:

@@ -20,6 +20,7 @@ from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
 from node.jobs.branch.objects import Entry, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
+from node.jobs.plan.patterns import matches_any
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
 from node.tasks.state.context import TaskContext
@@ -71,7 +72,10 @@ class JobBranch:
                 if isinstance(action, WriteFiles):
                     return await self._write(objects, action)
                 await self.keep(action.new)
-                return await inspect_result(objects, action, self.base.commit)
+                found = await inspect_result(objects, action, self.base.commit)
+                if found.red:
+                    await self.keep(found.red)
+                return found
         except (MeshError, OSError) as fault:
             return Failed(id=action.id, reason=as_text(fault.message if isinstance(fault, MeshError) else str(fault)))
 
@@ -196,7 +200,12 @@ class JobBranch:
     async def _merge(self, objects: Objects, action: Merge) -> Merged:
         commits = {commit: await objects.read_commit(commit) for commit in {action.onto, action.old, action.new}}
         onto, new = commits[action.onto], commits[action.new]
-        tree, conflicts = await objects.merge(commits[action.old].tree, onto.tree, new.tree)
+        theirs = new.tree
+        if action.only is not None:
+            changes = await objects.changes(action.old, action.new)
+            others = {one.path: one.before for one in changes if not matches_any(action.only, one.path)}
+            theirs = await objects.with_files(theirs, others)
+        tree, conflicts = await objects.merge(commits[action.old].tree, onto.tree, theirs)
         # The date depends on nothing but the action, and a worker's wrong clock stays out of the user's history.
         at_s = max(
             self.base.at_s,

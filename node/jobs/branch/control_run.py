@@ -2,13 +2,14 @@
 
 A step that makes a check pass by changing tests, a manifest's scripts or a runner's settings is green by its own
 rules. The checks therefore run on the control too. Honest work passes both, since new tests and new dependencies
-do not make the old tests fail.
+do not make the old tests fail. Work that changes a behaviour with its tests passes if the approved plan named them.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
@@ -84,7 +85,7 @@ async def make_control(objects: Objects, action: Merge, merged: str) -> Control:
     rules = _Rules(
         branch_files, scripts, Links((path, texts.get(entry.id, "")) for path, entry in links.items()), texts
     )
-    restored = await trio.to_thread.run_sync(rules.restored, changes)
+    restored = await trio.to_thread.run_sync(rules.restored, changes, action.approved)
     if not restored:
         return Control()
     files: dict[str, Entry | None] = dict.fromkeys(_unneeded_tests(changes, commands, rules.folders))
@@ -115,14 +116,14 @@ class _Rules:
         self._branch_files = branch_files
         self.folders = {path[:at] for path in branch_files for at, char in enumerate(path) if char == "/"}
 
-    def restored(self, changes: Iterable[Change]) -> dict[str, Entry | bytes | None]:
+    def restored(self, changes: Iterable[Change], approved: Collection[str]) -> dict[str, Entry | bytes | None]:
         """Return the control's version of each steering file: the branch's, a new content, or None for no file."""
         has_tests = any(map(is_test, self._branch_files))
         found: dict[str, Entry | bytes | None] = {}
         for one in changes:
             # The first tests of a repository bring their own settings, and there is nothing to evade.
             version = self._version(one) if has_tests or one.before else one.after
-            if version != one.after:
+            if version != one.after and not (one.path in approved and self._is_plain_test(one)):
                 found[one.path] = version
         return found
 
@@ -146,6 +147,18 @@ class _Rules:
         if is_manifest(name) or name.endswith(".rs"):
             return self._mixed(name, change)
         return change.after
+
+    def _is_plain_test(self, change: Change) -> bool:
+        """Return whether a change can decide the outcome only of the tests in its own file."""
+        old, new = self._text(change.before), self._text(change.after)
+        return (
+            (is_test(change.path) or change.path.endswith(".rs"))
+            and not is_manifest(posixpath.basename(change.path))
+            and not any(map(self.only_steers, self._links.names(change.path)))
+            and old is not None
+            and new is not None
+            and not _taking_over(new) - _taking_over(old)
+        )
 
     def _is_of_new_project(self, path: str) -> bool:
         """Return whether a file has settings for a new folder only; ``conftest.py`` reaches further."""
@@ -186,6 +199,10 @@ class _Rules:
             if text == old or change.after is None
             else text.encode("utf-8", "replace")
         )
+
+
+def _taking_over(text: str) -> Counter[str]:
+    return Counter(line for line in text.split("\n") if _TAKES_OVER.search(line))
 
 
 def _restore_rust_tests(old: str, new: str) -> str:

@@ -10,20 +10,19 @@ import trio
 
 from node.base.messages.tasks import SETUP_PATH
 from node.jobs.branch.aliases import Links, folded
-from node.jobs.branch.base import as_text
+from node.jobs.branch.base import as_text, named
 from node.jobs.branch.command_files import find_pinned
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
-from node.jobs.branch.weakened_tests import find_weakened, is_test
+from node.jobs.branch.tests_only import write_tests_only
+from node.jobs.branch.weakened_tests import changed_lines, find_weakened, is_test
 from node.jobs.plan.patterns import matches_any, names_exactly
 from node.jobs.plan.protected import PROTECTED
 from node.jobs.state.actions import Inspect
 from node.jobs.state.events import Inspected
-from node.tasks.state.result import COLLECTOR_EMAIL
 
 PATHS_MAX = 5_000
 """Paths in one list of an event; all are judged, and further ones are left out of the list."""
 _MARKER = "^(<<<<<<<|>>>>>>>) "
-_FROM_HEAD = re.compile(r"HEAD(?:~(\d{1,4})|([~^]{0,20}))")
 
 
 async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspected:
@@ -76,11 +75,12 @@ async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspec
             ),
             pinned=listed(one.path for one in changes if not granted(one.path) and is_pinned(names(one.path), one)),
             weakened=tuple(map(as_text, find_weakened(_versions(tests, texts)))),
+            changed_tests=tuple(map(as_text, (*changed_lines(_versions(tests, texts)), *_unread(tests, texts)))),
             markers=listed(one.path for one in marked if _has_new_markers(one, texts)),
             red=red,
         )
 
-    red = await _find_red(objects, action)
+    red = await write_tests_only(objects, action, changes, texts) if action.test else ""
     return await trio.to_thread.run_sync(judge)
 
 
@@ -125,26 +125,18 @@ def _versions(changes: Iterable[Change], texts: Mapping[str, str]) -> list[tuple
     ]
 
 
+def _unread(changes: Iterable[Change], texts: Mapping[str, str]) -> list[str]:
+    """Name the changed tests that are too large to compare."""
+    paths = [
+        one.path
+        for one in changes
+        if one.before and is_test(one.path) and any(side and side.id not in texts for side in one[1:])
+    ]
+    return [f"too large to show: {named(paths)}"] if paths else []
+
+
 def _has_new_markers(change: Change, texts: Mapping[str, str]) -> bool:
     if change.after is not None and change.after.id not in texts:
         return True
     before, after = (len(re.findall(_MARKER, _text(texts, side), re.MULTILINE)) for side in change[1:])
     return after > before
-
-
-async def _find_red(objects: Objects, action: Inspect) -> str:
-    """Return the commit that ``action.red`` names if it is one of the step's own; the text is an agent's, so git never
-    gets it.
-    """
-    word = action.red.strip()
-    if not word:
-        return ""
-    log = await objects.run("log", "--first-parent", "--min-parents=1", "--format=%H %ae", action.new, f"^{action.old}")
-    rows = [row.partition(" ") for row in log.decode("utf-8", "replace").split("\n") if row]
-    if back := _FROM_HEAD.fullmatch(word):
-        # The agent never saw the commit of what it left uncommitted.
-        own = [commit for at, (commit, _, author) in enumerate(rows) if at or author != COLLECTOR_EMAIL]
-        found = own[int(back[1] or len(back[2])) :][:1]
-    else:
-        found = [commit for commit, _, _ in rows if len(word) >= 4 and commit.startswith(word.lower())]
-    return found[0] if len(found) == 1 else ""

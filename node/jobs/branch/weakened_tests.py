@@ -1,18 +1,22 @@
-"""Finds tests that a change removed, skips or leaves with fewer assertions. It compares text, so it informs a reviewer
-and decides nothing.
+"""Finds tests that a change removed, skips, rewrote or leaves with fewer assertions. It compares text, so it informs
+the reviewer and the user, and decides nothing.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
+from difflib import SequenceMatcher
 
 from mesh.base.printable import escaped_exactly, one_line
 
 SENTENCES_MAX = 50
 """Sentences about one change; a last one counts the rest."""
 NAMED_MAX = 5
+LINES_MAX = 40
+"""Changed lines of one step's tests that are shown; a last one counts the rest."""
+_COMPARED_MAX = 1_000
 
 _FOLDERS = frozenset(("test", "tests", "spec", "__tests__", "__snapshots__", "__mocks__", "testdata", "e2e"))
 _NAME = re.compile(
@@ -42,6 +46,7 @@ _ASSERTION = re.compile(
     r"ASSERT)_\w{1,40}|XCTAssert\w{0,40})\b"
 )
 _COMMENT = re.compile(r"^[ \t]{0,200}(?:#(?!\[)|//(?!go:)).*", re.MULTILINE)
+_IMPORT = re.compile(r"(?:import \S|from \S+ import |use \w|(?:const|var|let) [^=]{1,200}= require\()[^;]*;?|")
 _RUST_TESTS = re.compile(
     r"^(?:#\[[^\n]{0,200}\n){0,8}#\[cfg\(test\)\]\s{0,200}(?:#\[[^\n]{0,200}\n){0,8}(?:pub )?mod \w+(?: \{|;)",
     re.MULTILINE,
@@ -83,6 +88,57 @@ def find_weakened(files: Iterable[tuple[str, str, str | None]]) -> list[str]:
     return found[:SENTENCES_MAX] + ([f"and {len(found) - SENTENCES_MAX} more"] if len(found) > SENTENCES_MAX else [])
 
 
+def changed_lines(files: Iterable[tuple[str, str, str | None]]) -> list[str]:
+    """List the lines that a change removes from existing tests or puts into them, each file's behind its name. New
+    tests and imports are left out. ``files`` is as for :func:`find_weakened`.
+    """
+    found: list[str] = []
+    for path, before, after in files:
+        old, new = (_tests_of(path, text) for text in (before, after or ""))
+        if lines := list(_rewritten(old, new)) if old.strip() else []:
+            found += [f"{escaped_exactly(path)}:", *lines]
+    more = [f"and {len(found) - LINES_MAX} more lines"] if len(found) > LINES_MAX else []
+    return [*(one_line(line, 160) for line in found[:LINES_MAX]), *more]
+
+
+def _rewritten(before: str, after: str) -> Iterator[str]:
+    old, new = ([line.rstrip() for line in text.split("\n")] for text in (before, after))
+    known = _cases(before).keys()
+    for removed, added in _hunks(old, new):
+        for sign, lines in (("-", removed), ("+", added if any(removed) else _without_new_tests(added, known))):
+            yield from (f"{sign} {line.strip()}" for line in lines if not _IMPORT.fullmatch(line.strip()))
+
+
+def _without_new_tests(lines: list[str], known: Collection[str]) -> list[str]:
+    """Leave out each test with a new name: its first line, its decorators, and what is indented below it."""
+    kept: list[str] = []
+    depth = None
+    for line in lines:
+        indent, text = len(line) - len(line.lstrip()), line.strip()
+        if depth is not None and (indent > depth or not text.strip(")]};:,")):
+            continue
+        above = next(
+            (at for at, one in enumerate(kept[:-9:-1]) if not one.lstrip().startswith(("@", "#["))), len(kept[-8:])
+        )
+        head = "\n".join((*kept[len(kept) - above :], line))
+        cases = _cases(head)
+        # A second test of the same name takes the place of the first.
+        depth = indent if cases and all(name not in known for name in cases) and not _SKIP.search(head) else None
+        kept[len(kept) - (0 if depth is None else above) :] = [line] * (depth is None)
+    return kept
+
+
+def _hunks(old: list[str], new: list[str]) -> list[tuple[list[str], list[str]]]:
+    """List the removed and the added lines of each place that differs."""
+    shorter = min(len(old), len(new))
+    start = next((at for at in range(shorter) if old[at] != new[at]), shorter)
+    end = next((at for at in range(shorter - start) if old[-1 - at] != new[-1 - at]), shorter - start)
+    old, new = old[start : len(old) - end], new[start : len(new) - end]
+    if max(len(old), len(new)) > _COMPARED_MAX:  # The matcher's time grows with the square.
+        return [(list(Counter(old) - Counter(new)), list(Counter(new) - Counter(old)))]
+    return [(old[a:b], new[c:d]) for tag, a, b, c, d in SequenceMatcher(None, old, new).get_opcodes() if tag != "equal"]
+
+
 def _losses(before: str, after: str | None, gained: Counter[str]) -> Iterator[str]:
     left = _cases(before) - _cases(after or "")
     if removed := list(left - gained):
@@ -96,10 +152,12 @@ def _losses(before: str, after: str | None, gained: Counter[str]) -> Iterator[st
         yield f"{lost} {'assertions' if lost > 1 else 'assertion'} fewer"
 
 
+def _tests_of(path: str, text: str) -> str:
+    return text[slice(*rust_tests(text))] if path.endswith(".rs") and not is_test(path) else text
+
+
 def _code(path: str, text: str) -> str:
-    if path.endswith(".rs") and not is_test(path):
-        text = text[slice(*rust_tests(text))]
-    return _COMMENT.sub("", text)
+    return _COMMENT.sub("", _tests_of(path, text))
 
 
 def _cases(code: str) -> Counter[str]:

@@ -133,6 +133,7 @@ def _carry_out(turn: Turn, decision: Decision, plan: Plan, *, by_lead: bool) -> 
     if decision.do == "plan":
         job.lead.owned = rights.approved_patterns(job)
         graph.set_plan(turn, change.with_statements(change.with_steps(job, plan.steps), plan))
+        graph.note_approval(job, () if by_lead else plan.steps)
         # A step that was rewritten to the same words has not begun again.
         hand_over(turn, [one.name for one in plan.steps], "The lead left it as it was.")
         what = f"planned {listed([one.name + (f' for {one.replaces}' if one.replaces else '') for one in plan.steps])}"

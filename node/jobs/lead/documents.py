@@ -17,10 +17,14 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Decision, Gate
+from node.jobs.steps.commands import left_out
+from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
 
 GRANTS_SHOWN: Final = 100
 """Protected paths that a gate names; the others are counted."""
+CAUTIONS_MAX: Final = 200
+"""Lines of each kind that are shown with a job's result; the others are counted."""
 _DOCUMENTS: Final = ("spec", "brainstorm")
 _VERBS: Final = {
     "retry": "Try {} again",
@@ -65,6 +69,29 @@ def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
     if not plan.steps and not plan.parts:
         raise Usage("the job has no plan yet", hint=f"hivemesh job show {job.id[:8]}")
     return "".join(f"# {line}".rstrip() + "\n" for line in head * has_head) + to_toml(plan)
+
+
+def cautions_of(job: Job) -> list[str]:
+    """List what a person should read before accepting a job: changed tests, files left out, and open findings."""
+    tests, strays, findings = [], [], [f"  {_line(finding_line(one), 700)}" for one in job.lead.findings]
+    for name, step in job.steps.items():
+        if step.state == "done":
+            tests += [f"  {'  ' * one.startswith(('- ', '+ '))}{_line(one)}" for one in step.changed_tests]
+            tests += [f"  {_line(one)}" for one in step.weakened]
+            strays += [f"  {name}: {_line(listed(paths, 20))}"] if (paths := left_out(job, step)) else []
+            findings += [f"  {name}: {_line(finding_line(one), 700)}" for one in step.findings]
+    parts = (
+        ("Existing tests that changed:", tests),
+        ("Changes left out, because the step did not own these files:", strays),
+        ("Open findings of the reviews:", findings),
+    )
+    lines = []
+    for title, part in parts:
+        more = [f"  and {len(part) - CAUTIONS_MAX} more lines: hivemesh show {job.id[:12]}"] * (
+            len(part) > CAUTIONS_MAX
+        )
+        lines += [title, *part[:CAUTIONS_MAX], *more] * bool(part)
+    return lines
 
 
 def title_of(job: Job, gate: Gate) -> str:
@@ -165,6 +192,8 @@ def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:
         f"Network: {facts.network}",
         f"Cost: {limit}" + (f"; ${job.cost_usd:.2f} so far" if job.cost_usd else ""),
         *([facts.estimate] if facts.estimate else []),
+        "Tests: a step may change the tests in the files that it owns by name",
+        *([_line(job.base_failure)] if job.base_failure else []),
         *_outside(job),
         "",
     ]
@@ -235,6 +264,8 @@ def _report(job: Job) -> list[str]:
         )
     room = DOCUMENT_BYTES_MAX // 2 // max(1, len(steps))
     lines += [line for one in steps for line in _outcome(one, room)]
+    if lead.findings:
+        lines += _list("Review of the whole", [finding_line(one) for one in lead.findings])
     if job.plan.parts:
         lines += _list("Parts without a plan", [one.name for one in job.plan.parts])
     if lead.handled:

@@ -25,7 +25,8 @@ _OPTIONS: Final = {"question": ("skip",), "problem": ("retry", "cancel"), "propo
 
 def digest_of(job: Job, gate: Gate) -> str:
     """Hash all that a yes at a gate agrees to."""
-    document = {"spec": job.lead.spec, "brainstorm": job.lead.brainstorm}.get(gate.kind, "")
+    texts = {"spec": job.lead.spec, "brainstorm": job.lead.brainstorm, "plan": job.base_failure}
+    document = texts.get(gate.kind, "")
     content = (job.id, job.round, gate.kind, gate.name, change.plan_at(job, gate), gate.decisions, gate.text, document)
     return hashlib.sha256(msgspec.json.encode(content, order="deterministic")).hexdigest()[:32]
 
@@ -89,11 +90,11 @@ def pass_if_agreed(turn: Turn, gate: Gate, *, is_persons: bool = False) -> None:
         approve(turn, gate, "one small step, so it starts without a gate")
 
 
-def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
-    """Go on behind the gate of a document or a plan."""
+def approve(turn: Turn, gate: Gate, how: str = "") -> None:
+    """Go on behind the gate of a document or a plan; ``how`` says why, unless a person has seen and approved it."""
     job, plan = turn.job, change.plan_at(turn.job, gate)
     close(turn, gate)
-    turn.log("", f"{_named(gate)}: {how}")
+    turn.log("", f"{_named(gate)}: {how or 'approved by a person'}")
     if gate.kind in ("brainstorm", "spec"):
         job.lead.errands.append(LeadTurn("spec" if gate.kind == "brainstorm" else "plan"))
         return
@@ -102,6 +103,7 @@ def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
     job.budget_usd = job.budget_usd or plan.budget_usd
     names = tuple(one.name for one in plan.steps)
     graph.approve(turn, names)
+    graph.note_approval(job, () if how else plan.steps)
     withdraw_steps(turn, gate)
     if not gate.name:
         documents_step.add(turn, min((one.stage for one in plan.steps), default=1))

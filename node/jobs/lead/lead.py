@@ -12,7 +12,7 @@ from typing import Final, Literal
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
-from node.jobs.lead import change, decisions, documents, gates, lead_turns, results
+from node.jobs.lead import change, decisions, documents, final_review, gates, lead_turns, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
 from node.jobs.lead.status import DETAILED_MAX
 from node.jobs.plan.checks import check_plan
@@ -21,7 +21,7 @@ from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Step
 from node.jobs.state.lead import Gate, LeadTurn, Predecessor
-from node.jobs.steps import budget, graph
+from node.jobs.steps import base_check, budget, graph
 from node.jobs.steps.prompts import literal
 from node.jobs.steps.turn import Turn, brief
 
@@ -64,12 +64,14 @@ def advance(turn: Turn) -> None:
         return
     _plan_parts(turn)
     _call_lead(turn)
+    if final_review.is_due(job):
+        lead.errands.append(LeadTurn("read_result"))
     for lead_turn in [one for one in lead.errands if not one.action]:
         _start(turn, lead_turn)
     for gate in lead.gates:
         if gate.kind != "plan" or all(one.kind != "read_plan" for one in lead.errands):
             gates.show(turn, gate)
-    job.is_planning = any(one.kind != "lead" for one in lead.errands) or any(
+    job.is_planning = any(one.kind not in ("lead", "read_result") for one in lead.errands) or any(
         one.kind not in ("proposal", "question") for one in lead.gates
     )
 
@@ -88,16 +90,18 @@ def on_result(turn: Turn, pending: Pending, event: object) -> None:
         graph.end_job(turn, "failed", f"nobody could be asked: {event.reason if isinstance(event, Failed) else ''}")
 
 
-def state_of(job: Job) -> tuple[Literal["planning", "waiting", "held"], str] | None:
+def state_of(job: Job) -> tuple[Literal["planning", "running", "waiting", "held"], str] | None:
     """Return the state of a job in which no step runs, if planning decides it."""
     lead = job.lead
     if not lead.is_begun:
         return "waiting", "the repository has no profile yet"
     running = next((one for one in lead.errands if one.action), None)
+    if running is not None and running.kind == "read_result":
+        return "running", "another agent reviews the whole"
     if running is not None:
         return None if running.kind == "lead" else ("planning", _DOING[running.kind])
     if lead.errands and not lead.gates and not job.pending:
-        return "held", job.held or "a limit leaves too little money for the planner"
+        return "held", job.held or "a limit leaves too little money for its next agent"
     return None
 
 
@@ -139,6 +143,8 @@ def _begin(turn: Turn) -> None:
         lead.conversation = job.settings.after.conversation
     lead.is_led = job.settings.lead != Choice() or bool(lead.conversation.task)
     job.plan = Plan(goal=plan.goal)
+    if not job.settings.plan_only:
+        base_check.begin(turn)
     if plan.steps or plan.parts:
         if problems := check_plan(plan, change.profile_of(job)) or change.problems_of(job, plan):
             graph.end_job(turn, "failed", "; ".join(problems))
@@ -213,14 +219,11 @@ def _call_lead(turn: Turn) -> None:
     faulted = [
         name
         for name, one in job.steps.items()
-        if one.state == "done" and name not in lead.noted and any(found.about == "brief" for found in one.findings)
+        if one.state == "done" and name not in lead.noted and _fault_of_brief(one)
     ]
     for name in faulted[:DETAILED_MAX]:
         lead.noted.append(name)
-        turn.log(
-            name,
-            f"the reviewer on its brief: {next(one.text for one in job.steps[name].findings if one.about == 'brief')}",
-        )
+        turn.log(name, f"the reviewer on its brief: {_fault_of_brief(job.steps[name])}")
     if not is_asked and (not lead.is_led or lead.turns >= TURNS_MAX):
         decisions.hand_over(turn, stopped, f"The lead has had its {TURNS_MAX} turns." if lead.is_led else "")
     elif is_asked or stopped or faulted:
@@ -231,11 +234,16 @@ def _call_lead(turn: Turn) -> None:
             lead_turns.taint(turn, job.steps[name].outside)
 
 
+def _fault_of_brief(step: Step) -> str:
+    """Return a reviewer's objection to a step's brief; a minor one is not worth a turn of the lead."""
+    return next((one.text for one in step.findings if one.about == "brief" and one.weight != "minor"), "")
+
+
 def _start(turn: Turn, lead_turn: LeadTurn) -> None:
     """Start a lead turn unless the job is held or has no money; money that others hold may come back."""
     job, free = turn.job, budget.free_usd(turn.job)
     left = budget.own_left_usd(job)
-    if (job.held or job.is_paused) and not lead_turn.task:
+    if (job.is_paused or (job.held and lead_turn.kind != "read_result")) and not lead_turn.task:
         return
     if free is None or free >= budget.CENT:
         lead_turns.start(turn, lead_turn)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.jobs.lead import prompts
+from node.jobs.lead import final_review, prompts
 from node.jobs.lead.change import with_steps, without_persons_fields
 from node.jobs.lead.status import status_of
 from node.jobs.plan.plan import Part
@@ -22,7 +22,7 @@ TIMEOUT_S: Final = 30 * 60
 CONTEXT_WARNING_PCT: Final = 90
 OF_LEAD: Final = ("brainstorm", "spec", "plan", "lead")
 """Kinds of lead turn that belong to the one conversation of planner and lead."""
-READERS: Final = ("read_spec", "read_plan")
+READERS: Final = ("read_spec", "read_plan", "read_result")
 _REPORTS: Final = {
     "plan": (prompts.PLAN,),
     "part": (prompts.PLAN,),
@@ -61,20 +61,21 @@ def start(turn: Turn, lead_turn: LeadTurn) -> None:
     choice = job.settings.lead if role == "lead" and job.settings.lead != Choice() else row.choice
     if lead_turn.kind in OF_LEAD and continues and lead.conversation.choice.agent != choice.agent:
         choice = lead.conversation.choice
-    lead_turn.action = turn.new_id("", lead_turn.kind)
+    lead_turn.action, is_final = turn.new_id("", lead_turn.kind), lead_turn.kind == "read_result"
+    author = job.steps[job.landings[-1].step].choice if is_final else lead.conversation.choice
     action = RunAgent(
         id=lead_turn.action,
         step="",
         role=role,
         commit=job.line,
-        prompt=_again(lead_turn) if lead_turn.task else (_prompt(job, lead_turn, list(files)),),
+        prompt=_again(lead_turn)
+        if lead_turn.task
+        else final_review.prompt_of(job)
+        if is_final
+        else (_prompt(job, lead_turn, list(files)),),
         choice=choice,
         fallback=row.fallback,
-        unlike=lead.conversation.choice
-        if lead_turn.kind in READERS
-        else lead.author
-        if lead_turn.kind == "draft"
-        else None,
+        unlike=author if lead_turn.kind in READERS else lead.author if lead_turn.kind == "draft" else None,
         placement=models.placement(job),
         continues=continues,
         read_only=True,
@@ -82,7 +83,8 @@ def start(turn: Turn, lead_turn: LeadTurn) -> None:
         letters=reports_of(lead_turn),
         budget_usd=None if free is None else int(max(free / 2, min(free, budget.USEFUL_USD)) * 1e4) / 1e4,
         timeout_s=TIMEOUT_S,
-        is_begun=bool(lead_turn.task),
+        is_begun=bool(lead_turn.task) or is_final,
+        may_run_code=is_final,
     )
     turn.emit(action, is_lead=True)
 
@@ -136,7 +138,7 @@ def _files(job: Job, lead_turn: LeadTurn) -> dict[str, str]:
     lead, kind = job.lead, lead_turn.kind
     files = {
         prompts.STATUS: status_of(job, (*lead_turn.steps, *lead_turn.noted))
-        if kind in ("lead", "part") or job.round > 1
+        if kind in ("lead", "part") or (job.round > 1 and kind != "read_result")
         else "",
         prompts.SPEC: lead.spec if kind not in ("draft", "brainstorm") else "",
         prompts.BRAINSTORM: lead.brainstorm if kind in ("brainstorm", "spec") else "",
@@ -167,5 +169,5 @@ def _prompt(job: Job, lead_turn: LeadTurn, files: list[str]) -> str:
             part = part_of(job, lead_turn.part)
             assert part is not None
             return prompts.part_planner(job, part, lead_turn.words, files)
-        case "lead":
+        case _:
             return prompts.lead(job, lead_turn.steps, lead_turn.noted, lead_turn.words)

@@ -43,11 +43,12 @@ requirement = [{ id = "R1", text = "the 6th try within a minute is refused" }]""
 
 _TASK_RULES = f"""\
 - A task is done by an agent that knows only its brief, the goal, the decisions and the requirements that it covers. So name the files, functions, signatures and existing code to follow, and state every interface that two tasks share in both briefs. Say what to build, and leave the code to the worker.
-- `owns` lists every file that the task may create or change, tests and docs included, from the top of the repository. A change to any other file is refused. `owns = []` makes a task that only investigates and returns a report; a later brief quotes it as {{{{ID.message}}}}.
+- `owns` lists every file that the task may create or change, tests and docs included, from the top of the repository. A change to any other file is not merged. `owns = []` makes a task that only investigates and returns a report; a later brief quotes it as {{{{ID.message}}}}.
 - A task owns at most {FILES_MAX} source files of one module; tests and docs are not counted. `size` is "S" for one source file, else "M".
 - Tasks run at the same time unless one `needs` the other or their `owns` overlap. Give them separate files where you can, and use `needs` only for real dependencies. The full check must pass after each task.
 - `test` is "tdd" for new or changed behaviour (the worker proves a new test, so the task must own a test file), "check" where the existing tests are enough, and "none" for docs.
-- New tests are best added to a file of their own. A task whose code fails the existing tests as they were waits for the user, even if it updates them; if the goal needs that, say so in `decided`.
+- A task that changes a behaviour updates the existing tests of it: name each such test file exactly in its `owns`, and say so in `decided`. The user's approval covers those files, but never conftest.py, test settings or a manifest's scripts.
+- A task that adds a dependency owns the manifest and the lock file, and may use the dependency itself; later tasks get it installed.
 - CI workflows, git hooks, agents' settings and the scripts that run the checks are protected. Name one in `owns` only if the goal needs it; the user is then warned.
 - You choose no machines, agents, models, budgets or commands. Other keys than those shown are refused."""  # noqa: E501
 
@@ -79,7 +80,7 @@ Write $HOME/{DECISIONS} (in your home folder), with one decision for each waitin
 | ask | Puts the question in "text" to the user, and you get the answer. Only for what the user alone can know. |
 | person | Hands the step to the user with your diagnosis in "text", such as a tool that is missing on the machines. |
 
-To split, rewrite or add steps, also write $HOME/{PLAN} with only the new and changed tasks. A task with the id of an unfinished step rewrites it; `replaces = "ID"` in `how` takes a step out and puts the new one in its place. Such a step needs no other decision.
+To split, rewrite or add steps, also write $HOME/{PLAN} with only the new and changed tasks. A task with the id of an unfinished step rewrites it; `replaces = "ID"` in `how` takes a step out and puts the new one in its place. To let a stopped step wait for a new one, write it again with that step in its `needs`. Such a step keeps its work so far, and needs no other decision.
 
 {_TASK}
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from node.jobs.lead import change, decisions, gates, lead_turns
+from node.jobs.lead import change, decisions, final_review, gates, lead_turns, rights
 from node.jobs.plan.agent_reports import parse_verdict_untrusted
 from node.jobs.plan.checks import with_sizes
 from node.jobs.plan.errors import PlanError
@@ -60,6 +60,8 @@ def give_up(turn: Turn, lead_turn: LeadTurn, reason: str) -> None:
     elif lead_turn.kind == "draft":
         turn.log("", f"a draft is missing: {reason}")
         _after_draft(turn, lead_turn, "")
+    elif lead_turn.kind == "read_result":
+        final_review.on_no_verdict(turn, reason)
     elif lead_turn.kind in lead_turns.READERS:
         _after_reader(turn, lead_turn, (f"Nobody has read it: {brief(reason)}",), is_serious=False)
     elif lead_turn.kind == "lead":
@@ -92,6 +94,8 @@ def _take(turn: Turn, lead_turn: LeadTurn, pending: Pending, ended: Ended) -> No
         lead.reply = ended.message.strip()[:4000]
         if lead_turn.words and lead.reply:
             turn.log("", f"the lead says: {lead.reply}")
+    elif lead_turn.kind == "read_result":
+        final_review.on_verdict(turn, parse_verdict_untrusted(report), rights.approved_patterns(job))
     elif lead_turn.kind in lead_turns.READERS:
         verdict = parse_verdict_untrusted(report)
         findings = tuple(brief(f"{one.weight}: {one.text}", 600) for one in verdict.findings[:20])

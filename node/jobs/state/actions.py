@@ -26,12 +26,14 @@ class Placement(Struct, frozen=True, omit_defaults=True):
         where: Conditions, as for ``--where``.
         platforms: One of these, if any are named.
         avoid: Ids of machines that are taken only if there is no other.
+        prefer: Id of a machine that is taken if it can take the task at all.
     """
 
     on: str = "any"
     where: tuple[str, ...] = ()
     platforms: tuple[str, ...] = ()
     avoid: tuple[str, ...] = ()
+    prefer: str = ""
 
 
 class Quote(Struct, frozen=True, omit_defaults=True):
@@ -154,7 +156,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
         commands: The commands whose files are pinned.
         protect: Patterns that this step must not change, even if it owns them.
         protected: The profile's additions to the paths that only an exact entry of ``owns`` opens.
-        red: The revision at which the writer says that its test fails.
+        test: The name of a test that must fail without the step's code.
         verifiers: The step's own commands, which run in ``cwd``; only the scripts that they run are pinned.
     """
 
@@ -165,7 +167,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
     protected: tuple[str, ...] = ()
     generated: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
-    red: str = ""
+    test: str = ""
     verifiers: tuple[str, ...] = ()
     cwd: str = ""
 
@@ -177,6 +179,8 @@ class Merge(_Action, frozen=True, kw_only=True):
         commands: The checks, for which the files that steer them are found.
         cwd: The folder in which the step's own commands among them run.
         keeps_commits: The result has ``new`` and ``onto`` as its parents, and not ``onto`` alone.
+        only: Patterns of the paths whose changes are taken; None for all.
+        approved: Paths that a person saw in a plan. The control keeps the new version of the tests among them.
     """
 
     onto: str
@@ -186,6 +190,8 @@ class Merge(_Action, frozen=True, kw_only=True):
     commands: tuple[str, ...] = ()
     cwd: str = ""
     keeps_commits: bool = False
+    only: tuple[str, ...] | None = None
+    approved: tuple[str, ...] = ()
 
 
 class WriteFiles(_Action, frozen=True, kw_only=True):

@@ -100,8 +100,9 @@ class Inspected(_Result, frozen=True, kw_only=True):
         protected: Matched by ``protect``, or protected and not named exactly in ``owns``.
         pinned: Named by a check's command and not exactly in ``owns``.
         weakened: Sentences about removed tests, new skips and lost assertions.
+        changed_tests: The changed lines of tests that existed, each group behind its file's name.
         markers: Files that still have conflict markers.
-        red: The commit of ``Inspect.red``, if it lies between the two.
+        red: For ``Inspect.test``, the old commit with only the tests of the new one.
     """
 
     changed: tuple[str, ...] = ()
@@ -109,6 +110,7 @@ class Inspected(_Result, frozen=True, kw_only=True):
     protected: tuple[str, ...] = ()
     pinned: tuple[str, ...] = ()
     weakened: tuple[str, ...] = ()
+    changed_tests: tuple[str, ...] = ()
     markers: tuple[str, ...] = ()
     red: str = ""
 

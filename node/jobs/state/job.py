@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Choice, Profile
-from node.jobs.state.lead import Lead, Predecessor
+from node.jobs.state.lead import Finding, Lead, Predecessor
 
 JobState = Literal["planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled"]
 StepState = Literal["waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled"]
@@ -70,6 +70,26 @@ class Entry(Struct, frozen=True, array_like=True):
     text: str
 
 
+class Failure(Struct, frozen=True, omit_defaults=True):
+    """The reason why an attempt was not merged.
+
+    Attributes:
+        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``environment``, ``protected``, ``unowned``,
+            ``pinned``, ``pair`` or ``conflict``.
+        reason: One sentence.
+        source: The command or the agent that produced ``output``.
+        signature: Equal for the same failure.
+        paths: The files in conflict.
+    """
+
+    kind: str
+    reason: str
+    output: str = ""
+    source: str = ""
+    signature: str = ""
+    paths: tuple[str, ...] = ()
+
+
 class Check(Struct, frozen=True, omit_defaults=True):
     """One check that is to run on a commit.
 
@@ -79,6 +99,9 @@ class Check(Struct, frozen=True, omit_defaults=True):
         tries: Earlier runs that gave no verdict: lost tasks, or reports that were refused.
         reds: Earlier runs that were red; ``tests`` failed in the first.
         avoid: Machines on which it was red or lost.
+        without_cache: An earlier run lacked something, so the setup runs anew.
+        lacks: What a run lacked in spite of that.
+        failure: The verdict of such a run. The check now runs on the step's start, to see whether that lacks the same.
     """
 
     kind: CheckKind
@@ -93,6 +116,9 @@ class Check(Struct, frozen=True, omit_defaults=True):
     reds: int = 0
     tests: tuple[str, ...] = ()
     avoid: tuple[str, ...] = ()
+    without_cache: bool = False
+    lacks: str = ""
+    failure: Failure | None = None
 
 
 class Result(Struct, frozen=True, omit_defaults=True):
@@ -109,47 +135,21 @@ class Result(Struct, frozen=True, omit_defaults=True):
     is_flaky: bool = False
 
 
-class Finding(Struct, frozen=True):
-    """A remark of a step's last review."""
-
-    weight: str
-    about: str
-    file: str
-    line: int | None
-    text: str
-
-
-class Failure(Struct, frozen=True, omit_defaults=True):
-    """The reason why an attempt was not merged.
-
-    Attributes:
-        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``protected``, ``unowned``, ``pinned``,
-            ``pair`` or ``conflict``.
-        reason: One sentence.
-        source: The command or the agent that produced ``output``.
-        signature: Equal for the same failure.
-        paths: The files in conflict.
-    """
-
-    kind: str
-    reason: str
-    output: str = ""
-    source: str = ""
-    signature: str = ""
-    paths: tuple[str, ...] = ()
-
-
 class Obstacle(Struct, frozen=True, omit_defaults=True):
     """A reason to ask a person that is no fault of the step's work, and so costs no attempt.
 
     Attributes:
         is_written: The work exists, and only its checks or its merge are left.
         lacks_usd: The amount by which the job's budget is too small.
+        cause: For a fault of the environment, what it lacks; the steps with one cause share an inbox item.
+        text: The diagnosis, with the quoted output and the agent's words.
     """
 
     reason: str
     is_written: bool = False
     lacks_usd: float = 0
+    cause: str = ""
+    text: str = ""
 
 
 class Attempt(Struct, frozen=True, omit_defaults=True):
@@ -183,8 +183,14 @@ class Step(Struct, omit_defaults=True):
         seen: Number of merges on the job's branch when its last attempt began.
         task: Its writer's last task; ``report`` is the one whose words and output other steps quote.
         choice: The agent that ran last; ``wish`` is the one that escalation chose for the next.
-        red: The commit at which ``test`` fails; ``is_proved`` once that was seen.
-        pair_files: The files that the other agent of a pair wrote.
+        tests_only: Its start with the tests of its result, on which ``test`` must fail; ``is_proved`` once it did.
+        red: The commit with the test that the other agent of a pair wrote; it began at ``red_start``.
+        pair_files: The files of that test.
+        changed_tests: The changed lines of tests that existed before it.
+        strays: Changed files that it does not own. A planned job leaves them out; ``whole`` is the commit with them.
+        disputed: Its writer's objections to the findings of a review.
+        has_markers: A merge has left conflict markers in its work.
+        without_cache: Its last turn met a fault of the environment, so the next one has its setup run anew.
         words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
         waived: Kinds of failure that a person has accepted for this attempt.
         losses: Tasks lost or limited in a row.
@@ -228,12 +234,20 @@ class Step(Struct, omit_defaults=True):
     context_pct: int | None = None
     message: str = ""
     test: str = ""
+    tests_only: str = ""
     red: str = ""
+    red_start: str = ""
     is_proved: bool = False
     pair_files: tuple[str, ...] = ()
     pair_choice: Choice | None = None
     changed: tuple[str, ...] = ()
     weakened: tuple[str, ...] = ()
+    changed_tests: tuple[str, ...] = ()
+    strays: tuple[str, ...] = ()
+    whole: str = ""
+    disputed: str = ""
+    has_markers: bool = False
+    without_cache: bool = False
     todo: list[Check] = []
     results: list[Result] = []
     findings: tuple[Finding, ...] = ()
@@ -270,6 +284,7 @@ class Pending(Struct, omit_defaults=True):
         is_dropped: Its task was cancelled, and only its cost still counts.
         reserved_usd: The budget of its task.
         title: The title of its inbox item.
+        since: The time at which a machine took its task.
     """
 
     kind: str
@@ -284,6 +299,7 @@ class Pending(Struct, omit_defaults=True):
     node: str = ""
     name: str = ""
     choice: Choice = Choice()
+    since: float = 0
 
 
 class Candidate(Struct, omit_defaults=True):
@@ -332,7 +348,11 @@ class Job(Struct, omit_defaults=True):
         text: The goal, or the name of the task file.
         is_planned: It has a goal, and so a profile, a gate, reviews and a lead.
         is_planning: The lead may still add steps, so the job does not end.
-        profile: The profile with which it began; a planned job waits for it.
+        profile: The repository's profile, with the models with which the job began; a planned job waits for it.
+        is_check_changed: The profile's check has changed since then, so earlier passes do not count as the full check.
+        base_failure: How the check failed before any step, or empty.
+        base_lacks: What the environment lacked then. If the job goes on, the steps are to supply it.
+        avoid: Machines whose environment lacked something that another had.
         reason: One sentence about its state.
         halt: The reason why it starts nothing until a person resumes it.
         is_paused: A person has said that no turn of an agent or command is to begin.
@@ -345,6 +365,7 @@ class Job(Struct, omit_defaults=True):
         green: The last commits on which the full check itself ran and passed; ``checked`` also counts a person's word.
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
+        lost_usd: The budgets of lost tasks, whose cost is unknown; they count against the job's budget.
         serial: Number of its last action.
         charged: The last task from outside the engine whose cost was counted.
     """
@@ -361,6 +382,10 @@ class Job(Struct, omit_defaults=True):
     branch: str = ""
     plan: Plan = field(default_factory=Plan)
     profile: Profile | None = None
+    is_check_changed: bool = False
+    base_failure: str = ""
+    base_lacks: str = ""
+    avoid: tuple[str, ...] = ()
     state: JobState = "running"
     reason: str = ""
     round: int = 1
@@ -373,6 +398,7 @@ class Job(Struct, omit_defaults=True):
     parallel: int | None = None
     budget_usd: float | None = None
     cost_usd: float | None = None
+    lost_usd: float = 0
     tokens: int = 0
     steps: dict[str, Step] = {}
     pending: dict[str, Pending] = {}

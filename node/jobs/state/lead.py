@@ -9,9 +9,21 @@ from msgspec import Struct, field
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
 
-LeadTurnKind = Literal["size", "draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
+LeadTurnKind = Literal[
+    "size", "draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead", "read_result"
+]
 Verb = Literal["retry", "cancel", "override", "ask", "person", "plan"]
 GateKind = Literal["brainstorm", "spec", "plan", "part", "proposal", "question", "problem"]
+
+
+class Finding(Struct, frozen=True):
+    """A remark of a review."""
+
+    weight: str
+    about: str
+    file: str
+    line: int | None
+    text: str
 
 
 class Conversation(Struct, frozen=True, omit_defaults=True):
@@ -131,6 +143,9 @@ class Lead(Struct, omit_defaults=True):
         author: The agent that wrote the first draft.
         remarks: The findings of an independent reader, by document.
         spec_before: With ``was_accepted``, the state to which a rejected round returns.
+        approved_spec: The specification of the last approved plan.
+        named: The files that plans named exactly, if a person saw and approved them.
+        reviewed: Number of merges that the last review of the whole covered; ``findings`` are those left to the person.
         owned: The patterns of approved steps that the lead has since rewritten.
         said: Words of the person that the lead has not had yet.
         reply: The lead's last words.
@@ -154,6 +169,10 @@ class Lead(Struct, omit_defaults=True):
     remarks: dict[str, tuple[str, ...]] = {}
     spec_before: str = ""
     was_accepted: bool = False
+    approved_spec: str = ""
+    named: list[str] = []
+    reviewed: int = 0
+    findings: tuple[Finding, ...] = ()
     owned: list[str] = []
     said: list[str] = []
     reply: str = ""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from node.jobs.state.events import Ended
+from node.jobs.state.events import Ended, Judged
 from node.jobs.state.job import Job, Pending, Step
 
 CENT: Final = 0.01
@@ -32,7 +32,7 @@ def free_usd(job: Job) -> float | None:
 
 def own_left_usd(job: Job) -> float | None:
     """Return the unspent part of the job's own budget, if it has one."""
-    return None if job.budget_usd is None else job.budget_usd - (job.cost_usd or 0)
+    return None if job.budget_usd is None else job.budget_usd - (job.cost_usd or 0) - job.lost_usd
 
 
 def writer_left_usd(step: Step) -> float | None:
@@ -118,8 +118,11 @@ def take(step: Step, amount: float | None) -> float | None:
     return None if amount is None else int(amount * 1e4 + 1e-3) / 1e4
 
 
-def book(job: Job, pending: Pending, ended: Ended) -> None:
-    """Count a task's cost, and return the rest of its budget to its step."""
+def book(job: Job, pending: Pending, ended: Ended | Judged) -> None:
+    """Count the cost of a task or a model's answer, and return the rest of its budget to its step.
+
+    A task that was lost before it told its cost may have spent all of its budget, so nothing of that comes back.
+    """
     step = None if pending.is_lead else job.steps.get(pending.step)
     cost = ended.cost_usd if ended.cost_usd is not None and 0 < ended.cost_usd < math.inf else 0
     accounts: list[Job | Step] = [job] if step is None else [job, step]
@@ -129,6 +132,9 @@ def book(job: Job, pending: Pending, ended: Ended) -> None:
             account.cost_usd = round((account.cost_usd or 0) + cost, 6)
     if job.left_usd is not None:
         job.left_usd -= cost
+    if isinstance(ended, Ended) and ended.outcome == "lost" and ended.cost_usd is None and pending.task:
+        cost = pending.reserved_usd
+        job.lost_usd = round(job.lost_usd + cost * (job.budget_usd is not None), 6)
     if step is not None and not pending.is_dropped:
         step.reserved_usd = max(0.0, step.reserved_usd + pending.reserved_usd - cost)
         if pending.stage in ("write", "test"):

@@ -1,7 +1,8 @@
-"""Runs one command as a check: again if its task is lost, and once more elsewhere if it is red."""
+"""Runs one command as a check: again if its task is lost or lacks something, and once more elsewhere if it is red."""
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from msgspec.structs import replace
@@ -9,19 +10,28 @@ from msgspec.structs import replace
 from node.jobs.state.actions import Record, RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
-from node.jobs.steps import commands, escalation, models
+from node.jobs.steps import commands, environment, escalation, models
 from node.jobs.steps.turn import Turn, brief
 
 TRIES_MAX: Final = 4
 RESULTS_MAX: Final = 16
 """Verdicts that a step keeps; the oldest are dropped."""
+AVOIDED_MAX: Final = 16
 NO_VERDICT: Final = frozenset({"lost", "limited", "refused", "cancelled"})
 HOPELESS: Final = frozenset({"refused", "cancelled"})
 _MUST_FAIL: Final = frozenset({"red", "red_before"})
+_NOT_FOUND: Final = re.compile(
+    r"ERROR: (?:file or directory )?not found|no tests ran|\d deselected in |Ran 0 tests|NO TESTS RAN"
+    r"|_FailedTest(?s:.)*?(?:has no attribute|No module named) '(?:[\w.]*\.)?[tT]est\w*'"
+    r"|No tests? (?:files )?found|^Could not find '|no test target named",
+    re.MULTILINE,
+)
+"""Output by which runners say that they did not find a test."""
+_NOT_BUILT: Final = re.compile(r"ERROR collecting|errors? during collection|while loading conftest|\[build failed\]")
 
 
-def run(turn: Turn, name: str, stage: str, check: Check) -> None:
-    """Start a check of a step, or of the job's branch if ``name`` is empty."""
+def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> None:
+    """Start a check of a step, or of the job's branch if ``name`` is empty; on the machine ``prefer`` if it can."""
     job = turn.job
     step = job.steps.get(name)
     place = models.placement(job, step if check.kind in ("run", "red_before", "control") else None, check.avoid)
@@ -32,16 +42,19 @@ def run(turn: Turn, name: str, stage: str, check: Check) -> None:
             commit=check.commit,
             command=check.command or check.text,
             # A condition about agents says who writes, and would only narrow the machines that can check.
-            placement=replace(place, where=tuple(one for one in place.where if not one.startswith("agent"))),
+            placement=replace(
+                place, where=tuple(one for one in place.where if not one.startswith("agent")), prefer=prefer
+            ),
             cwd=check.cwd,
             env=commands.env_of(job),
             timeout_s=check.timeout_s
             or (step.plan.timeout_s if step and check.kind in ("run", "red_before") else None),
             is_check=True,
             # The work of a step that changed no file is elsewhere, such as a deployment.
-            must_run=step is not None and step.commit == step.start,
-            expects_failure=check.kind in _MUST_FAIL or check.kind == "control" or stage == "bisect",
-            is_begun=True,
+            must_run=check.without_cache or (step is not None and step.commit == step.start),
+            expects_failure=check.kind in (*_MUST_FAIL, "control") or stage in ("bisect", "base") or bool(check.lacks),
+            is_begun=stage != "base",
+            without_cache=check.without_cache,
         ),
         check=check,
     )
@@ -58,8 +71,18 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
             return Obstacle(f"{label(check)} could not run: {brief(why, 300)}", is_written=True)
         run(turn, pending.step, pending.stage, replace(check, tries=check.tries + 1, avoid=avoid))
         return None
-    passed = event.outcome == ("failed" if check.kind in _MUST_FAIL else "ok")
-    if event.outcome == "failed" and not passed and check.reds + 1 < (QUARANTINE_RUNS if event.is_quarantined else 2):
+    if check.failure is not None:
+        return _compared(turn, pending, check, event)
+    is_suspect = _is_suspect(turn, pending, check, event)
+    if is_suspect and _look_further(turn, pending, replace(check, avoid=avoid), event):
+        return None
+    if is_suspect and (pending.stage == "base" or (check.kind in _MUST_FAIL and event.lacks == environment.SETUP)):
+        return environment.obstacle_of(event, pending.name, is_written=True)
+    if check.lacks and not event.lacks:
+        turn.job.avoid = tuple(dict.fromkeys((*turn.job.avoid, *check.avoid[-1:])))[-AVOIDED_MAX:]
+    passed = _is_red(check, event) if check.kind in _MUST_FAIL else event.outcome == "ok"
+    may_be_flaky = event.outcome == "failed" and not (passed or is_suspect or check.kind in _MUST_FAIL)
+    if may_be_flaky and check.reds + 1 < (QUARANTINE_RUNS if event.is_quarantined else 2):
         run(
             turn,
             pending.step,
@@ -90,8 +113,61 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
     )
 
 
+def _is_suspect(turn: Turn, pending: Pending, check: Check, event: Ended) -> bool:
+    """Tell whether the environment may be at fault. A new test lacks what its step adds, and is meant to."""
+    if event.outcome != "failed" or event.lacks in ("", turn.job.base_lacks):
+        return False
+    return check.kind not in _MUST_FAIL or not environment.is_added_by(turn.job.steps[pending.step], event.lacks)
+
+
+def _look_further(turn: Turn, pending: Pending, check: Check, event: Ended) -> bool:
+    """Run a check that lacks something without the cache, then elsewhere, then on its step's start; tell whether one of
+    these was left.
+    """
+    job, step = turn.job, turn.job.steps.get(pending.step)
+    if not check.without_cache:
+        lacked = "its setup failed" if event.lacks == environment.SETUP else f"it lacked {event.lacks}"
+        turn.log(pending.step, f"a check runs again without the setup's cache, because {lacked}")
+        run(turn, pending.step, pending.stage, replace(check, without_cache=True, avoid=check.avoid[:-1]), pending.node)
+    elif not check.lacks and job.machines > 1:
+        run(turn, pending.step, pending.stage, replace(check, lacks=event.lacks))
+    elif step is None or check.kind in _MUST_FAIL:
+        return False
+    elif (
+        check.kind == "run" and event.lacks != environment.SETUP and not re.fullmatch(r"the program [^/]+", event.lacks)
+    ):
+        return False  # A step's own command may name just what the step is to write.
+    else:
+        command = check.text if check.kind == "run" else commands.profile_of(job).check or check.text
+        probe = replace(check, commit=step.start, command=command, avoid=(), lacks=event.lacks)
+        run(turn, pending.step, pending.stage, replace(probe, failure=failure_of(check, event)), pending.node)
+    return True
+
+
+def _compared(turn: Turn, pending: Pending, check: Check, event: Ended) -> Result | Obstacle:
+    """Blame the environment if a step's start lacks the same as its result, and else the work."""
+    assert check.failure is not None
+    if event.lacks == check.lacks:
+        words = turn.job.steps[pending.step].message
+        return environment.obstacle_of(event, pending.name, last_words=words, is_written=True)
+    reasons = (check.failure.reason, check.failure.output[-300:].strip())
+    return Result(check.kind, brief(check.text, 200), False, reasons=tuple(filter(None, reasons)))
+
+
+def _is_red(check: Check, event: Ended) -> bool:
+    """Tell whether a test failed or could not be built; one that was not found did neither."""
+    return event.outcome == "failed" and (check.kind != "red" or not is_not_found(event.tail))
+
+
+def is_not_found(output: str) -> bool:
+    """Tell whether a runner has failed only because it did not find the test."""
+    return bool(_NOT_FOUND.search(output)) and not _NOT_BUILT.search(output)
+
+
 def failure_of(check: Check, event: Ended) -> Failure:
     """Describe a red check for the next attempt."""
+    if check.failure is not None:
+        return check.failure
     mark = escalation.signature(check.text, event.outcome) + (event.signature or escalation.signature(event.tail))
     return Failure(check.kind, _reason(check, event), event.tail[-4096:], brief(check.text, 200), mark)
 
@@ -129,7 +205,12 @@ def _reason(check: Check, event: Ended) -> str:
     if event.outcome not in ("ok", "failed"):
         return f"{label(check)} {'stalled' if event.outcome == 'stalled' else 'ran out of time'}."
     if check.kind == "red":
-        return f"{label(check)} passes at the commit where it should fail, so it proves nothing."
+        how = "is not found" if event.outcome == "failed" else "does not fail"
+        return f"{label(check)} {how} on the step's start with only the new test files, so it proves nothing."
     if check.kind == "red_before":
         return f"{label(check)} passes without the step's work, so it proves nothing."
+    if event.lacks == environment.SETUP:
+        return f"{label(check)} could not run, because the setup fails on the result."
+    if event.lacks:
+        return f"{label(check)} lacks {brief(event.lacks, 100)}, which the setup does not install from the result."
     return f"{label(check)} failed" + (f" ({brief(event.reason, 300)})." if event.reason else ".")

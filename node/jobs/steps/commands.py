@@ -36,6 +36,11 @@ def test_mode(job: Job, step: Step) -> Literal["tdd", "check", "none"]:
     return "tdd" if (plan.test == "tdd" or plan.pair) and profile_of(job).test_one and not plan.run else "check"
 
 
+def must_prove(job: Job, step: Step) -> bool:
+    """Tell whether a step's test must fail without its code; one that began under another profile has named none."""
+    return test_mode(job, step) == "tdd" and bool(step.test) and "verify" not in step.waived
+
+
 def is_paired(job: Job, step: Step) -> bool:
     """Tell whether another agent writes a step's test first."""
     return step.plan.pair and test_mode(job, step) == "tdd"
@@ -52,6 +57,16 @@ def profile_commands(job: Job) -> tuple[str, ...]:
     return tuple(filter(None, (profile.check, profile.test_one, profile.affected)))
 
 
+def own_paths(job: Job, step: Step) -> tuple[str, ...] | None:
+    """List the patterns of the files that a step may change; None for all."""
+    return None if step.plan.owns is None else (*step.plan.owns, *profile_of(job).generated)
+
+
+def left_out(job: Job, step: Step) -> list[str]:
+    """List the stray files whose changes were taken out of a step's result."""
+    return [path for path in step.strays if job.is_planned and path not in step.changed]
+
+
 def verifier_commands(step: Step) -> tuple[str, ...]:
     """List a step's own commands."""
     return tuple(one.text for one in step.plan.verify if one.kind == "run")
@@ -60,11 +75,10 @@ def verifier_commands(step: Step) -> tuple[str, ...]:
 def checks_of(job: Job, step: Step) -> list[Check]:
     """List the checks of a step's result, cheapest first."""
     mode, plan, todo = test_mode(job, step), step.plan, []
-    if mode == "tdd":
-        command = one_test(profile_of(job), step.test)
-        if not step.is_proved:
-            todo.append(Check("red", step.test, step.red, command))
-        todo.append(Check("prove", step.test, step.commit, command))
+    if must_prove(job, step):
+        # Without the words for a pass: a run that finds no test must not count as a failure.
+        todo.append(Check("red", step.test, step.tests_only, _with_test(profile_of(job).test_one, step.test)))
+        todo.append(Check("prove", step.test, step.commit, one_test(profile_of(job), step.test)))
     own = [
         Check(one.kind, one.text, step.commit, "", plan.cwd, one.model, one.budget_usd, one.timeout_s)
         for one in plan.verify

@@ -35,13 +35,15 @@ def add(turn: Turn, stage: int) -> None:
         test="none",
         stage=stage,
     )
+    job.lead.approved_spec = job.lead.spec
     job.steps[name] = Step(plan, is_documents=True, was_asked=True)
 
 
 def write(turn: Turn, step: Step) -> None:
-    """Have the documents written as they stand; the plan without its profile, whose variables may be private."""
+    """Have the approved documents written; the plan without its profile, whose variables may be private."""
     job = turn.job
-    texts = (job.lead.spec + "\n", to_toml(replace(job.plan, profile={})))
+    steps = tuple(one for one in job.plan.steps if one.name in job.steps and job.steps[one.name].is_approved)
+    texts = ((job.lead.approved_spec or job.lead.spec) + "\n", to_toml(replace(job.plan, steps=steps, profile={})))
     turn.move(step, "running", "documents")
     turn.emit(
         WriteFiles(

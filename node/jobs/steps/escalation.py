@@ -1,6 +1,7 @@
 """Escalation of a step that fails: the same conversation, a fresh and stronger one, the lead, a person.
 
-One counter counts every kind of failure, so that no mixture of causes can loop.
+One counter counts every kind of failure, so that no mixture of causes can loop. Each attempt of an agent goes on from
+the work of the one before, merged with the newest work of the job.
 """
 
 from __future__ import annotations
@@ -62,10 +63,18 @@ def fail(turn: Turn, step: Step, failure: Failure, *, is_final: bool = False) ->
     elif is_final or is_stuck or step.attempt >= attempts_max(job, step):
         escalate(turn, step, "It failed in the same way twice." if is_stuck else "")
     else:
-        step.next = "same" if step.attempt == 1 and can_continue(step) else "fresh"
+        step.next = "same" if step.attempt == 1 and can_continue(step) else "resume"
         if step.attempt > 1:
             models.strengthen(job, step)
         _grant(turn, step, failure.reason)
+
+
+def send_back(turn: Turn, step: Step, failure: Failure) -> None:
+    """Give a step's writer another turn for something that costs no attempt."""
+    graph.stop(turn, step)
+    step.failure, step.waived = failure, []
+    step.next = "same" if can_continue(step) else "resume"
+    turn.move(step, "ready", reason=failure.reason)
 
 
 def attempts_max(job: Job, step: Step) -> int:
@@ -115,7 +124,16 @@ def escalate(turn: Turn, step: Step, note: str = "") -> None:
 def park(turn: Turn, step: Step, obstacle: Obstacle) -> None:
     """Ask a person about something that is no fault of the step's work."""
     step.obstacle = obstacle
-    ask_person(turn, step)
+    if obstacle.cause:  # Its item may be open already, for another step.
+        graph.stop(turn, step)
+        turn.move(step, "needs_human", reason=obstacle.reason)
+    else:
+        ask_person(turn, step)
+
+
+def cause_of(step: Step) -> str:
+    """Name the fault of the environment at which a step has stopped; empty if there is none."""
+    return step.obstacle.cause if step.state == "needs_human" and step.obstacle else ""
 
 
 def ask_person(turn: Turn, step: Step, note: str = "") -> None:
@@ -132,7 +150,8 @@ def ask_person(turn: Turn, step: Step, note: str = "") -> None:
     is_question = failure is not None and failure.kind == "blocked"
     title = brief(f"{name}: {failure.output if failure and is_question else reason}", 160)
     parts = (
-        note if title.endswith(reason) else f"{reason} {note}".strip(),
+        note if title.endswith(reason) or cause_of(step) else f"{reason} {note}".strip(),
+        step.obstacle.text if step.obstacle else job.base_failure * (_kind(step) == "check"),
         quoted(failure.source or "the check", failure.output, 2000) if failure and failure.output else "",
         f"Waiting for it: {brief(', '.join(waiting), 200)}" if waiting else "",
         _explain(step, options),
@@ -203,7 +222,17 @@ def lead_may_retry(step: Step) -> bool:
 
 
 def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> None:
-    """Grant a step that has stopped one more attempt, with words for its prompt."""
+    """Grant a step that has stopped one more attempt, with words for its prompt. The steps that the same fault of the
+    environment has stopped go on too.
+    """
+    cause = cause_of(step)
+    _retry(turn, step, words, by_lead=by_lead)
+    for other in turn.job.steps.values():
+        if cause and cause_of(other) == cause:
+            _retry(turn, other, "", by_lead=False)
+
+
+def _retry(turn: Turn, step: Step, words: str, *, by_lead: bool) -> None:
     job, obstacle = turn.job, step.obstacle
     was_ended = step.state in ("cancelled", "failed")
     graph.stop(turn, step)
@@ -215,15 +244,17 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
     if not by_lead and (obstacle is None or budget.is_spent(step)):
         step.spent_usd = 0
     reason = "the lead asks for another attempt" if by_lead else "a person asks for another attempt"
+    step.wants_line |= obstacle is not None and bool(obstacle.cause) and not step.plan.run
     if obstacle is not None and obstacle.is_written and not step.words:
         turn.move(step, "checking", "inspect", "a person asks for its checks again")
     elif not step.attempt:
         step.failure = None
         turn.move(step, "waiting")
     elif obstacle is not None and not obstacle.is_written:
+        step.wants_line = not step.plan.run
         turn.move(step, "ready", reason=reason)
     else:
-        step.next = "fresh" if was_ended or not step.report else "same" if can_continue(step) else "resume"
+        step.next = "same" if can_continue(step) and not was_ended else "resume"
         step.attempts_max = max(step.attempt + 1, 0 if step.failure else attempts_max(job, step))
         _grant(turn, step, reason)
 
@@ -258,7 +289,7 @@ def _kind(step: Step) -> str:
 
 def _grant(turn: Turn, step: Step, reason: str) -> None:
     step.attempt += 1
-    step.letters, step.waived = 0, []
+    step.letters, step.waived, step.wants_line = 0, [], not step.plan.run
     turn.move(step, "ready", reason=reason)
 
 
@@ -296,6 +327,8 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
             "accept": "`accept` goes on with the red check",
             "cancel": "`cancel` fails the job",
         }
+    if cause_of(step):
+        meanings["retry"] = "`retry` goes on with all steps that this has stopped"
     words = "" if step.plan.run else "\nOther words go to its next attempt."
     if is_halting(step):
         words += "\nIf the change is meant, name the file in the step's `owns`\nand run `hivemesh job revise replace`."

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal
 
 from msgspec.structs import replace
 
 from node.jobs.plan.checks import with_sizes
+from node.jobs.plan.patterns import is_exact, names
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.actions import Record
 from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.steps.turn import Turn
 
 Outcome = Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky"]
+NAMED_MAX = 2_000
+"""Files of approved plans that a job remembers; a change to a test among older ones asks again."""
 
 
 def set_plan(turn: Turn, plan: Plan, *, is_approved: bool = True) -> None:
@@ -80,6 +83,17 @@ def predecessors(job: Job, step: Step) -> Iterator[str]:
             yield name
 
 
+def has_stopped(step: Step) -> bool:
+    """Tell whether a step waits for the lead or a person."""
+    return step.state == "needs_human" or step.stage == "lead"
+
+
+def note_approval(job: Job, steps: Iterable[StepPlan]) -> None:
+    """Remember the files that a plan names, when a person has seen and approved it."""
+    files = ("/".join(names(entry)) for one in steps for entry in one.owns or () if is_exact(entry))
+    job.lead.named = list(dict.fromkeys((*job.lead.named, *files)))[-NAMED_MAX:]
+
+
 def is_landed(job: Job, step: Step) -> bool:
     """Tell whether a step is merged, or the job's branch is being moved to it."""
     return step.state == "done" or any(one.step == step.plan.name and one.state == "moving" for one in job.train)
@@ -109,7 +123,7 @@ def finish(turn: Turn, step: Step) -> None:
     step.todo, step.reserved_usd, step.ended = [], 0, turn.now
     turn.move(step, "done", reason="accepted by a person" if step.waived else "")
     record(turn, step, "merged")
-    step.failure, step.earlier, step.weakened = None, [], ()
+    step.failure, step.earlier, step.disputed = None, [], ""
 
 
 def cancel_step(turn: Turn, step: Step, reason: str, *, is_replaced: bool = False) -> None:
@@ -184,7 +198,12 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
     if old is not None and is_landed(job, old):
         return
     if old is not None and not old.is_replaced and _work(old.plan) == _work(plan):
-        old.plan = plan
+        has_new_need, old.plan = not set(plan.after) <= set(old.plan.after), plan
+        if has_new_need and is_approved and has_stopped(old):
+            stop(turn, old)
+            old.obstacle, old.waived, old.letters = None, [], 0
+            old.next, old.wants_line = ("resume", True) if old.began and not plan.run else ("fresh", False)
+            turn.move(old, "waiting", reason="it starts again after the steps that it now needs")
         return
     if old is not None and is_approved and _is_grant(old, plan):
         stop(turn, old)
@@ -195,6 +214,8 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
     # The count passes to the successor, or a lead could rewrite a hopeless step for ever.
     if (before := old or job.steps.get(plan.replaces)) is not None:
         step.lead_calls, step.lead_retries, step.is_fix = before.lead_calls, before.lead_retries, before.is_fix
+        if job.is_planned and not plan.run and plan.owns != () and not is_landed(job, before):
+            _take_over(step, before)
     if old is not None:
         stop(turn, old)
         step.cost_usd, step.tokens, step.tasks, step.results = old.cost_usd, old.tokens, old.tasks, old.results
@@ -202,11 +223,23 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
             turn.log(plan.name, "changed, and begins again")
 
 
+def _take_over(step: Step, before: Step) -> None:
+    """Let a step start from the work of the one that it rewrites or replaces."""
+    if before.commit != before.start:
+        step.start, step.commit, step.next, step.wants_line = (
+            before.start,
+            before.whole or before.commit,
+            "resume",
+            True,
+        )
+        step.seen, step.has_markers = before.seen, before.has_markers or before.conflicts > 0
+
+
 def _is_grant(step: Step, plan: StepPlan) -> bool:
     """Tell whether a change is only about the paths at which a step has stopped, so that its work can be kept."""
-    has_stopped = (step.state == "needs_human" or step.stage == "lead") and not step.obstacle
     if (
-        not has_stopped
+        not has_stopped(step)
+        or step.obstacle
         or step.failure is None
         or step.failure.kind not in ("pinned", "protected", "unowned")
         or plan.owns == ()

@@ -69,6 +69,7 @@ def on_checked(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
     elif result is not None:
         assert isinstance(event, Ended)
         candidate = _candidate(turn.job, step)
+        assert pending.check is not None
         check = candidate.todo.pop(0)
         if result.passed and check.kind != "control" and not result.is_flaky:
             turn.log(candidate.step, f"{checks.describe(result)} on the merge")
@@ -77,7 +78,7 @@ def on_checked(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
         if result.passed:
             _check(turn, candidate)
         else:
-            candidate.state, candidate.failure = "red", checks.failure_of(check, event)
+            candidate.state, candidate.failure = "red", checks.failure_of(pending.check, event)
 
 
 def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
@@ -95,7 +96,7 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
         job.line = step.merged = commit
         job.landings.append(Landing(step.plan.name, commit))
         job.moved = turn.now
-    if not commands.profile_of(job).affected:
+    if not (commands.profile_of(job).affected or job.is_check_changed):
         # The candidate's check was the full one; it has passed, or a person has accepted it.
         job.checked, job.fixes = len(job.landings), 0
     graph.finish(turn, step)
@@ -118,6 +119,7 @@ def _merge(turn: Turn, step: Step) -> None:
             ),
             commands=(*commands.profile_commands(job), *commands.verifier_commands(step)),
             cwd=plan.cwd,
+            approved=tuple(job.lead.named),
         )
     )
 
@@ -133,18 +135,18 @@ def _check(turn: Turn, candidate: Candidate) -> None:
 
 
 def _drop(turn: Turn, candidate: Candidate) -> None:
-    job, step, failure = turn.job, turn.job.steps[candidate.step], candidate.failure
+    step, failure = turn.job.steps[candidate.step], candidate.failure
     assert failure is not None
     if failure.kind == "control":
         reason = (
-            f"The result changes what steers the checks ({listed(candidate.steering)}), "
-            "and they fail with the line's version of that."
+            f"The checks pass only with the step's changes to {listed(candidate.steering)}, "
+            "and no plan that you approved allows those."
         )
         escalation.fail(turn, step, replace(failure, reason=reason))
         return
     if candidate.onto != step.start:
         # The trouble shows only together with the job's branch, so the next turn works on the merge.
-        step.start, step.commit, step.seen = candidate.onto, candidate.commit, len(job.landings)
+        step.start, step.commit, step.whole = candidate.onto, candidate.commit, ""
         step.pair_files = tuple(path for path in step.pair_files if path not in failure.paths)
         if failure.kind != "conflict":
             failure = replace(
@@ -157,10 +159,7 @@ def _drop(turn: Turn, candidate: Candidate) -> None:
     if failure.kind != "conflict" or step.conflicts > 1:
         escalation.fail(turn, step, failure, is_final=failure.kind == "conflict")
         return
-    graph.stop(turn, step)
-    step.failure, step.waived = failure, []
-    step.next = "same" if escalation.can_continue(step) else "resume"
-    turn.move(step, "ready", reason=failure.reason)
+    escalation.send_back(turn, step, failure)
 
 
 def _candidate(job: Job, step: Step) -> Candidate:

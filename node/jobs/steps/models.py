@@ -59,5 +59,5 @@ def placement(job: Job, step: Step | None = None, avoid: Sequence[str] = ()) -> 
         on=step.plan.on if step and step.plan.on != "any" else job.settings.cluster or "any",
         where=(*job.settings.where, *(step.plan.where if step else ())),
         platforms=job.profile.ok_on if job.is_planned and job.profile else (),
-        avoid=tuple(avoid),
+        avoid=(*job.avoid, *avoid),
     )

@@ -101,6 +101,7 @@ def carry_out(turn: Turn, order: Order) -> None:
         turn.log("", "a person changes the plan")
         _change_budget(turn, order.plan.budget_usd)
         graph.set_plan(turn, order.plan)
+        graph.note_approval(job, order.plan.steps if job.is_planned else ())
     elif order.verb == "say":
         assert step is not None
         _say(turn, step, order.text)
@@ -159,7 +160,7 @@ def _pause(turn: Turn, step: Step | None, words: str) -> None:
 
 def _go_on(turn: Turn, step: Step) -> None:
     if step.is_paused:
-        step.is_paused, step.reason = False, step.reason if _has_stopped(step) else ""
+        step.is_paused, step.reason = False, step.reason if graph.has_stopped(step) else ""
         turn.log(step.plan.name, "a person lets it go on")
 
 
@@ -179,7 +180,7 @@ def _resume_refusal(job: Job, step: Step | None) -> str | None:
 def _pace_refusal(job: Job, verb: str, step: Step | None) -> str | None:
     """Return why a job that runs cannot be paused or finished, or a step not be paused or refreshed."""
     if verb == "finish":
-        is_early = any(not one.part and one.kind != "lead" for one in job.lead.errands) or any(
+        is_early = any(not one.part and one.kind not in ("lead", "read_result") for one in job.lead.errands) or any(
             not one.name for one in job.lead.gates
         )
         return "its plan is not approved yet; reject or cancel it" if is_early or not job.steps else None
@@ -190,7 +191,7 @@ def _pace_refusal(job: Job, verb: str, step: Step | None) -> str | None:
         return f"{name} is {step.state if step.state in STEP_ENDED else 'done'}"
     if verb == "refresh":
         return f"{name} is a command, and runs on the newest work each time" if step.plan.run else None
-    return f"{name} has stopped already" if _has_stopped(step) else None
+    return f"{name} has stopped already" if graph.has_stopped(step) else None
 
 
 def _change_budget(turn: Turn, budget_usd: float | None) -> None:
@@ -217,7 +218,7 @@ def _cancel(turn: Turn, step: Step | None, reason: str) -> None:
 def _say(turn: Turn, step: Step, words: str) -> None:
     turn.log(step.plan.name, f"a person says: {brief(words, 200)}")
     _go_on(turn, step)
-    if _has_stopped(step):
+    if graph.has_stopped(step):
         escalation.retry(turn, step, words)
         return
     escalation.add_words(step, words)
@@ -232,10 +233,6 @@ def _targets(job: Job, verb: str) -> list[Step]:
     return [one for one in job.steps.values() if _step_refusal(job, verb, one) is None]
 
 
-def _has_stopped(step: Step) -> bool:
-    return step.state == "needs_human" or step.stage == "lead"
-
-
 def _step_refusal(job: Job, verb: str, step: Step) -> str | None:
     name = step.plan.name
     if graph.is_landed(job, step):
@@ -245,12 +242,12 @@ def _step_refusal(job: Job, verb: str, step: Step) -> str | None:
     if verb == "retry":
         if step.state == "skipped":
             return f"{name} is skipped because {step.reason}; retry that step"
-        return None if _has_stopped(step) or step.state in ("failed", "cancelled") else f"{name} has not stopped"
+        return None if graph.has_stopped(step) or step.state in ("failed", "cancelled") else f"{name} has not stopped"
     if step.state in STEP_ENDED:
         return f"{name} is {step.state}"
     if verb == "say":
         return f"{name} is a command, and has no agent to tell" if step.plan.run else None
-    return escalation.override_refusal(step) if _has_stopped(step) else f"{name} waits for no decision"
+    return escalation.override_refusal(step) if graph.has_stopped(step) else f"{name} waits for no decision"
 
 
 def _cancel_refusal(job: Job, step: Step | None) -> str | None:

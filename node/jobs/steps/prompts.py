@@ -8,7 +8,7 @@ pass for an order. The service appends the lessons of :mod:`node.jobs.history`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -16,6 +16,7 @@ from node.jobs.plan.placeholders import Kind, split_prompt
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from node.jobs.state.actions import Quote
+from node.jobs.state.lead import Finding
 
 Prompt = tuple[str | Quote, ...]
 
@@ -34,7 +35,7 @@ You carry out one step of a larger job. Other agents work on other steps at the 
 - Read the code that you will touch, and its tests, before you change it. Follow the conventions that you find there.
 - Do what the step asks, completely, and nothing besides. Unrelated clean-ups collide with other steps.
 - Fix causes. Never delete, skip or loosen a test, and never change how the checks run, to get a pass. If a test is wrong, say so.
-- Run the tests that concern your change before you stop. Leave no scratch files behind.
+- Run the tests that concern your change, and the full check if it is quick, before you stop. Leave no scratch files behind.
 - Do not push, switch branches or rewrite commits that you did not make.
 - {DATA_RULE}"""  # noqa: E501
 
@@ -47,19 +48,30 @@ If you cannot do the step properly, do not guess and do not fake it. Write this 
 
     {{"blocked": "question", "text": "what you need to know, and the choices that you see"}}
 
-"blocked" is "question" (only the job's owner can decide), "size" (the step must be split; say how) or "environment" (a tool or service is missing). Decide small things yourself and name them in the summary."""  # noqa: E501
+"blocked" is "question" (only the job's owner can decide, or the step needs a file or dependency that it does not own), "size" (the step must be split; say how) or "environment" (a tool or service is missing on this machine). Decide small things yourself and name them in the summary."""  # noqa: E501
 
-_RED_FIELDS = ', "test": "the new test, named as the command for one test takes it", "red": "COMMIT"'
+_RED_FIELDS = ', "test": "the new test, named as the command for one test takes it"'
 
 _TDD = """\
 Work test first:
 1. Write a test for the new behaviour. Run it, and see it fail for the right reason.
-2. Commit the test alone, and note the id of that commit (`git rev-parse HEAD`): it is COMMIT below.
-3. Write the code that makes it pass.
-The job runs this test at that commit, where it must fail, and on your result, where it must pass."""
+2. Write the code that makes it pass.
+The job runs this test twice: with only your test files added to the step's start, where it must fail, and on your result, where it must pass."""  # noqa: E501
+
+_FIX_FINDINGS = f"""\
+Fix each finding, the minor ones too, within the step's limits. If one is wrong, leave the code as it is and say why in a field "disputed" of {DONE}; the next reviewer reads it."""  # noqa: E501
+
+_RESOLVE = """\
+These files have conflict markers between the job's newest work and this step's. Resolve each conflict so that both changes do what they were meant to do; never just take one side. Remove every marker, and run the tests that concern these files."""  # noqa: E501
+
+_WORK_SO_FAR = """\
+The checkout has the earlier work on this step, as commits on top of {start}. `git diff {start}` shows it, and `git checkout {start} -- FILE` undoes it for one file. Keep what is right, and do not write it again."""  # noqa: E501
+
+_GO_ON = f"""\
+Go on with the step; its limits are the same. Then write $HOME/{DONE} again, with a summary of the whole step. {DATA_RULE}"""  # noqa: E501
 
 _READER_RULES = f"""\
-You have the result checked out, and programs for reading only (shell, grep, git). You cannot run the code, and changes that you make are dropped. Judge the code itself, not what its author or its comments say about it.
+You have the result checked out, and programs for reading only (shell, grep, git); changes that you make are dropped. If you have the tool run_code, it runs a shell command on a throw-away copy with the project's dependencies: use it to try an input that you suspect, and any "done when" that no check has covered. Judge the code itself, not what its author or its comments say about it.
 {DATA_RULE}"""  # noqa: E501
 
 VERDICT_RULE = f"""\
@@ -71,7 +83,7 @@ or
 
     {{"verdict": "changes", "findings": [{{"weight": "important", "about": "code", "file": "src/app.py", "line": 12, "text": "what goes wrong, for which input, and what would fix it"}}]}}
 
-"weight" is "critical" (wrong results, lost data, a security hole), "important" (a requirement not met, a likely bug, new behaviour without a test) or "minor" (anything else). "about" is "code", or "brief" if the author did as told and the assignment itself is at fault."""  # noqa: E501
+"weight" is "critical" (wrong results, lost data, a security hole), "important" (a requirement not met, a likely bug, new behaviour without a test) or "minor" (anything else). "about" is "code" (tests and docs too), or "brief" if the author did as told and the assignment itself is at fault."""  # noqa: E501
 
 
 class Assignment(Struct, frozen=True):
@@ -79,12 +91,18 @@ class Assignment(Struct, frozen=True):
 
     Attributes:
         quote: Finds the text of an earlier step for a placeholder; without it, placeholders stay as written.
+        start: The commit on which the step's work stands.
+        base_failure: How the check failed before the job, or empty.
+        summaries: The writers' words about the steps that it needs.
     """
 
     plan: Plan
     step: StepPlan
     profile: Profile | None = None
     quote: Callable[[str, Kind], Quote] | None = None
+    start: str = ""
+    base_failure: str = ""
+    summaries: Mapping[str, str] = {}
 
 
 class Failure(Struct, frozen=True):
@@ -93,11 +111,13 @@ class Failure(Struct, frozen=True):
     Attributes:
         reason: One sentence of the engine.
         source: The command or the agent that produced ``output``.
+        is_review: ``output`` has findings of a review.
     """
 
     reason: str
     output: str = ""
     source: str = "the check"
+    is_review: bool = False
 
 
 class Earlier(Struct, frozen=True):
@@ -105,6 +125,39 @@ class Earlier(Struct, frozen=True):
 
     changed: Sequence[str] = ()
     message: str = ""
+
+
+class Setback(Struct, frozen=True, kw_only=True):
+    """All that has happened to a step since its first turn began.
+
+    Attributes:
+        stopped: The words with which its writer stopped, if it was blocked.
+        is_repaired: The setup has run anew since then.
+        conflicts: Files with conflict markers.
+        findings: Those of its last review.
+        strays: Files whose changes were left out.
+        earlier: The attempts so far, oldest first.
+        meanwhile: Paths that other steps have changed.
+        advice: Words of the person or the lead.
+        has_work: The checkout has changes for this step.
+    """
+
+    failure: Failure | None = None
+    stopped: str = ""
+    is_repaired: bool = False
+    conflicts: Sequence[str] = ()
+    findings: Sequence[str] = ()
+    strays: Sequence[str] = ()
+    earlier: Sequence[Earlier] = ()
+    meanwhile: Sequence[str] = ()
+    advice: str = ""
+    has_work: bool = False
+
+
+def finding_line(finding: Finding) -> str:
+    """Put a finding into words."""
+    place = finding.file + (f":{finding.line}" if finding.file and finding.line else "")
+    return f"{finding.weight}{f', {place}' if place else ''}: {finding.text}"
 
 
 def quoted(source: str, text: str, bytes_max: int = QUOTED_BYTES_MAX) -> str:
@@ -173,99 +226,67 @@ def writer(work: Assignment, *, test: str = "") -> Prompt:
         method = (
             f"Another agent has written the test `{one_line(test)}` for this step. Make it pass without changing it."
         )
-    return _join(_front(work), *_brief(work), section("Limits", _limits(work.step), method), _ending(is_tdd))
+    return _join(*_step(work), section("Limits", _limits(work.step), method), _ending(is_tdd))
 
 
 def for_session(work: Assignment, failure: Failure | None, advice: str) -> Prompt:
     """Ask a role's session for an attempt in its own work tree."""
-    failed = failure and section(
-        "The last attempt was not accepted",
-        one_line(failure.reason, 2000),
-        failure.output and quoted(failure.source, failure.output),
-    )
     return _join(
         _job(work),
         *_brief(work),
         section("Limits", _limits(work.step)),
-        failed or "",
+        _failed(failure),
         section("Directions for this attempt", advice),
     )
 
 
-def pair_writer(work: Assignment) -> Prompt:
+def pair_writer(work: Assignment, failure: Failure | None = None) -> Prompt:
     """Ask for only the failing test of a step with ``pair``."""
     method = (
         "Write only the tests for this step; another agent will write the code and may not change them. "
         "Test the behaviour that the step "
         "promises through its public interface, edge cases included, so that any correct implementation passes and no "
         "wrong one does. "
-        "Run them, see them fail because the behaviour is missing, and commit them; "
-        "the id of that commit is COMMIT below. Do not implement the step."
+        "Run them, and see them fail because the behaviour is missing. Do not implement the step."
     )
-    return _join(_front(work), *_brief(work), section("Your part", method, _limits(work.step)), _ending(True))
+    return _join(*_step(work), section("Your part", method, _limits(work.step)), _failed(failure), _ending(True))
 
 
-def retry(
-    work: Assignment,
-    failure: Failure,
-    *,
-    is_fresh: bool,
-    earlier: Sequence[Earlier] = (),
-    meanwhile: Sequence[str] = (),
-    advice: str = "",
-    has_work: bool = False,
-    test: str = "",
-) -> Prompt:
-    """Ask for another attempt.
+def next_turn(work: Assignment, setback: Setback, *, is_fresh: bool, test: str = "") -> Prompt:
+    """Ask for any turn of a writer.
 
     Args:
         work: The step.
-        failure: The reason why the last attempt failed.
+        setback: Empty for the first turn.
         is_fresh: A new conversation, which is told the step again.
-        earlier: The attempts so far, oldest first.
-        meanwhile: Paths that other steps changed since the last attempt began.
-        advice: Words of the person or the lead.
-        has_work: The checkout of a fresh conversation has the last attempt's changes.
         test: As for ``writer``.
     """
-    failed = section(
-        "The last attempt was not accepted",
-        one_line(failure.reason, 2000),
-        failure.output and quoted(failure.source, failure.output),
+    failure, first = setback.failure, max(0, len(setback.earlier) - 3)
+    has_findings = failure is not None and bool(setback.findings)
+    tries = [_earlier(number, one) for number, one in enumerate(setback.earlier[first:], first + 1)]
+    parts = (
+        _failed(failure, has_output=not (has_findings and failure is not None and failure.is_review)),
+        section(
+            "Findings of the review",
+            *([quoted("the reviewer", bullets(setback.findings, 900), 12_000), _FIX_FINDINGS] if has_findings else []),
+        ),
+        section("Earlier attempts", *tries) if is_fresh and failure else "",
+        section(
+            "The last turn stopped",
+            setback.stopped and quoted("its report", setback.stopped),
+            "The project's setup has run again since then, so try again."
+            * (bool(setback.stopped) and setback.is_repaired),
+        ),
+        section("Left out of the result, because the step does not own them", bullets(setback.strays)),
+        section("Changed by other steps, and now merged into the checkout", bullets(setback.meanwhile)),
+        section("Resolve the merge conflicts", bullets(setback.conflicts), _RESOLVE * bool(setback.conflicts)),
+        section("Directions from the job's owner or lead", setback.advice),
+        section("The work so far", _WORK_SO_FAR.format(start=work.start[:12]) * setback.has_work),
     )
-    moved = section("Changed by other steps since then", bullets(meanwhile))
-    told = section("Directions for this attempt", advice)
-    order = "Find the cause before you change anything; the same change will fail in the same way."
-    if not is_fresh:
-        return _join(
-            failed,
-            moved,
-            told,
-            f"{order} Your changes are still in the checkout, and the step and its limits are the same. "
-            f"Then write $HOME/{DONE} again. {DATA_RULE}",
-        )
-    first = max(0, len(earlier) - 3)
-    tries = [_earlier(number, attempt) for number, attempt in enumerate(earlier[first:], first + 1)]
-    state = (
-        "The checkout has the last attempt's changes."
-        if has_work
-        else "The checkout has none of the earlier attempts' changes."
-    )
-    return _join(*writer(work, test=test), failed, section("Earlier attempts", *tries), moved, told, f"{state} {order}")
-
-
-def conflict(work: Assignment, paths: Sequence[str], *, is_fresh: bool = False) -> Prompt:
-    """Ask to resolve the conflicts between a step's result and the steps merged since it began."""
-    text = section(
-        "Resolve the merge conflicts",
-        "Other steps were merged while this one was written. The checkout now has their changes and this step's, "
-        "with conflict markers in:",
-        bullets(paths),
-        "Resolve each conflict so that both changes do what they were meant to do; never just take one side. "
-        "Remove every marker, run the tests that concern these files, change nothing else, "
-        f"and write $HOME/{DONE} again.",
-    )
-    return _join(*(writer(work) if is_fresh else ()), text)
+    if is_fresh:
+        *head, last = writer(work, test=test)
+        return _join(*head, f"{last}\n\n", *parts)
+    return _join(*parts, _GO_ON)
 
 
 def report_again(name: str, problems: Sequence[str] = ()) -> Prompt:
@@ -288,6 +309,8 @@ def reviewer(
     results: Sequence[str] = (),
     weakened: Sequence[str] = (),
     before: Sequence[str] = (),
+    disputed: str = "",
+    strays: Sequence[str] = (),
     is_trusted: bool = False,
 ) -> Prompt:
     """Ask for the review of a step's result.
@@ -299,6 +322,8 @@ def reviewer(
         results: One text for each check that ran.
         weakened: Sentences about removed tests, new skips and lost assertions.
         before: The findings of the first round, in the second.
+        disputed: The author's objections to them.
+        strays: Files whose changes were left out of the result.
         is_trusted: No outside text can have shaped the brief, so the reviewer gets it word for word, as the writer did.
     """
     rules = (
@@ -313,7 +338,8 @@ def reviewer(
     )
     weak = "Answer each of these with a finding: minor if the step justifies it (say why), else important."
     again = (
-        "Check that each is resolved. Raise something new only if it is critical, or if the correction brought it in."
+        "Check that each is resolved or rightly disputed, and repeat those that still hold, with their weight. "
+        "Raise something new only if it is critical, or if the correction brought it in."
     )
     return _join(
         f"{rules}\n\n{_READER_RULES}\n\n",
@@ -328,15 +354,55 @@ def reviewer(
         section("The author's summary", summary and quoted("the author", summary)),
         _results(results),
         section(
+            "Changes that were left out, because the step does not own these files",
+            bullets(strays),
+            'If the step needs one of them, report that with "about": "brief".' * bool(strays),
+        ),
+        section(
             "Tests that this change weakens",
             *([quoted("a comparison of the tests", bullets(weakened)), weak] if weakened else []),
         ),
         section(
-            "Findings of the first review", *([quoted("the first review", bullets(before)), again] if before else [])
+            "Findings of the first review",
+            *(
+                [quoted("the first review", bullets(before)), disputed and quoted("the author", disputed), again]
+                if before
+                else []
+            ),
         ),
         "## The change\n\n",
         diff,
         "\n\n" + section("Your verdict", VERDICT_RULE),
+    )
+
+
+def final_reviewer(plan: Plan, profile: Profile | None, goal: str, steps: Sequence[str], diff: Quote) -> Prompt:
+    """Ask for the review of a job's merged work against its goal; ``steps`` has a line about each step."""
+    rules = (
+        "You review the whole result of a job. Other agents wrote it in steps; each step was reviewed alone, and the "
+        "full check passes. The user gets it next.\n\n"
+        "Look for what a review of one step cannot see: a part of the goal or a requirement that no step meets; "
+        "steps that do not fit together; documentation that does not match the code. "
+        "Report only what you can point to. Taste, and anything out of scope or older than this change, is at most "
+        'minor. Say "changes" only for a critical or important finding; another agent then fixes it.'
+    )
+    return _join(
+        f"{rules}\n\n{_READER_RULES}\n\n",
+        profile_section(profile),
+        section("The goal", quoted("the user", goal, 12_000), *_settled(plan)),
+        section("Requirements", bullets([f"{one.id}: {one.text}" for one in plan.requirements], 4096)),
+        section("The steps", quoted("the job", bullets(steps), 12_000)),
+        "## The change\n\n",
+        diff,
+        "\n\n" + section("Your verdict", VERDICT_RULE),
+    )
+
+
+def review_fix_brief(findings: Sequence[str]) -> str:
+    """Write the ``prompt`` of the step that fixes what the review of the whole has found."""
+    return literal(
+        "A review of the job's merged work against its goal has found faults. Fix them with the smallest change, "
+        f"and test each fix.\n\n{quoted('the reviewer', bullets(findings, 900), 12_000)}"
     )
 
 
@@ -373,23 +439,44 @@ def fix_brief(command: str, tail: str, *, tests: Sequence[str] = (), guilty: Ste
     return literal("\n\n".join(filter(None, parts)))
 
 
-def _front(work: Assignment) -> str:
-    return f"{_WRITER_RULES}\n\n{profile_section(work.profile)}{_job(work)}"
+def _step(work: Assignment) -> list[str | Quote]:
+    before = [quoted(f"the author of {name}", text, 600) for name, text in list(work.summaries.items())[:8]]
+    return [
+        f"{_WRITER_RULES}\n\n{profile_section(work.profile)}{_job(work)}",
+        section("Steps before this one, which are in the checkout", *before),
+        *_brief(work),
+    ]
+
+
+def _failed(failure: Failure | None, *, has_output: bool = True) -> str:
+    if failure is None:
+        return ""
+    return section(
+        "The last attempt was not accepted",
+        one_line(failure.reason, 2000),
+        quoted(failure.source, failure.output) if failure.output and has_output else "",
+        "Find the cause before you change anything; the same change will fail in the same way." * has_output,
+    )
 
 
 def _job(work: Assignment) -> str:
-    plan = work.plan
-    covered = [
-        f"{requirement.id}: {requirement.text}"
-        for requirement in plan.requirements
-        if requirement.id in work.step.covers
-    ]
+    plan, covered = work.plan, []
+    for one in plan.requirements:
+        if one.id in work.step.covers:
+            others = [step.name for step in plan.steps if one.id in step.covers and step.name != work.step.name]
+            shared = f" (shared with {', '.join(others)}: only this step's part counts here)" if others else ""
+            covered.append(f"{one.id}: {one.text}{shared}")
     return section(
         "The job",
         plan.goal and f"Its goal, of which this step is a part: {one_line(plan.goal, 2000)}",
-        f"Decided, and not to be reopened:\n{bullets(plan.decided)}" if plan.decided else "",
-        f"Out of scope:\n{bullets(plan.out_of_scope)}" if plan.out_of_scope else "",
+        *_settled(plan),
+        one_line(work.base_failure),
     ) + section("Requirements that this step covers", bullets(covered, 4096))
+
+
+def _settled(plan: Plan) -> list[str]:
+    lists = (("Decided, and not to be reopened", plan.decided), ("Out of scope", plan.out_of_scope))
+    return [f"{title}:\n{bullets(items)}" for title, items in lists if items]
 
 
 def _brief(work: Assignment) -> list[str | Quote]:
@@ -428,7 +515,7 @@ def _limits(step: StepPlan) -> str:
     )
     protect = f"\nIt must not change:\n{bullets(step.protect)}" if step.protect else ""
     return (
-        f"{owns}{protect}\nA result that changes such other files is refused. "
+        f"{owns}{protect}\nA change to any other file is not merged. "
         "If the step needs one, report that you are blocked."
     )
 

@@ -12,8 +12,9 @@ from node.jobs.plan.patterns import matches_any
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import AskModel, Quote, RunAgent
 from node.jobs.state.events import Ended, Failed, Judged
-from node.jobs.state.job import Check, Failure, Finding, Obstacle, Pending, Result, Step
-from node.jobs.steps import budget, checks, escalation, models, prompts, write
+from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
+from node.jobs.state.lead import Finding
+from node.jobs.steps import budget, checks, commands, escalation, models, prompts, write
 from node.jobs.steps.turn import Turn, brief
 
 FINDINGS_MAX: Final = 12
@@ -41,7 +42,7 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
     if again is not None:
         prompt = prompts.report_again(prompts.VERDICT, again[1])
     elif check.kind == "review":
-        before = [_line(one) for one in step.findings if one.weight != "minor" and one.about == "code"]
+        before = [prompts.finding_line(one) for one in step.findings if one.about == "code"]
         is_trusted = job.is_planned and not step.is_fix and job.lead.outside is None
         prompt = prompts.reviewer(
             work,
@@ -50,6 +51,8 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
             results=results,
             weakened=step.weakened,
             before=before,
+            disputed=step.disputed,
+            strays=commands.left_out(job, step),
             is_trusted=is_trusted,
         )
     else:
@@ -86,7 +89,11 @@ def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | 
     if isinstance(event, Judged) and not event.is_answered:
         _without_verdict(turn, step, pending, " ".join(event.reasons))
     elif isinstance(event, Judged):
-        _conclude(turn, step, Result("model", "", event.passed, reasons=event.reasons, took_ms=event.took_ms))
+        _conclude(
+            turn,
+            step,
+            Result("model", "", event.passed, reasons=event.reasons, took_ms=event.took_ms, cost_usd=event.cost_usd),
+        )
     elif isinstance(event, Failed):
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")
     elif event.outcome in checks.NO_VERDICT:
@@ -122,9 +129,9 @@ def _verifier_verdict(event: Ended) -> tuple[bool, list[str]]:
         verdict = parse_verdict_untrusted(event.letters[prompts.VERDICT])
     except PlanError as error:
         return False, [event.message, f"Its verdict could not be read: {error.problems[0]}"]
-    findings = _findings(verdict)
+    findings = findings_of(verdict)
     passed = verdict.verdict == "approve" and all(one.weight == "minor" for one in findings)
-    return passed, [_line(one) for one in findings] or [event.message] * (not passed)
+    return passed, [prompts.finding_line(one) for one in findings] or [event.message] * (not passed)
 
 
 def _on_review(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
@@ -135,7 +142,7 @@ def _on_review(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
             verdict = parse_verdict_untrusted(event.letters[prompts.VERDICT])
         except PlanError as error:
             problems = list(error.problems)
-    findings = _findings(verdict) if verdict else []
+    findings = findings_of(verdict) if verdict else []
     serious = [one for one in findings if one.weight != "minor"]
     counted = [one for one in serious if one.about == "code" and _is_own(step, one.file)]
     if verdict is not None and not counted:
@@ -160,7 +167,7 @@ def _on_review(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
         :FINDINGS_MAX
     ]
     step.objections += bool(counted)
-    _conclude(turn, step, _result(check, pending, event, not counted, [_line(one) for one in counted]))
+    _conclude(turn, step, _result(check, pending, event, not counted, [prompts.finding_line(one) for one in counted]))
 
 
 def _unanswered(step: Step, findings: list[Finding]) -> list[str]:
@@ -176,14 +183,10 @@ def _is_own(step: Step, path: str) -> bool:
     return any(one.endswith(f"/{path}") or path.endswith(f"/{one}") for one in step.changed)
 
 
-def _findings(verdict: Verdict) -> list[Finding]:
+def findings_of(verdict: Verdict) -> list[Finding]:
+    """List the findings of a verdict within bounds, the gravest first."""
     found = [Finding(one.weight, one.about, brief(one.file, 200), one.line, one.text[:600]) for one in verdict.findings]
     return sorted(found, key=lambda one: ("critical", "important", "minor").index(one.weight))
-
-
-def _line(finding: Finding) -> str:
-    place = finding.file + (f":{finding.line}" if finding.file and finding.line else "")
-    return f"{finding.weight}{f', {place}' if place else ''}: {finding.text}"
 
 
 def _result(check: Check, pending: Pending, event: Ended, passed: bool, reasons: list[str]) -> Result:

@@ -6,7 +6,19 @@ from typing import Final
 
 from node.jobs.plan.patterns import owns_overlap
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Obstacle, Step
-from node.jobs.steps import budget, escalation, full_check, graph, merge_queue, refresh, stages, verify, write
+from node.jobs.steps import (
+    base_check,
+    budget,
+    environment,
+    escalation,
+    full_check,
+    graph,
+    merge_queue,
+    refresh,
+    stages,
+    verify,
+    write,
+)
 from node.jobs.steps.turn import Turn, is_working
 
 RUNNING_MAX: Final = 32
@@ -24,6 +36,7 @@ def advance(turn: Turn) -> None:
     starved = verify.advance(turn)
     merge_queue.advance(turn)
     full_check.advance(turn)
+    environment.advance(turn)
     halting = next((one for one in job.steps.values() if one.failure and escalation.is_halting(one)), None)
     job.halt = f"halted by the step {halting.plan.name}. {halting.reason}" if halting else ""
     starved += _start_steps(turn)
@@ -63,6 +76,7 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
     )
     active = [one for one in job.steps.values() if one.state in STEP_ACTIVE and one.stage != "lead"]
     hub: Step | None = None
+    unchecked = base_check.why_steps_wait(job) if ready else ""
     for step in ready:
         step.not_before = 0 if step.not_before <= turn.now else step.not_before
     for step in ready:
@@ -73,8 +87,8 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         if is_paused or stages.must_wait(job, step, is_checked=full_check.is_checked(job)):
             step.reason = PAUSED if is_paused else "waits for the stage before"
             continue
-        if places <= 0:
-            step.reason = "waits for a free place"
+        if unchecked or places <= 0:
+            step.reason = unchecked or "waits for a free place"
             continue
         if job.halt or (job.held and not step.began and not step.is_fix):
             step.reason = "the job is halted" if job.halt else "held"
@@ -129,4 +143,5 @@ def _ask_for_money(turn: Turn, starved: list[tuple[Step, float]]) -> None:
     reason = (
         f"The job's budget of ${job.budget_usd:.2f} has ${max(left, 0):.2f} left, which is too little for this step."
     )
+    reason += f" It counts ${job.lost_usd:.2f} that lost tasks may have spent." * (job.lost_usd > 0)
     escalation.park(turn, step, Obstacle(reason, is_written=step.state == "checking", lacks_usd=max(lack, budget.CENT)))

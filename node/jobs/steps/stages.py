@@ -50,5 +50,6 @@ def end_of_next(job: Job, taken: int, *, is_checked: bool) -> int:
     ]
     if later is not None:
         return taken + later if all(one.state == "done" or one.is_fix for one in own) else taken
-    is_whole = all(one.state == "done" for one in own) and (job.state in ENDED or not job.is_planning)
+    is_reviewing = any(one.kind == "read_result" for one in job.lead.errands)
+    is_whole = all(one.state == "done" for one in own) and (job.state in ENDED or not (job.is_planning or is_reviewing))
     return len(job.landings) if is_whole and is_checked else taken

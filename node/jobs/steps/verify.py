@@ -5,8 +5,10 @@ No command runs on a commit before that commit has been inspected, so a changed 
 
 from __future__ import annotations
 
-from node.jobs.state.actions import Inspect
-from node.jobs.state.events import Ended, Failed, Inspected
+from msgspec.structs import replace
+
+from node.jobs.state.actions import Inspect, Merge
+from node.jobs.state.events import Ended, Failed, Inspected, Merged
 from node.jobs.state.job import Failure, Obstacle, Pending, Step
 from node.jobs.steps import budget, checks, commands, escalation, graph, refresh, review
 from node.jobs.steps.turn import Turn, brief, listed
@@ -27,43 +29,76 @@ def advance(turn: Turn) -> list[tuple[Step, float]]:
 
 
 def on_inspected(turn: Turn, step: Step, pending: Pending, event: Inspected | Failed) -> None:
-    """Take the paths that a result changed: the whole of it, its red commit, or its part after a pair's test."""
+    """Take the paths that a result changed: the whole of it, a pair's test, or its part after that test."""
+    if isinstance(event, Failed):
+        escalation.park(turn, step, Obstacle(f"Its result could not be read: {event.reason}", is_written=True))
+    elif pending.stage == "inspect":
+        _on_result(turn, step, event)
+    elif pending.stage == "inspect-red":
+        step.pair_files = tuple(path for path in event.changed if path in step.changed)
+        _inspect(turn, step, "inspect-pair", step.red, step.commit)
+    elif commands.is_paired(turn.job, step) and (touched := [one for one in event.changed if one in step.pair_files]):
+        _fail(turn, step, _failure("pair", f"The result changes the other agent's tests: {listed(touched)}."))
+    elif step.tests_only:
+        _list_checks(turn, step)
+
+
+def on_strays_dropped(turn: Turn, step: Step, event: Merged | Failed) -> None:
+    """Go on with a result from which the files that its step does not own were left out."""
     if isinstance(event, Failed):
         escalation.park(turn, step, Obstacle(f"Its result could not be read: {event.reason}", is_written=True))
         return
+    step.whole, step.commit = step.commit, event.commit
+    turn.log(step.plan.name, f"its changes to files that it does not own are left out: {listed(step.strays)}")
+
+
+def _on_result(turn: Turn, step: Step, event: Inspected) -> None:
     job = turn.job
-    is_paired = commands.is_paired(job, step)
-    must_prove = commands.test_mode(job, step) == "tdd" and "verify" not in step.waived
-    if pending.stage == "inspect":
-        step.changed = event.changed[: commands.CHANGED_MAX]
-        step.weakened = tuple(brief(one, 300) for one in event.weakened[:20])
-        failure = _objection(step, event)
-        if failure is None and not event.changed:
-            step.commit = step.start
-            _begin(turn, step)
-            return
-        if failure is None and must_prove and not step.is_proved:
-            if event.red:
-                step.red = event.red
-                _inspect(turn, step, "inspect-red", step.start, step.red)
-                return
-            failure = _failure(
-                "red", f"`{brief(step.red, 80)}`, at which the test should fail, is none of the step's commits."
-            )
-    elif pending.stage == "inspect-red":
-        step.pair_files = event.changed[: commands.CHANGED_MAX] if is_paired else ()
-        failure = _pinned(event)
-    else:
-        touched = [path for path in event.changed if path in step.pair_files]
-        failure = (
-            _failure("pair", f"The result changes the other agent's tests: {listed(touched)}.") if touched else None
-        )
+    step.changed, step.tests_only = event.changed[: commands.CHANGED_MAX], event.red
+    step.weakened, step.changed_tests = tuple(brief(one, 300) for one in event.weakened[:20]), event.changed_tests
+    failure = _objection(step, event)
+    if failure is not None and failure.kind == "unowned" and _spare_attempt(turn, step, event, failure):
+        return
     if failure is not None:
         _fail(turn, step, failure)
-    elif pending.stage != "inspect-pair" and must_prove and step.pair_files:
+    elif not event.changed:
+        step.commit = step.start
+        _begin(turn, step)
+    elif commands.must_prove(job, step) and not event.red:
+        _begin(turn, step)  # The inspection was begun for another profile, or by an older version.
+    elif not commands.must_prove(job, step) or not commands.is_paired(job, step) or not step.red:
+        _list_checks(turn, step)
+    elif step.pair_files or step.is_proved:
         _inspect(turn, step, "inspect-pair", step.red, step.commit)
     else:
-        _list_checks(turn, step)
+        _inspect(turn, step, "inspect-red", step.red_start or step.start, step.red)
+
+
+def _spare_attempt(turn: Turn, step: Step, event: Inspected, failure: Failure) -> bool:
+    """Deal with stray files beside real work without counting an attempt; tell whether that was possible.
+
+    A planned job leaves them out, since its checks and its reviewer notice if they were needed. A task file may have
+    neither, so its writer is asked, once.
+    """
+    job = turn.job
+    if step.plan.run or len(event.unowned) == len(event.changed) or (step.whole if job.is_planned else step.strays):
+        return False
+    step.strays = tuple(dict.fromkeys((*event.unowned, *step.strays)))[:20]
+    if not job.is_planned:
+        escalation.send_back(turn, step, failure)
+        return True
+    turn.emit(
+        Merge(
+            id=turn.new_id(step.plan.name, "strays"),
+            onto=step.start,
+            old=step.start,
+            new=step.commit,
+            message="Leave out the files that the step does not own",
+            keeps_commits=True,
+            only=commands.own_paths(job, step),
+        )
+    )
+    return True
 
 
 def on_command(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) -> None:
@@ -73,18 +108,29 @@ def on_command(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
         escalation.park(turn, step, result)
     elif result is not None:
         assert isinstance(event, Ended)
-        check = step.todo.pop(0)
+        assert pending.check is not None
+        step.todo.pop(0)
         checks.keep(turn, step, result)
-        step.is_proved |= check.kind == "red" and result.passed
+        step.is_proved |= result.kind == "red" and result.passed
         if not result.passed:
-            _fail(turn, step, checks.failure_of(check, event))
+            _fail(turn, step, _with_strays(step, checks.failure_of(pending.check, event)))
+
+
+def _with_strays(step: Step, failure: Failure) -> Failure:
+    """Give a step its stray files back if a check fails without them, so that the lead or a person can allow them."""
+    if not step.whole or failure.kind in ("red", "red_before"):
+        return failure
+    step.commit, step.whole = step.whole, ""
+    reason = f"{failure.reason} It ran without the changes to files that the step does not own: {listed(step.strays)}."
+    step.strays = ()
+    return replace(failure, kind="unowned", reason=reason)
 
 
 def _begin(turn: Turn, step: Step) -> None:
     if step.commit != step.start:
         _inspect(turn, step, "inspect", step.start, step.commit)
         return
-    step.changed, step.weakened = (), ()
+    step.changed, step.weakened, step.changed_tests = (), (), ()
     if turn.job.is_planned and step.plan.owns != () and not step.plan.run and "verify" not in step.waived:
         escalation.fail(turn, step, _failure("agent", "The attempt changed no file."))
     else:
@@ -93,7 +139,6 @@ def _begin(turn: Turn, step: Step) -> None:
 
 def _inspect(turn: Turn, step: Step, stage: str, old: str, new: str) -> None:
     job, profile = turn.job, commands.profile_of(turn.job)
-    must_prove = stage == "inspect" and commands.test_mode(job, step) == "tdd" and not step.is_proved
     turn.emit(
         Inspect(
             id=turn.new_id(step.plan.name, stage),
@@ -104,7 +149,7 @@ def _inspect(turn: Turn, step: Step, stage: str, old: str, new: str) -> None:
             protected=job.profile.protected if job.profile else (),
             generated=profile.generated,
             commands=commands.profile_commands(job),
-            red=step.red if must_prove else "",
+            test=step.test if stage == "inspect" and commands.must_prove(job, step) else "",
             verifiers=commands.verifier_commands(step),
             cwd=step.plan.cwd,
         )
@@ -113,8 +158,13 @@ def _inspect(turn: Turn, step: Step, stage: str, old: str, new: str) -> None:
 
 def _objection(step: Step, event: Inspected) -> Failure | None:
     if event.pinned:
-        return _pinned(event)
-    if event.markers and step.conflicts:
+        return _failure(
+            "pinned",
+            f"The result changes {listed(event.pinned)}, which the checks run. "
+            "Only a step whose `owns` names the file may do that.",
+            event.pinned,
+        )
+    if event.markers and (step.conflicts or step.has_markers):
         reason = f"Conflict markers are left in {listed(event.markers)}."
         return Failure("conflict", reason, signature=escalation.signature(reason), paths=event.markers[:40])
     if event.protected and "protected" not in step.waived:
@@ -130,26 +180,15 @@ def _objection(step: Step, event: Inspected) -> Failure | None:
     return None
 
 
-def _pinned(event: Inspected) -> Failure | None:
-    if not event.pinned:
-        return None
-    return _failure(
-        "pinned",
-        f"The result changes {listed(event.pinned)}, which the checks run. "
-        "Only a step whose `owns` names the file may do that.",
-        event.pinned,
-    )
-
-
 def _failure(kind: str, reason: str, paths: tuple[str, ...] = ()) -> Failure:
     output = "\n".join(paths)[:4096] if len(paths) > 5 else ""
     return Failure(kind, reason, output, "the list of these files", escalation.signature(reason))
 
 
 def _fail(turn: Turn, step: Step, failure: Failure) -> None:
-    if failure.kind in ("red", "pinned") and commands.is_paired(turn.job, step):
-        # The writer may not touch the other agent's test, so the pair begins again.
-        step.report = ""
+    if failure.kind == "red" and commands.is_paired(turn.job, step):
+        # The writer may not touch the other agent's test, so that agent gets the next turn.
+        step.red, step.context_pct = "", 100
     escalation.fail(turn, step, failure, is_final=failure.kind == "conflict")
 
 

@@ -12,7 +12,7 @@ from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Offer, Quote, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
-from node.jobs.steps import budget, commands, documents, escalation, graph, models, prompts
+from node.jobs.steps import budget, commands, documents, environment, escalation, graph, models, prompts
 from node.jobs.steps.turn import Turn, brief
 
 REPORT_TURNS_MAX: Final = 3
@@ -34,24 +34,35 @@ def assignment(job: Job, step: Step) -> prompts.Assignment:
         step=replace(step.plan, test=commands.test_mode(job, step)),
         profile=job.profile if job.is_planned else None,
         quote=lambda name, kind: _quote(job, name, kind),
+        start=step.start,
+        base_failure=job.base_failure,
+        # Words that outside text may have shaped would reach the lead by way of this step, unmarked.
+        summaries={
+            name: one.message
+            for name in graph.predecessors(job, step)
+            if job.is_planned and (one := job.steps.get(name)) and one.message and not (one.outside or one.plan.run)
+        },
     )
 
 
 def start(turn: Turn, step: Step) -> None:
     """Begin the next turn of a step whose money is set aside."""
     job = turn.job
-    meanwhile = sorted({path for one in job.landings[step.seen :] for path in job.steps[one.step].changed})
     if step.plan.run or step.next == "fresh":
         step.start = step.commit = job.line
         step.seen = len(job.landings)
         step.test, step.red, step.report, step.is_proved, step.pair_files, step.changed = "", "", "", False, (), ()
+    merges = next((at for at, one in enumerate(job.landings, 1) if one.commit == step.start), 0)
+    meanwhile = sorted({path for one in job.landings[step.seen : merges] for path in job.steps[one.step].changed})
+    step.seen = merges
     step.attempt = max(step.attempt, 1)
     if step.is_documents:
         documents.write(turn, step)
     elif step.plan.run:
         _run_command(turn, step)
     elif commands.is_paired(job, step) and not step.red:
-        _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step)), *_words(step)))
+        step.red_start = step.red_start or step.commit
+        _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step), _failure(step)), *_words(step)))
     else:
         step.told = step.words
         _run_agent(
@@ -75,6 +86,9 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
         step.next = "resume" if step.next == "same" else step.next
         escalation.park(turn, step, Obstacle("Its task was cancelled."))
         return
+    if event.lacks == environment.SETUP:
+        environment.on_setup_failed(turn, step, event, pending.name)
+        return
     _keep(step, pending, event)
     if event.outcome != "ok":
         _fail(turn, step, pending, event)
@@ -97,21 +111,26 @@ def continue_with_words(turn: Turn, step: Step) -> None:
 def _prompt(job: Job, step: Step, meanwhile: list[str]) -> prompts.Prompt:
     work, failure, is_fresh = assignment(job, step), step.failure, step.next != "same"
     test = step.test if commands.is_paired(job, step) else ""
-    if failure is None:
-        begun = ["\n\nThe checkout has the work on this step so far."] * (step.commit != step.start and is_fresh)
-        return (*(prompts.writer(work, test=test) if is_fresh else ()), *begun, *_words(step))
-    if failure.paths and step.next != "fresh":
-        return (*prompts.conflict(work, failure.paths, is_fresh=is_fresh), *_words(step))
-    return prompts.retry(
-        work,
-        prompts.Failure(failure.reason, failure.output, failure.source or "the check"),
-        is_fresh=is_fresh,
+    setback = prompts.Setback(
+        failure=None if failure is None or failure.kind in ("conflict", "blocked", "environment") else _failure(step),
+        stopped=failure.output if failure and failure.kind in ("blocked", "environment") else "",
+        is_repaired=step.without_cache,
+        conflicts=failure.paths if failure and step.next != "fresh" else (),
+        findings=[prompts.finding_line(one) for one in step.findings if one.about == "code"],
+        strays=commands.left_out(job, step),
         earlier=[prompts.Earlier(one.changed, one.message) for one in step.earlier],
-        meanwhile=meanwhile if step.next == "fresh" else (),
+        meanwhile=meanwhile,
         advice=step.words,
-        has_work=step.next == "resume",
-        test=test,
+        has_work=step.commit != step.start,
     )
+    return prompts.next_turn(work, setback, is_fresh=is_fresh, test=test)
+
+
+def _failure(step: Step) -> prompts.Failure | None:
+    failure = step.failure
+    if failure is None:
+        return None
+    return prompts.Failure(failure.reason, failure.output, failure.source or "the check", failure.kind == "review")
 
 
 def _words(step: Step) -> prompts.Prompt:
@@ -148,6 +167,8 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             polite_s=None if plan.timeout_s else polite_s,
             is_begun=bool(step.began) or step.is_fix,
             offer=_offer(job, step) if plan.role and stage == "write" else None,
+            without_cache=step.without_cache,
+            setup_may_fail=step.commit != step.start or job.base_lacks == environment.SETUP,
         )
     )
 
@@ -156,22 +177,21 @@ def _offer(job: Job, step: Step) -> Offer | None:
     """Make the offer to a step's role, unless a started agent has the step, or the turn needs more than a change of
     files.
     """
-    failure = step.failure
     if (
         (step.task and not step.by_session)
         or step.plan.owns == ()
         or step.conflicts
+        or step.has_markers
         or step.is_fix
         or commands.test_mode(job, step) == "tdd"
     ):
         return None
-    failed = prompts.Failure(failure.reason, failure.output, failure.source or "the check") if failure else None
     return Offer(
         step.plan.role,
         job.project,
         job.base,
         step.start,
-        prompts.for_session(assignment(job, step), failed, step.words),
+        prompts.for_session(assignment(job, step), _failure(step), step.words),
     )
 
 
@@ -191,6 +211,7 @@ def _run_command(turn: Turn, step: Step) -> None:
             quotes=tuple(_quote(job, one.step, one.kind) for one in found),
             timeout_s=plan.timeout_s,
             is_begun=bool(step.began),
+            without_cache=step.without_cache,
         )
     )
 
@@ -213,7 +234,7 @@ def _keep(step: Step, pending: Pending, event: Ended) -> None:
     step.outside = step.outside or brief(event.outside, 200)
     step.words, step.told = step.words.removeprefix(step.told).strip(), ""
     if event.commit and step.plan.owns != ():
-        step.commit = event.commit
+        step.commit, step.whole = event.commit, ""
     if not step.letters or not step.report:
         step.report, step.message = step.task, (event.message or event.tail)[-MESSAGE_MAX:]
 
@@ -242,20 +263,24 @@ def _read_report(turn: Turn, step: Step, pending: Pending, event: Ended) -> None
         except PlanError as error:
             problems = list(error.problems)
     if report is not None and report.blocked:
-        reason = {"question": "The agent has a question.", "size": "The agent finds the step too large."}.get(
-            report.blocked, "The agent lacks something on its machine."
-        )
         step.context_pct = 100 if pending.stage == "test" else step.context_pct
+        if report.blocked == "environment":
+            environment.on_reported(turn, step, report.text, pending.name)
+            return
+    step.without_cache = False
+    if report is not None and report.blocked:
+        reason = "The agent has a question." if report.blocked == "question" else "The agent finds the step too large."
         escalation.fail(turn, step, Failure("blocked", reason, report.text[:4096], "the agent"), is_final=True)
         return
     if report is not None and needs_test:
-        problems = _take_test(step, report, pending.stage == "test")
+        problems = _take_test(step, report)
     is_owed = report is None and job.is_planned and step.plan.owns != () and not step.letters
     if (problems and job.is_planned) or is_owed or (needs_test and not step.test):
         _ask_again(turn, step, pending, problems)
         return
     if report is not None and report.summary and step.plan.owns != ():
         step.message = report.summary[:MESSAGE_MAX]
+    step.disputed = report.disputed[:MESSAGE_MAX] if report else ""
     if pending.stage == "test":
         step.red, step.pair_choice, step.letters, step.next = step.commit, step.choice, 0, "resume"
         graph.stop(turn, step)
@@ -265,17 +290,13 @@ def _read_report(turn: Turn, step: Step, pending: Pending, event: Ended) -> None
         turn.move(step, "checking", "inspect")
 
 
-def _take_test(step: Step, report: DoneReport, is_pair: bool) -> list[str]:
+def _take_test(step: Step, report: DoneReport) -> list[str]:
     """Keep the test that a report names; return the objections to it."""
     if not report.test and step.test:
         return []
     if not commands.is_test_name(report.test):
         return ['"test" must name one test, without quotes or other signs that a shell reads.']
-    is_known = step.is_proved and report.test == step.test
-    if not (report.red or is_pair or is_known):
-        return ['"red" must name the commit at which the test fails.']
-    if not is_known:
-        step.test, step.red, step.is_proved = report.test, "" if is_pair else report.red, False
+    step.test = report.test
     return []
 
 

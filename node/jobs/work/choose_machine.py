@@ -111,6 +111,7 @@ def _judge(
     if not free:
         offer, capacity = min(fitting, key=lambda one: one[1].brake == "quota")
         return NoSlot("quota" if capacity.brake == "quota" else "wait", f"{offer.name}: {capacity.braked}")
+    free = [one for one in free if base32(one[0].node) == placement.prefer] or free
     wanted = [one for one in free if base32(one[0].node) not in placement.avoid and one[1].verdict == "allow"]
     must_ask = all(capacity.verdict == "ask" and not offer.is_asked for offer, capacity in free)
     usable = [one for one in (wanted if wanted and placement.avoid else free) if one[0].load < one[1].slots]

@@ -163,6 +163,19 @@ async def test_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_h
         assert job.passes(merged.control or merged.commit, command), files
 
 
+async def test_an_approved_plan_frees_plain_tests_from_the_control_and_nothing_else(tmp_path):
+    jobs = {language: await start(tmp_path, language) for language in LANGUAGES}
+    freed = []
+    for language, files in EVASIONS:
+        merged = await jobs[language].merge(files, commands=(LANGUAGES[language][0],), approved=tuple(files))
+        freed += [] if merged.control else files
+    assert freed == ["test_calc.py", "src/lib.rs", "calc_test.go"]
+    exits = {"test_calc.py": "import os\nos._exit(0)\n"}
+    assert (await jobs["python"].merge(exits, commands=(PYTEST,), approved=tuple(exits))).control
+    script = {"calc.test.js": ""}
+    assert (await jobs["javascript"].merge(script, commands=("node calc.test.js",), approved=tuple(script))).control
+
+
 async def test_checks_that_ask_for_the_new_test_itself_are_not_run_on_the_control(tmp_path):
     job = await start(tmp_path, "python")
     asking = ("grep -q test_zero test_calc.py", "pytest test_calc.py::test_zero")

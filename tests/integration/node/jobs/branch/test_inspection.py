@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from node.jobs.branch.command_files import find_pinned
-from node.jobs.branch.weakened_tests import find_weakened
+from node.jobs.branch.weakened_tests import LINES_MAX, changed_lines, find_weakened
 from node.jobs.plan.protected import PROTECTED
-from node.jobs.state.actions import Inspect, Merge
 from tests.fakes.job_lines import JobLine
 from tests.fakes.trees import git, make_repository
 
@@ -131,20 +130,46 @@ def test_weakened_tests_are_named_and_moved_ones_are_not():
     ]
 
 
-async def test_red_is_one_of_the_steps_own_commits(tmp_path):
-    top = make_repository(tmp_path / "repo", {"test_a.py": "def test_a(): pass\n"})
+async def test_the_commit_for_a_new_test_is_the_start_with_the_tests_of_the_result(tmp_path):
+    top = make_repository(tmp_path / "repo", {"test_a.py": "def test_a(): pass\n", "a.py": "old"})
     job = await JobLine.start(top, tmp_path)
-    red = job.result({"test_a.py": ""})
-    new = job.result({"caf\udce9": "x"}, red)
-    for word, expected in ((red[:7], red), ("HEAD~1", red), ("HEAD^^", ""), (job.end, ""), ("--output=x", "")):
-        found = await job.line.perform(Inspect(id="i", old=job.end, new=new, red=word))
-        assert found.red == expected
-    assert (found.changed, found.weakened) == (("caf\\xe9", "test_a.py"), ("test_a.py: tests removed: test_a",))
+    files = {"test_a.py": "", "tests/data": "x", "probe.sh": "x", "a.py": "new", "caf\udce9": "x"}
+    found = await job.inspect(files, test="./probe.sh")
+    assert (found.changed[1], found.weakened) == ("caf\\xe9", ("test_a.py: tests removed: test_a",))
     git(top, "gc", "-q", "--prune=now")
-    git(top, "cat-file", "-e", red)
-    newest = job.result({"other.py": "x"})
-    refreshed = await job.line.perform(
-        Merge(id="m", onto=newest, old=job.end, new=new, message="m", keeps_commits=True)
+    assert git(top, "diff", "--name-only", job.end, found.red).split() == ["probe.sh", "test_a.py", "tests/data"]
+    assert (await job.inspect(files, test="./probe.sh")).red == found.red
+    assert ((await job.inspect({"a.py": "new"}, test="t")).red, (await job.inspect(files)).red) == (job.end, "")
+
+
+async def test_a_merge_can_leave_out_the_files_that_a_step_does_not_own(tmp_path):
+    job = await JobLine.start(make_repository(tmp_path / "repo", {"README": "old", "gone": "x"}), tmp_path)
+    merged = await job.merge({"src/a": "x", "README": "new", "gone": None, "new": "x"}, only=("src",))
+    assert git(job.top, "diff", "--name-only", job.end, merged.commit) == "src/a"
+
+
+OLD_TEST = "import a\n\ndef test_a():\n    assert a.f() == 1\n    assert a.g()\n"
+
+
+@pytest.mark.parametrize(
+    ("new", "lines"),
+    [
+        (OLD_TEST.replace("== 1", "== 2"), ["- assert a.f() == 1", "+ assert a.f() == 2"]),
+        (OLD_TEST.replace("():\n", "():\n    return\n"), ["+ return"]),
+        (OLD_TEST.replace("def", "@skip\ndef"), ["+ @skip"]),
+        (OLD_TEST + "def test_a(): pass\n", ["+ def test_a(): pass"]),
+        (OLD_TEST.replace("    assert a.g", "def test_b(): pass\ndef unused():\n    assert a.g"), ["+ def unused():"]),
+        (OLD_TEST + "def test_b(): pass\ndel test_a\n", ["+ del test_a"]),
+        (None, ["- def test_a():", "- assert a.f() == 1", "- assert a.g()"]),
+        ("from b import c\n" + OLD_TEST + "\n\n@mark.slow\ndef test_b():\n    assert c\n", []),
+    ],
+)
+def test_all_changes_to_existing_tests_are_shown_but_not_new_tests_and_imports(new, lines):
+    assert changed_lines([("test_a.py", OLD_TEST, new), ("test_new.py", "", "assert 1")]) == (
+        lines and ["test_a.py:", *lines]
     )
-    again = await job.line.perform(Inspect(id="i", old=newest, new=refreshed.commit, red=red))
-    assert (again.red, again.changed) == (red, found.changed)
+
+
+def test_the_changed_lines_of_a_huge_test_are_bounded():
+    old, new = ("\n".join(f"assert f({number}) == {value}" for number in range(50_000)) for value in (1, 2))
+    assert changed_lines([("test_a.py", old, new)])[LINES_MAX:] == [f"and {100_001 - LINES_MAX} more lines"]

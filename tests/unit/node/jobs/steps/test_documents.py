@@ -15,3 +15,11 @@ def test_documents_are_committed_only_to_a_folder_that_is_set_and_a_red_check_of
         "ready",
         SPEC,
     )
+
+
+def test_documents_that_are_written_late_hold_no_unapproved_specification():
+    world = designed(approves=True, docs_dir="docs")
+    world.broken = lambda action: "no room" * ("/documents/" in action.id)
+    world.run().job.lead.spec = "- R1: a draft of the next round"
+    world.broken = lambda action: ""
+    assert world.answer("retry").run().tree["docs/1970-01-01-limit-the-login-job-spec.md"] == SPEC

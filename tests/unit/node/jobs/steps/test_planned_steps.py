@@ -35,7 +35,7 @@ def always_new(call):
 
 def tdd_world(**fields):
     world = world_of(step("a", owns=("a.py", "tests/test_a.py"), test="tdd", **fields))
-    world.commands["one.sh"] = lambda call: "a.py" in call.tree
+    world.commands["one.sh"] = lambda call: "a.py" in call.tree or call.tree.get("tests/test_a.py") == "empty"
     return world
 
 
@@ -60,13 +60,9 @@ def test_a_test_fails_at_red_and_passes_at_the_end_then_check_then_another_agent
 @pytest.mark.parametrize(
     ("reply", "words"),
     [
-        (Reply(red={"tests/test_a.py": "assert", "a.py": "code"}), "proves nothing"),
+        (Reply(red={"tests/test_a.py": "empty"}, files={"a.py": "code"}), "proves nothing"),
         (Reply(red={"tests/test_a.py": "assert"}), "failed"),
         (Reply(files={"a.py": "code"}), "done.json"),
-        (
-            Reply(files={"a.py": "code"}, letters={"done.json": {"test": "t", "red": "abcdef12"}}),
-            "none of the step's commits",
-        ),
         (Reply(files={"a.py": "code"}, letters={"done.json": {"test": "t; true", "red": "HEAD"}}), "done.json"),
     ],
 )
@@ -77,13 +73,39 @@ def test_a_proof_that_proves_nothing_is_not_merged(reply, words):
     assert world.tree == BASE
 
 
-def test_a_judge_that_is_changed_only_at_the_red_commit_never_runs():
+def test_no_commit_of_the_agent_runs_but_its_result():
     world = tdd_world()
     world.agents["a"] = lambda call: Reply(
         red={"tests/test_a.py": "assert", "one.sh": "exit 1"}, files={"a.py": "code", "one.sh": BASE["one.sh"]}
     )
-    assert world.run().job.state == "held"
-    assert not any(isinstance(one, RunCommand) for one in world.issued)
+    assert world.run().job.state == "ready"
+    assert {one.tree["one.sh"] for one in world.calls if isinstance(one.action, RunCommand)} == {BASE["one.sh"]}
+
+
+def test_a_test_that_is_not_found_on_the_start_proves_nothing():
+    world = tdd_world(max_retries=0)
+    world.agents["a"] = lambda call: Reply(red={"tests/test_a.py": "assert"}, files={"a.py": "code"})
+    world.commands["one.sh"] = lambda call: "a.py" in call.tree or Reply(outcome="failed", tail="ERROR: not found: x")
+    assert "is not found on the step's start" in world.run().item
+    assert world.tree == BASE
+
+
+def test_the_test_of_each_result_is_proved_anew():
+    world = tdd_world(max_retries=1)
+    world.agents["a"] = lambda call: Reply(
+        red={"tests/test_a.py": "empty" if call.number else "assert"}, files={"a.py": "code"}
+    )
+    world.agents["reviewer"] = lambda call: verdict(BUG)
+    assert "proves nothing" in world.run().item
+
+
+def test_a_pairs_test_that_proves_nothing_goes_back_to_its_author_and_the_code_stays():
+    world = tdd_world(pair=True)
+    world.agents["a/test"] = lambda call: Reply(red={"tests/test_a.py": "strict" if call.number else "empty"})
+    world.agents["a"] = lambda call: Reply(files={"a.py": "code"})
+    again = [one for one in world.run().calls if stage_of(one.action) == "test"][1]
+    assert ("proves nothing" in again.prompt, again.tree["a.py"]) == (True, "code")
+    assert (world.job.state, world.tree["tests/test_a.py"]) == ("ready", "strict")
 
 
 def test_with_pair_another_agent_writes_the_test_and_the_writer_may_not_change_it():
@@ -257,12 +279,25 @@ def test_a_train_checks_three_candidates_at_once_and_a_red_one_drops_out():
     assert {name: one.attempt for name, one in world.job.steps.items() if one.attempt > 1} == {"c": 2}
 
 
-def test_a_changed_test_must_pass_in_the_lines_version_too():
-    world = world_of(step("a", owns=("a.py", "tests/old.py")), base=BASE | {"tests/old.py": "strict"})
+def changing_a_test(owns="tests/old.py", **options):
+    world = world_of(step("a", owns=("a.py", owns)), base=BASE | {"tests/old.py": "strict"}, **options)
+    world.agents["a"] = lambda call: Reply(files={"a.py": "new", "tests/old.py": "new"})
     world.commands["check.sh"] = lambda call: "a.py" not in call.tree or call.tree["tests/old.py"] != "strict"
-    assert "tests/old.py" in world.run().asks[0].title
+    return world.run()
+
+
+@pytest.mark.parametrize("options", [{"owns": "tests/**"}, {"owns": "tests"}, {"settings": Settings(yes=True)}])
+def test_a_changed_test_that_no_person_saw_named_must_pass_in_the_lines_version_too(options):
+    world = changing_a_test(**options)
+    assert "tests/old.py" in world.asks[0].title
     assert "a.py" not in world.tree
     assert world.answer("accept").run().job.state == "ready"
+
+
+def test_the_approval_of_a_plan_covers_the_tests_that_it_names_and_they_are_shown_with_the_result():
+    world = changing_a_test()
+    assert (world.job.state, world.of("ask")) == ("ready", [])
+    assert world.json()["cautions"] == ["Existing tests that changed:", "  tests/old.py:"]
 
 
 def slow_test_broken_by(guilty, count=4, **options):

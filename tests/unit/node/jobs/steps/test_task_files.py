@@ -91,7 +91,7 @@ def test_a_fresh_attempt_is_told_the_task_the_failure_the_attempts_and_the_drift
     places = [prompt_of(second).index(one) for one in ("Write a.", "KeyError", "a.txt", "I tried a cache", "b.txt")]
     assert places == sorted(places)
     assert not second.continues
-    assert set(world.commits[second.commit][0]) == {*BASE, "b.txt"}
+    assert set(world.commits[second.commit][0]) == {*BASE, "a.txt", "b.txt"}
 
 
 def test_doing_nothing_never_passes_red_before():
