@@ -1,5 +1,5 @@
-"""The hooks in a sandbox, with the same gate. That of a delegated agent reaches the node only for its mail, by the
-task's socket.
+"""The hooks in a sandbox, with the same gate. That of a delegated agent reaches the node only for its mail and for
+the check of a job's reports, by the task's sockets.
 
 A call that must be asked about waits here for a person's answer, as the task's other permission requests do.
 """
@@ -13,7 +13,7 @@ from node.base.storage.checksummed import read_object
 from node.base.system.fast_json import dumps, loads
 from node.hooks.program import Hook
 from node.hooks.protocol import DECIDED
-from node.hooks.task_socket import MAIL_MARK, fetch_mail
+from node.hooks.task_socket import MAIL_MARK, fetch_mail, fetch_objections
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -70,9 +70,8 @@ class TaskHook(Hook):
 
             # A verdict that the gate has reached must not pass the call if this check fails.
             decision = self._report.pop("decision")
-            if text := refusal(
-                self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input"), letters
-            ):
+            call = self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input")
+            if text := refusal(*call, letters, can_run_code=self._setting("can_run_code", False)):
                 return text
             self._report["decision"] = decision
         if (path := self._setting("finish", "")) and (finish := read_object(path)):
@@ -106,7 +105,8 @@ class TaskHook(Hook):
         return fetch_mail(self._home.data_dir, self._event, self._node.parents)
 
     def _at_stop(self) -> None:
-        if text := self._mail():
+        self._watchdog.stop()
+        if text := self._mail() or fetch_objections(self._home.data_dir, self._node.parents):
             self._reply("continue", text)
 
     def _before_call(self) -> None:

@@ -20,6 +20,7 @@ from mesh.base.ports import Channel, Incoming
 from node.base.features import Feature, Node
 from node.base.home.paths import Home
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobCall, JobEnd
+from node.base.messages.steps import StepSpec
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_JOBS, PURPOSE_PROFILE
 from node.base.storage.checksummed import read_object
@@ -67,11 +68,20 @@ def _plan_of(name: str, step: Mapping[str, object]) -> object:
         raise Usage(re.sub(r"^tool:\d+: ", "", error.problems[0])) from None
 
 
+def _check_reports(step: StepSpec, files: Mapping[str, bytes]) -> str:
+    if is_replaced():  # The modules of another version must not be loaded; the job's home checks the reports anyway.
+        return ""
+    from node.jobs.report_check import objections_to
+
+    return objections_to(step, files)
+
+
 def _prepare(node: Node, nursery: Supervisor) -> None:
     if node.is_restored():
         with suppress(OSError):
             anchor_file(node.home).unlink()
     node.get(TASKS).context.brakes.at_start.append(_wait_for_restart)
+    node.get(TASKS).queue.runner.check_reports = _check_reports
     node.get(AGENT_TOOLS).plan_of = _plan_of
     nursery.keep_running("jobs", _load_when_needed, node)
 

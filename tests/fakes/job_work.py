@@ -18,6 +18,7 @@ import trio
 from mesh.base.errors import Refused
 from node.base.config.model_endpoint import Endpoint
 from node.base.config.run_settings import RunSettings
+from node.jobs.report_check import objections_to
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.events import Ended, Started
 from node.jobs.work.ports import JobSite, WorkSettings
@@ -135,6 +136,8 @@ async def open_site(
         try:
             async with AsyncExitStack() as stack:
                 tasks = [await stack.enter_async_context(machine.up()) for machine in made]
+                for one in tasks:
+                    one.queue.runner.check_reports = objections_to
                 async with trio.open_nursery() as nursery:
                     yield Site(
                         fleet,

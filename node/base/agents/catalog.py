@@ -113,12 +113,14 @@ class TaskTools:
     """HiveMesh's tools in a task.
 
     Attributes:
-        server: Command of their MCP server.
-        stop: Hook at the end of a turn, which brings mail.
+        server: Command of their MCP server; empty if there is only the hook.
+        stop: Hook at the end of a turn, which brings mail and the objections to a job's reports.
+        call_s: Time that Codex waits for a call.
     """
 
     server: tuple[str, ...]
     stop: Mapping[str, str | int]
+    call_s: int = TOOL_S
 
 
 KNOWN: Mapping[str, Agent] = {
@@ -186,7 +188,7 @@ def command_of(
     words = (
         _claude(spec, hooks, server, resume)
         if spec.agent == CLAUDE
-        else _codex(spec, env, cwd, hooks, server, resume, sandboxed=sandboxed)
+        else _codex(spec, env, cwd, hooks, tools, resume, sandboxed=sandboxed)
     )
     return tuple(word.encode() for word in (*program, *words))
 
@@ -223,7 +225,7 @@ def _codex(
     env: Mapping[str, str],
     cwd: str,
     hooks: _Hooks,
-    server: Sequence[str],
+    tools: TaskTools | None,
     resume: str,
     *,
     sandboxed: bool,
@@ -239,11 +241,11 @@ def _codex(
     words += ["--cd", cwd, "-c", 'approval_policy="never"']
     words += ["-c", "check_for_update_on_startup=false", "-c", "analytics.enabled=false"]
     words += ["-c", "features.hooks=true", "-c", codex_hooks(hooks)]
-    if server:
+    if tools and (server := tools.server):
         command, arguments = (json.dumps(value, ensure_ascii=False) for value in (server[0], server[1:]))
         words += [
             "-c",
-            f"mcp_servers.hivemesh={{command={command},args={arguments},tool_timeout_sec={TOOL_S},"
+            f"mcp_servers.hivemesh={{command={command},args={arguments},tool_timeout_sec={tools.call_s},"
             f'default_tools_approval_mode="approve"}}',
         ]
     words += ["-c", f"openai_base_url={json.dumps(env[KNOWN[CODEX].address])}"] if KNOWN[CODEX].address in env else []

@@ -25,6 +25,8 @@ ANSWER_LINE_BYTES_MAX = 64 * 1024 * 1024
 """Bytes of a reply line that a command reads; a longer one is an error."""
 TASK_SOCKET = "run/control.sock"
 """The socket of a delegated task, in the folder of its gate."""
+STEP_SOCKET = "run/step.sock"
+"""The socket of a job's agent, in the folder of its gate."""
 NOTE = "Note: "
 """In a task's detail, the start of remarks on its environment, which need not be the cause of its end."""
 PROMPT_BYTES_MAX = 40 * 1024

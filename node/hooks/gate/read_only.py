@@ -6,6 +6,8 @@ Its sandbox has no other programs, but a shell could still run a script of the t
 
 from __future__ import annotations
 
+import re
+
 from hive.shell.file_arguments import WRITES
 from hive.shell.invocation import SHELLS, Invocation
 from hive.shell.placeholders import is_unknown
@@ -51,6 +53,13 @@ PROGRAMS = (
     "false",
     "pwd",
     "tee",
+    "which",
+    "uname",
+    "seq",
+    "rev",
+    "fold",
+    "column",
+    "md5sum",
 )
 _BUILT_IN = ("", "cd", "type", ":", "read", "exit", "set", "apply_patch")
 _WRAPPERS = (*SHELLS, "xargs", "timeout", "env", "command", "time")
@@ -82,22 +91,32 @@ _STARTS = (
     "--bare",
 )
 """Options that start another program, or make git obey settings in the tree."""
+_PLACE = r"(?:\d+|\$|/[^/\\\[\n]*/)"
+_PRINTS = rf"(?: *+(?:{_PLACE}(?:,(?:{_PLACE}|\+\d+))?)? *p *(?:;|\Z))+"
+"""A script of sed that only prints lines. A pattern has no backslash or bracket, which could hide its end."""
 _DENIED = (
     "HiveMesh denied this call: this task only reads, and {}. "
-    "Use cat, grep, find, ls, sed -n or git log, diff and show; results of tests are in your prompt."
+    "Use cat, grep, find, ls, cut, jq, sed -n or git log, diff and show. {}"
 )
 
 
-def refusal(cwd: str, tool: str, tool_input: object, letters: list[str]) -> str:
+def refusal(cwd: str, tool: str, tool_input: object, letters: list[str], *, can_run_code: bool = False) -> str:
     """Return the reason why an agent that only reads must not make a call, or an empty text; letters are given by their
     paths.
     """
-    call = Call(cwd, tool, tool_input)
+    why = _objection(Call(cwd, tool, tool_input), letters)
+    instead = "To run code or another program, use the tool run_code." if can_run_code else "No code can be run here."
+    return why and _DENIED.format(why, instead)
+
+
+def _objection(call: Call, letters: list[str]) -> str:
     if call.problem:
-        return _DENIED.format(call.problem)
+        return call.problem
     for command in call.commands:
         if not _only_reads(command):
-            return _DENIED.format(f"{command.program[:40]!r} may do more with these arguments")
+            name = command.program
+            is_known = name in (*PROGRAMS, *_WRAPPERS, *_BUILT_IN)
+            return f"{name[:40]!r} " + ("may do more with these arguments" if is_known else "is not among its programs")
     for access in call.accesses:
         is_temporary = (
             access.real.startswith("/tmp/")
@@ -108,7 +127,7 @@ def refusal(cwd: str, tool: str, tool_input: object, letters: list[str]) -> str:
             access.real in letters or is_temporary or access.real in ("/dev/stdout", "/dev/stderr")
         ):
             writable = " and ".join(dict.fromkeys("$HOME/" + path.rpartition("/")[2] for path in letters))
-            return _DENIED.format(f"it can write only {writable or 'files in /tmp'}")
+            return f"it can write only {writable or 'files in /tmp'}"
     return ""
 
 
@@ -126,6 +145,8 @@ def _only_reads(command: Invocation) -> bool:
         return False
     if any(map(_starts_program, words)) or (words and command.assignments):
         return False
+    if name == "command" and words[1:2] in (["-v"], ["-V"]):
+        return True
     if name in _WRAPPERS:
         # A shell must have its code in the call, where it was read, and not in a file.
         return command.wraps and (name not in SHELLS or words[1:2] in (["-c"], ["-lc"]))
@@ -138,7 +159,7 @@ def _only_reads(command: Invocation) -> bool:
             and not any(word.startswith(("-O", "--output")) for word in words)
         )
     if name == "sed":
-        return list(given.options) == ["-n"] and not "".join(given.operands[:1]).strip("0123456789,$p;")
+        return list(given.options) == ["-n"] and re.fullmatch(_PRINTS, "".join(given.operands[:1])) is not None
     if not words:
         return all(assignment.partition("=")[0].islower() for assignment in command.assignments)
     return name in PROGRAMS or name in _BUILT_IN

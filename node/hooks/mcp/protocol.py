@@ -14,7 +14,10 @@ from node.hooks.mcp.tools import INSTRUCTIONS, SERVER, TOOLS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from typing import Any
+
+    from node.hooks.mcp.tools import Tool
 
     Json = dict[str, Any]
 
@@ -94,13 +97,14 @@ def _is_id(value: object) -> bool:
 
 
 def parse_message_untrusted(
-    line: bytes, instructions: str = INSTRUCTIONS, *, is_off: bool = False
+    line: bytes, instructions: str = INSTRUCTIONS, tools: Mapping[str, Tool] = TOOLS, *, is_off: bool = False
 ) -> Json | ToolCall | Cancellation | None:
     """Parse one line of the client; returns its reply, what there is to do, or None if it needs neither.
 
     Args:
         line: Any bytes.
         instructions: The text that the client gives its model.
+        tools: The tools that it is offered.
         is_off: The user has switched the tools off.
     """
     if len(line) > MESSAGE_BYTES_MAX:
@@ -128,10 +132,12 @@ def parse_message_untrusted(
         )
     if not isinstance(params, dict):
         return error(number, INVALID_PARAMS, "params must be an object")
-    return _answer(number, method, params, instructions, is_off=is_off)
+    return _answer(number, method, params, instructions, tools, is_off=is_off)
 
 
-def _answer(number: int | str, method: str, params: Json, instructions: str, *, is_off: bool) -> Json | ToolCall:
+def _answer(
+    number: int | str, method: str, params: Json, instructions: str, tools: Mapping[str, Tool], *, is_off: bool
+) -> Json | ToolCall:
     meta = params["_meta"] if isinstance(params.get("_meta"), dict) else {}
     revision = meta.get(f"{_META}protocolVersion", REVISIONS[0 if method == "server/discover" else 1])
     if revision not in REVISIONS:
@@ -143,10 +149,10 @@ def _answer(number: int | str, method: str, params: Json, instructions: str, *, 
     if method == "tools/call" and is_off:
         return request.failure("your user has switched HiveMesh's tools off")
     if method == "tools/call":
-        return _call(request, params.get("name"), params.get("arguments"), meta)
+        return _call(request, tools, params.get("name"), params.get("arguments"), meta)
     if method == "tools/list":
         return request.reply(
-            {"tools": [] if is_off else [tool.definition(name) for name, tool in TOOLS.items()], **cached}
+            {"tools": [] if is_off else [tool.definition(name) for name, tool in tools.items()], **cached}
         )
     if method == "initialize":
         wanted = params.get("protocolVersion")
@@ -158,10 +164,10 @@ def _answer(number: int | str, method: str, params: Json, instructions: str, *, 
     return request.reply({}) if method == "ping" else error(number, METHOD_NOT_FOUND, "there is no such method")
 
 
-def _call(request: Request, name: object, given: object, meta: Json) -> Json | ToolCall:
-    tool = TOOLS.get(name) if isinstance(name, str) else None
+def _call(request: Request, tools: Mapping[str, Tool], name: object, given: object, meta: Json) -> Json | ToolCall:
+    tool = tools.get(name) if isinstance(name, str) else None
     if tool is None:
-        return error(request.id, INVALID_PARAMS, f"unknown tool; known: {', '.join(TOOLS)}")
+        return error(request.id, INVALID_PARAMS, f"unknown tool; known: {', '.join(tools)}")
     given = {} if given is None else given
     if not isinstance(given, dict):
         return error(request.id, INVALID_PARAMS, "arguments must be an object")

@@ -25,11 +25,13 @@ from node.hooks.mcp.protocol import (
     parse_answer_untrusted,
     parse_message_untrusted,
 )
-from node.hooks.mcp.tools import INSTRUCTIONS
+from node.hooks.mcp.tools import INSTRUCTIONS, TOOLS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from node.hooks.mcp.tools import Tool
 
 CALLS_MAX = 8
 """Calls of one client that are open at a time; a further one fails, so that no session uses up the node's connections.
@@ -60,14 +62,20 @@ class Server:
         find_address: Returns the present address of the node's socket; empty if it has none.
         instructions: The text that the client gives its model.
         is_off: Tells whether the user has switched the tools off.
+        tools: The tools that it offers.
     """
 
     def __init__(
-        self, find_address: Callable[[], str], instructions: str = INSTRUCTIONS, is_off: Callable[[], bool] = bool
+        self,
+        find_address: Callable[[], str],
+        instructions: str = INSTRUCTIONS,
+        is_off: Callable[[], bool] = bool,
+        tools: Mapping[str, Tool] = TOOLS,
     ) -> None:
         self._find_address = find_address
         self._instructions = instructions
         self._is_off = is_off
+        self._tools = tools
         self._parent = os.getppid()
         self._calls: dict[int, _OpenCall] = {}
         self._input = bytearray()
@@ -124,7 +132,7 @@ class Server:
             self._skipping = True
 
     def _handle(self, line: bytes) -> None:
-        found = parse_message_untrusted(line, self._instructions, is_off=self._is_off())
+        found = parse_message_untrusted(line, self._instructions, self._tools, is_off=self._is_off())
         if isinstance(found, ToolCall):
             found = self._open(found)
         if isinstance(found, Cancellation):

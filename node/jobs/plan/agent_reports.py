@@ -23,7 +23,6 @@ __all__ = [
 
 REASONS_CHARS_MAX = 4096
 """Characters that are kept of a summary, a finding or a verifier's reasons."""
-_REVISION = re.compile(r"\w[\w./~^-]{0,127}", re.ASCII)
 _LINE = re.compile(r"\D{0,8}(\d{1,8})(?!\d)", re.ASCII)
 _VERDICTS: dict[str, Literal["approve", "changes"]] = {
     "approved": "approve",
@@ -47,14 +46,12 @@ class DoneReport(Struct, frozen=True, omit_defaults=True):
 
     Attributes:
         test: The name of the test that it wrote.
-        red: The revision at which that test fails.
         blocked: The reason why it cannot go on, which ``text`` explains.
         disputed: Why it did not act on a finding of the review.
     """
 
     summary: str = ""
     test: str = ""
-    red: str = ""
     blocked: Literal["", "question", "size", "environment"] = ""
     text: str = ""
     disputed: str = ""
@@ -84,13 +81,12 @@ def parse_done_untrusted(data: bytes) -> DoneReport:
         PlanError: With all its problems.
     """
     document, fields, problems = _open(data, "done.json")
-    red = fields.raw("red")
+    fields.raw("red")  # Earlier versions asked for it.
     if document.value.get("blocked") is False:
         fields.raw("blocked")
     report = DoneReport(
         summary=fields.text("summary")[:REASONS_CHARS_MAX],
         test=fields.text("test", chars_max=512).strip(),
-        red=red if isinstance(red, str) and _REVISION.fullmatch(red) and ".." not in red else "",
         blocked=fields.word(("question", "size", "environment"), "blocked") or "",
         text=fields.text("text")[:REASONS_CHARS_MAX],
         disputed="\n".join(fields.texts("disputed", chars_max=TEXT_CHARS_MAX) or ())[:REASONS_CHARS_MAX],

@@ -71,7 +71,7 @@ def parse_plan_untrusted(
     source: str = "plan.toml",
     *,
     by_agent: bool = False,
-    known: Collection[str] = (),
+    known: Collection[str] | None = (),
     is_change: bool = False,
     profile: Profile | None = None,
     resolve: Callable[[str], str] | None = None,
@@ -83,7 +83,7 @@ def parse_plan_untrusted(
         data: The file.
         source: Its name in sentences.
         by_agent: It is an agent's report, which chooses no machines, models, budgets or commands.
-        known: Names of the steps and parts that the job has already.
+        known: Names of the steps and parts that the job has already; None assumes all that the plan refers to.
         is_change: It changes a plan, so it need not state ``decided`` and ``out_of_scope``.
         profile: With it, coverage and sizes are checked too.
         resolve: Turns a ``cwd`` into a folder of the repository, or raises ``Usage``. In a task file a missing one is
@@ -97,7 +97,8 @@ def parse_plan_untrusted(
     is_list = isinstance(document.value, list)
     reader = _Reader(resolve)
     top = Fields({"task": document.value} if is_list else document.value, (), reader.problems)
-    plan = reader.plan(top, known)
+    plan = reader.plan(top, known or ())
+    known = _referred_to(plan) if known is None else known
     if (plan.goal or by_agent) and not is_change and (by_agent or not reader.is_anthrex):
         for key, about in (
             ("decided", "the open questions that the plan answers"),
@@ -123,6 +124,13 @@ def parse_plan_untrusted(
     if notes is not None and reader.unused:
         notes.append(f"{document.source}: these keys have no effect here: {', '.join(reader.unused)}")
     return plan
+
+
+def _referred_to(plan: Plan) -> set[str]:
+    """List the names that a plan needs, replaces or quotes, and the empty one, since a change may have no task."""
+    needed = (name for members in (plan.steps, plan.parts) for one in members for name in one.after)
+    quotes = (name for step in plan.steps for name, kind in dotted_words(step.run or step.prompt) if kind in KINDS)
+    return {"", *needed, *quotes, *(step.replaces for step in plan.steps)}
 
 
 class _Reader:

@@ -49,7 +49,7 @@ from node.base.messages.agents import AgentSpec
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.processes import DARWIN
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
-from node.tasks.agent.task_gate import TaskGate, build_task_gate
+from node.tasks.agent.task_gate import TaskGate, build_task_gate, has_tools
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS
 from node.tasks.launcher.mounts import Bind
@@ -84,6 +84,7 @@ RENEW_S = 20.0
 STEP_RULES = ("Bash", "Edit", "Write", "Read", "WebFetch", "WebSearch")
 """Tools that a job's agent uses without a prompt if its sandbox, or its gate for reading, limits them."""
 HERE = "this machine"
+READER_NOTE = " Your shell sees only programs that read, so `which` does not show what this machine has installed."
 CALLER_NOTE = (
     'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and '
     'kind="question"; read_inbox then waits for its answer.'
@@ -439,8 +440,9 @@ def prepare_agent(
     trees = [] if context.has_mounts else link_earlier_trees(context, task)
     if (step := task.spec.step) is not None:
         rules = STEP_RULES if context.sandbox != "none" or step.read_only else ()
+        hidden = READER_NOTE * (step.read_only and context.sandbox != "none")
         spec, trees = (
-            dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.", rules=rules),
+            dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.{hidden}", rules=rules),
             [*trees, inside_home],
         )
     memories = instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
@@ -451,7 +453,7 @@ def prepare_agent(
         home_files(spec, memories, wait_s, trees),
         build_task_gate(context, task, spec.agent, inside_home, start, wait_s),
     )
-    if gate.tools and spec.caller:
+    if has_tools(context, task) and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")
     found = build_agent_setup(
         spec,

@@ -15,15 +15,16 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TaskTools
+from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TOOL_S, TaskTools
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.projects.identity import identity_of_roots
 from node.hooks.gate.projects.owners import is_for_another, read_names
+from node.hooks.mcp.tools import COMMAND_S, SETUP_S
 from node.tasks.launcher.bundle import IMPORTER, collect
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
 from node.tasks.launcher.mounts import Bind
@@ -39,6 +40,8 @@ _ENTRY, _TOOLS_ENTRY = "node.hooks.task_hook", "node.hooks.mcp.task_server"
 HOOK_MODULES = marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER))
 TOOLS_FILE = "tools.py"
 """Script of the MCP server in the gate's folder; a task that has it has a socket to the node."""
+RUN_CODE_FILE = "run_code.py"
+"""Script of a reviewer's MCP server in the gate's folder."""
 _CANNOT_START = "HiveMesh denied this call: its gate cannot start in this task."
 
 
@@ -81,7 +84,7 @@ def build_task_gate(
         hook={
             "ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))],
             "reports": f"{inside_home}/{QUESTIONS}",
-            **_step_settings(task, homes),
+            **_step_settings(context, task, homes),
         },
         tree=None if task.spec.tree is None else f"{folder}/tree",
         project=task.spec.project,
@@ -97,12 +100,17 @@ def build_task_gate(
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
     hook, tools = shlex.join([PYTHON, "-I", "-S", f"{inside_home}/{GATE}/start.py", agent]), None
     command = f"{hook} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
-    if has_tools(context, task):
-        files |= {TOOLS_FILE: hook_start("TaskServer", "folder", _TOOLS_ENTRY).encode(), "run/.keep": b""}
-        tools = TaskTools(
-            (PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{TOOLS_FILE}"),
-            {"type": "command", "command": f"{hook} Stop", "timeout": int(2 * wait_s)},
+    if has_tools(context, task) or (task.spec.step is not None and not task.spec.cluster):
+        files["run/.keep"] = b""
+        tools = TaskTools((), {"type": "command", "command": f"{hook} Stop", "timeout": int(2 * wait_s)})
+    if tools and (has_tools(context, task) or can_run_code(context, task)):
+        name, server, call_s = (
+            (TOOLS_FILE, "TaskServer", TOOL_S)
+            if has_tools(context, task)
+            else (RUN_CODE_FILE, "ReviewerServer", TOOL_S + SETUP_S + COMMAND_S)
         )
+        files[name] = hook_start(server, "folder", _TOOLS_ENTRY).encode()
+        tools = replace(tools, server=(PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{name}"), call_s=call_s)
     own = f"{folder}/home/{GATE}"
     python = (
         python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty")
@@ -126,7 +134,14 @@ def has_tools(context: TaskContext, task: Task) -> bool:
     return is_free and context.settings.tools and context.is_mine(task.key.requester)
 
 
-def _step_settings(task: Task, homes: list[str]) -> dict[str, object]:
+def can_run_code(context: TaskContext, task: Task) -> bool:
+    """Return whether a task's agent gets the tool ``run_code``: only a reviewer of the owner's job, in a sandbox."""
+    step = task.spec.step
+    is_asked = step is not None and step.read_only and step.second_sandbox is not None
+    return is_asked and context.has_mounts and context.settings.tools and context.is_mine(task.key.requester)
+
+
+def _step_settings(context: TaskContext, task: Task, homes: list[str]) -> dict[str, object]:
     """Return the hook's settings for a job's agent: where its order to finish appears, and the only files that it may
     write if it must only read.
     """
@@ -135,7 +150,8 @@ def _step_settings(task: Task, homes: list[str]) -> dict[str, object]:
     letters = [
         f"{home}/{name}" for home in dict.fromkeys((*homes, *map(os.path.realpath, homes))) for name in step.letters
     ]
-    return {"finish": f"{homes[-1]}/{FINISH_FILE}", **({"letters": letters} if step.read_only else {})}
+    reading = {"letters": letters, "can_run_code": can_run_code(context, task)} if step.read_only else {}
+    return {"finish": f"{homes[-1]}/{FINISH_FILE}", **reading}
 
 
 def hook_start(hook: str, arguments: str, module: str = _ENTRY) -> str:

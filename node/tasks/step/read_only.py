@@ -22,7 +22,7 @@ from node.tasks.launcher.mounts import Bind, show
 
 PATH = "/reading"
 _FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")
-_HELPERS = ("sh", "bash", "env", "mkdir", "mv", "rm", "sleep", "date", "uname", "xargs", "timeout")
+_HELPERS = ("sh", "bash", "env", "mkdir", "mv", "rm", "sleep", "date", "xargs", "timeout")
 """Programs that the agents' shells and the hook for questions need."""
 
 
@@ -59,7 +59,9 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
             (links / name).symlink_to(found[0])
     for path in shown:
         (hidden[os.path.dirname(path)] / os.path.basename(path)).touch()
-    own = (replace(bind, writable=False) if bind.source == str(folder / "tree") else bind for bind in spec.binds)
+    # The second sandbox begins with a copy of the repository, in which the node runs git.
+    fixed = (str(folder / "tree"), str(folder / "repo"))
+    own = (replace(bind, writable=False) if bind.source in fixed else bind for bind in spec.binds)
     programs = (
         *(Bind(str(empty), path) for path, empty in hidden.items()),
         *(Bind(real, path) for path, real in shown.items()),

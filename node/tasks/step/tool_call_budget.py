@@ -12,12 +12,12 @@ from pathlib import Path
 
 import trio
 
-from node.base.agents.catalog import QUESTIONS
+from node.base.agents.catalog import GATE, QUESTIONS
 from node.base.messages.steps import StepSpec
 from node.base.storage.checksummed import write_object
 from node.base.system.processes import stat_fields
 from node.tasks.agent.monitor import AgentMonitor
-from node.tasks.agent.task_gate import FINISH_FILE
+from node.tasks.agent.task_gate import FINISH_FILE, RUN_CODE_FILE
 from node.tasks.launcher.kill import task_processes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -30,8 +30,13 @@ BUSY_TICKS_PER_S = 2.0
 """Processor time, in hundredths of a second per second, from which processes count as working; a waiting agent uses
 less.
 """
-_OWN_WORDS = (b"\0stream-json\0", b"\0--skip-git-repo-check\0", f"/{QUESTIONS}/server\0".encode())
-"""Arguments of the agents, of the sandbox around them, and of their server for questions."""
+_OWN_WORDS = (
+    b"\0stream-json\0",
+    b"\0--skip-git-repo-check\0",
+    f"/{QUESTIONS}/server\0".encode(),
+    f"/{GATE}/{RUN_CODE_FILE}\0".encode(),
+)
+"""Arguments of the agents, of the sandbox around them, and of their servers for questions and for running code."""
 FINISH = (
     "HiveMesh: this step has used up its budget of {what}, so this one call was not run. Finish now: keep what works, "
     "write the files that you were asked for, and say what is left. You are ended at one and a half times the budget."
@@ -83,15 +88,15 @@ def _look_at_processes(task: str, agent: str) -> tuple[int, bool]:
 
 
 async def watch_step(
-    context: TaskContext, task: Task, is_asking: Callable[[], bool], end: Callable[[str], Awaitable[object]]
+    context: TaskContext, task: Task, is_waiting: Callable[[], bool], end: Callable[[str], Awaitable[object]]
 ) -> None:
-    """Follow the agent of a running step until it has to be ended. Time in which it waits for a person or for the setup
-    script does not count.
+    """Follow the agent of a running step until it has to be ended. Time in which it waits for a person, the setup
+    script or its second sandbox does not count.
 
     Args:
         context: Shared dependencies of the task code.
         task: The task.
-        is_asking: Returns whether the agent waits for a person.
+        is_waiting: Returns whether the agent waits for a person or for its second sandbox.
         end: Ends the task with a reason.
     """
     step, agent = task.spec.step, task.spec.agent
@@ -103,7 +108,7 @@ async def watch_step(
         while True:
             news, now_s = context.signals.next_output(task.key), trio.current_time()
             has_output, calls = monitor.read(), monitor.account.steps
-            waits = is_asking() or (bool(task.spec.setup) and not monitor.account.session)
+            waits = is_waiting() or (bool(task.spec.setup) and not monitor.account.session)
             elapsed_s, before_s = elapsed_s + (0 if waits else now_s - before_s), now_s
             if has_output or waits:
                 activity.last_s = now_s

@@ -28,6 +28,7 @@ from node.base.system.remove import remove_folder, remove_parts
 from node.tasks.agent.monitor import enforce_budget, with_agent_report
 from node.tasks.agent.prompts import AgentPrompts
 from node.tasks.agent.setup import renew_login
+from node.tasks.agent.task_gate import can_run_code
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.executor_handle import (
     OWN_FOLDERS,
@@ -49,12 +50,14 @@ from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task
 from node.tasks.step.report import save_report
 from node.tasks.step.step_files import unpack
+from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
+from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_sandbox
 from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
@@ -66,7 +69,7 @@ from node.tasks.worker.workspace.tree import WORKSPACE
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway
 
-WORK_FOLDERS = ("repo", WRAPPERS, WORKSPACE, *OWN_FOLDERS)
+WORK_FOLDERS = ("repo", WRAPPERS, WORKSPACE, SECOND, *OWN_FOLDERS)
 CLEANUP_WAIT_S = 120.0
 """Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular
 clean-up deletes them.
@@ -108,6 +111,7 @@ class TaskRunner:
 
     Attributes:
         in_clusters: The tasks that are followed in a cluster, each with the reason for which it waits there.
+        check_reports: Checks the reports of a job's agent before it stops; jobs set it.
     """
 
     def __init__(
@@ -119,6 +123,7 @@ class TaskRunner:
         self.fork_server = ForkServer()
         self.lessons: LessonSource | None = None
         self.meter: Meter | None = None
+        self.check_reports: ReportCheck = lambda step, files: ""
         self._task_socket: TaskSocket | None = None
         self._has_task_socket = trio.Event()
         self._open_task_sockets: dict[trio.CancelScope, trio.Event] = {}
@@ -367,12 +372,25 @@ class TaskRunner:
                     self._open_task_sockets.pop(scope).set()
 
     async def _watch_step(self, task: Task) -> None:
-        await watch_step(
-            self._context,
-            task,
-            partial(self._prompts.is_waiting, task.key),
-            lambda why: self._advance(task.key, Overspent(why)),
-        )
+        """Serve the socket of a step's agent, and end the agent at its budget or when it has stalled."""
+        context = self._context.in_cluster(task.spec.cluster)
+        second = SecondSandbox(context, task) if can_run_code(context, task) else None
+        async with trio.open_nursery() as nursery:
+            if task.spec.agent is not None and not task.spec.cluster:
+                # The check is looked up late: a task that outlived the node is resumed before jobs have set it.
+                nursery.start_soon(
+                    run_step_socket,
+                    context,
+                    task,
+                    lambda step, files: self.check_reports(step, files),
+                    second.run if second else None,
+                )
+            await watch_step(
+                self._context,
+                task,
+                lambda: self._prompts.is_waiting(task.key) or (second is not None and second.is_busy),
+                lambda why: self._advance(task.key, Overspent(why)),
+            )
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
         """Forward notifications from an executor, and end the nursery when the executor has ended."""
@@ -553,6 +571,7 @@ class TaskRunner:
             # The executor's last notification may arrive shortly before its lock is released.
             while has_executor(folder, inode):  # noqa: ASYNC110 - a file lock wakes nobody
                 await trio.sleep(LOCK_POLL_S)
+            await end_second_sandbox(folder)
             # A task that never started is cleaned up twice, and the second time must not delete from its workspace.
             async with self._cleaning.hold(key):
                 if task is not None and task.spec.workspace is not None:

@@ -66,7 +66,7 @@ WRITER, REVIEWER, VERIFIER, PLANNER = (
 NAMES = ("laptop", "mini", "tower")
 KINDS = ["light", pytest.param("real", marks=needs("claude", "codex"))]
 """Parameters of a test or fixture that runs with both kinds of agents; see :func:`of_kind`."""
-_STEP = re.compile(r"^(DO|WRITE|LETTER|COMMIT|HOLD|SAY|COST|CONTEXT|QUOTA|FAIL|TOOL) (.*)$", re.M)
+_STEP = re.compile(r"^(DO|WRITE|LETTER|COMMIT|HOLD|SAY|COST|CONTEXT|QUOTA|FAIL|TOOL|MCP) (.*)$", re.M)
 _MARK = "\n\n$HOME is "
 
 

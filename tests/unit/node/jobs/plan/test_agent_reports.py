@@ -17,7 +17,7 @@ from node.jobs.plan.errors import PlanError
 
 def test_letters_are_read():
     assert parse_done_untrusted(b'{"summary": "s", "test": "t.py::a[1]", "red": "HEAD~1"}') == DoneReport(
-        "s", "t.py::a[1]", "HEAD~1"
+        "s", "t.py::a[1]"
     )
     assert parse_done_untrusted(b'{"blocked": "size", "text": "too much", "red": null}') == DoneReport(
         blocked="size", text="too much"

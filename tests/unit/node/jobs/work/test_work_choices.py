@@ -206,6 +206,8 @@ def test_of_further_folders_a_reader_sees_only_that_of_its_agent(tmp_path: Path)
 
 
 READS = [
+    "which uv python3; command -v make",
+    "sed -n '/def total/,/^$/p; 3,+4p' a.py",
     "git log --oneline --pretty=short -5 | head",
     "git --no-pager diff HEAD~1 -- src 2>/dev/null",
     "cd src && grep -rn x . | sort | uniq -c",
@@ -243,6 +245,11 @@ RUNS = [
     "git bisect run ./test.sh",
     "git grep -O./test.sh x",
     "sed e test.sh",
+    "sed -n '/a/e' test.sh",
+    "sed -n '/[/p;/]/e;#/p' test.sh",
+    "sed -n '1p;w /home/task/.bashrc' a",
+    "awk 'BEGIN { system(1) }'",
+    "command sh test.sh",
     "/usr/bin/python3.11 -m pytest",
     "node test.js",
     "make",
@@ -260,3 +267,9 @@ def test_a_reader_runs_nothing_of_the_tree(tmp_path: Path, monkeypatch: pytest.M
     assert bool(refusal(str(tmp_path / "tree"), "Bash", {"command": line}, [f"{tmp_path}/home/verdict.json"])) == (
         line in RUNS
     )
+
+
+def test_a_refusal_names_run_code_only_to_an_agent_that_has_it(tmp_path: Path):
+    call = str(tmp_path), "Bash", {"command": "python3 -c 1"}, []
+    assert refusal(*call).endswith("No code can be run here.")
+    assert refusal(*call, can_run_code=True).endswith("use the tool run_code.")
