@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from tests.manual.reader import Reader
-from tests.manual.scenes import AGENTS, FIX, ask_to_deploy, break_login, fleet, scene
+from tests.manual.scenes import AGENTS, ask_to_deploy, break_login, fleet, scene
 from tests.process.nodes import until
 
 NOT_RUN = {
@@ -29,7 +29,5 @@ def tour(read: Reader) -> None:
     until("the agent goes on", deployed.exists)
     read.run("run mini")
     break_login(laptop, mini)
-    # Without --allow, the first step would ask.
-    mini.agents.models.scripts[FIX] = mini.agents.models.scripts[FIX].partition("\n")[2]
     read.rest()
     laptop.sh("git diff --exit-code login.py")
