@@ -47,7 +47,7 @@ def on_verdict(turn: Turn, verdict: Verdict, owns: list[str]) -> None:
         for one in findings
         if one.weight != "minor" and one.about == "code" and (not one.file or matches_any(owns, one.file))
     ]
-    if job.lead.outside is not None or job.is_finishing:  # Then nothing new starts without a person.
+    if job.lead.outside is not None or job.is_finishing or not owns:  # Then nothing new starts without a person.
         serious = []
     _end(turn, [one for one in findings if one not in serious])
     turn.log("", f"the review of the whole {'asks for changes' if serious else 'is done'}")

@@ -95,7 +95,7 @@ def _take(turn: Turn, lead_turn: LeadTurn, pending: Pending, ended: Ended) -> No
         if lead_turn.words and lead.reply:
             turn.log("", f"the lead says: {lead.reply}")
     elif lead_turn.kind == "read_result":
-        final_review.on_verdict(turn, parse_verdict_untrusted(report), rights.approved_patterns(job))
+        final_review.on_verdict(turn, parse_verdict_untrusted(report), rights.ordinary_patterns(job))
     elif lead_turn.kind in lead_turns.READERS:
         verdict = parse_verdict_untrusted(report)
         findings = tuple(brief(f"{one.weight}: {one.text}", 600) for one in verdict.findings[:20])

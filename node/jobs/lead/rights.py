@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from node.jobs.lead.change import is_within, members, profile_of
 from node.jobs.plan.patterns import is_exact, names
-from node.jobs.plan.plan import Plan
+from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.protected import is_protected
 from node.jobs.state.job import Job
 from node.jobs.state.lead import Decision
@@ -68,6 +68,13 @@ def approved_patterns(job: Job) -> list[str]:
             [*job.lead.owned, *(entry for one in steps for entry in (("**",) if one.owns is None else one.owns))]
         )
     )
+
+
+def ordinary_patterns(job: Job) -> list[str]:
+    """List the approved patterns without the grants, which a person gave to one step only."""
+    patterns = approved_patterns(job)
+    granted = {grant.path for grant in grants_of(job, Plan((StepPlan("", owns=tuple(patterns)),)))}
+    return [one for one in patterns if one not in granted]
 
 
 def why_only_proposes(job: Job, decision: Decision, plan: Plan) -> str:

@@ -134,6 +134,7 @@ def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
     return [
         *asked,
         *field_lines(fields),
+        *_section("before you accept", [Line(line) for line in job.get("cautions", ())]),
         *_section("goal", quoted(job["text"])),
         *_section(f"the lead handled {len(handled)}", handled),
         *_section("latest", log),

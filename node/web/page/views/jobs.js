@@ -120,6 +120,7 @@ function jobDetail(id, part, chosen) {
       Round: job.round > 1 && String(job.round),
     }),
     requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
+    job.cautions?.length > 0 && h("pre.command", job.cautions.join("\n")),
     controls(job),
     h("div.tools", tabs(tab("Steps", "steps", "c"), tab("Plan", "plan", "p"), tab("Diff", "diff", "d"))),
     shown === "diff" ? diffView({ name: `jobs ${id}`, refused: null }, path("jobs", id, "diff")) : h("div.parts", shown === "plan" ? plan(job) : steps(job, chosen)));

@@ -30,7 +30,7 @@ def test_three_steps_with_one_mistake_take_ten_runs_of_agents():
 
 
 def test_a_serious_finding_becomes_a_fix_step_within_the_approved_files_and_the_others_stand_at_the_end():
-    world = goal(approves=True)
+    world = goal(HEAD + task("a", "a.py", "CLAUDE.md") + task("b"), approves=True)
     world.agents["/read_result"] = lambda call: verdict(GAP, GAP | {"file": "other.py"}, GAP | {"weight": "minor"})
     fix = world.run().job.steps["fix-review-1"]
     assert (world.job.state, fix.plan.owns, GAP["text"] in fix.plan.prompt) == ("ready", ("a.py", "b.py"), True)
