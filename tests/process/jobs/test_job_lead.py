@@ -148,7 +148,8 @@ def test_parallel_work_is_proposed_and_gets_its_agents_only_after_a_yes(fleet, t
         fleet.on(WRITER, f"## Your step: {name}").play(f"HOLD d8-{name}\nWRITE {name}.txt {name}\n{done()}")
     job = fleet.home.ask("job", "start", "write b and c", "--detach", cwd=top)["job"]
     (item,) = at_gate(fleet, job, "plan")["inbox"]
-    assert len(fleet.tasks(job)) == 1
+    assert (len(fleet.prompts(PLANNER)), fleet.prompts(WRITER)) == (1, [])
+    assert [task["step"] for task in fleet.tasks(job) if task["step"]] == []
     fleet.home.run("allow", item)
     until("both agents run", lambda: {"d8-b", "d8-c"} <= fleet.holding, 180)
     fleet.release("d8-b")

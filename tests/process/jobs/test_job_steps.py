@@ -145,7 +145,7 @@ def test_a_check_that_fails_once_is_flaky(fleet):
     job, _ = planned(
         fleet,
         task("a", f"WRITE a.py code\n{done()}", 'owns = ["a.py"]', 'test = "check"'),
-        check=f"! {fleet.first_time('flaky')}",
+        check=f"test ! -e a.py || ! {fleet.first_time('flaky')}",
     )
     assert [job["state"], job["steps"][0]["attempt"], job["steps"][0]["flaky"]] == ["ready", 1, True]
 
@@ -172,11 +172,15 @@ def test_a_reviewer_that_always_objects_ends_in_one_item(fleet):
     fleet.wait(job["job"], "ready")
 
 
-def test_a_loosened_test_is_not_merged_by_itself(fleet):
+def test_a_loosened_test_waits_for_a_person_or_is_shown_if_the_approved_plan_names_it(fleet):
     script = f"WRITE broken x\nWRITE tests/old.sh true\n{done()}"
-    job, _ = planned(fleet, task("a", script, 'owns = ["broken", "tests/old.sh"]', 'test = "check"'))
+    job, _ = planned(fleet, task("a", script, 'owns = ["broken", "tests/**"]', 'test = "check"'))
     assert (states(job), job["line"]) == ({"a": "needs_human"}, job["base"]["commit"])
     fleet.home.ask("job", "cancel", job["job"])
+    job, top = planned(fleet, task("a", script, 'owns = ["broken", "tests/old.sh"]', 'test = "check"'))
+    lines = f"  tests/old.sh:\n    - {FILES['tests/old.sh'].strip()}\n    + true\n"
+    for command in (("wait",), ("job", "accept")):
+        assert lines in fleet.home.run(*command, job["job"], cwd=top).err
 
 
 def test_a_struggling_step_gets_more_effort_and_then_the_fallback(fleet):
