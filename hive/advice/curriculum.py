@@ -151,10 +151,6 @@ def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
         (part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part)), None
     ):
         return _Candidate(lesson, accepted, True, uses)
-    if lesson.state == "trial":
-        return _Candidate(
-            lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), False, uses
-        )
     if not lesson.usable or lesson.category == LESSON or lesson.stance == APPROVE:
         return None
     witness = next((part for part in counted if part.unit.stance == lesson.stance and _uses(part.unit) > 0), None)
@@ -188,8 +184,6 @@ def _gist(unit: Unit, *, is_accepted: bool) -> frozenset[str]:
     """Reduce a lesson to the words by which its duplicates are found; the unaccepted failures of one file or program
     are one.
     """
-    if unit.category == LESSON and not is_accepted:
-        return frozenset({" ".join((unit.category, *unit.files))})
     if unit.category != LESSON:
         subject = unit.pattern if is_accepted else re.split(r"#|::", unit.pattern)[0]
         return frozenset({f"{unit.category} {unit.tool} {subject.rstrip(' *.-')}"})

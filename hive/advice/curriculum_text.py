@@ -28,8 +28,6 @@ SOURCE_BYTES_MAX = 28
 """Bytes of the name of a person or machine in a prompt; a longer one is replaced by the start of its id."""
 KNOWN_COUNT = 2
 """Occurrences from which a failure, or a file that fixes changed, is worth telling."""
-TRIAL_FILES_MAX = 2
-"""Files that are named for a lesson on trial; further ones are left out."""
 
 _HEAD = (
     "<hivemesh-lessons>\n"
@@ -129,9 +127,6 @@ def counted_claim(unit: Unit, count: int, *, mine: bool) -> str:
     if unit.category == FAILURE and unit.tool == "Bash" and count >= KNOWN_COUNT:
         subject = _failed_subject(unit.pattern)
         return subject and f"{subject} failed {times}"
-    if unit.category == LESSON and mine:
-        files = ", ".join(f'"{file}"' for file in [file for file in unit.files if _is_harmless(file)][:TRIAL_FILES_MAX])
-        return files and f"on trial: an earlier step had trouble with {files}"
     if unit.category == ARTIFACT and mine:
         if unit.tool == NOTE_TOOL and count >= KNOWN_COUNT and _is_harmless(unit.pattern):
             return f'fixes of failing commands changed the file "{unit.pattern}" {times}'

@@ -20,7 +20,7 @@ _STATES = {
     "stale": "not observed for 90 days, or archived; it is not used",
     "contested": "both sides have strong evidence; it is not used",
     "mine": "your own machines decide it; other people move only the score",
-    "trial": "a job met it; prompts name its files, and its text once you accept it",
+    "trial": "a job met it; prompts get it once you accept it",
     "suggested": "it comes from others or a transcript, and is not accepted here",
 }
 

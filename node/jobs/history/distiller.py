@@ -1,4 +1,4 @@
-"""The distiller: a read-only ``helper`` task that turns failure summaries into lessons, one at a time."""
+"""The distiller: a read-only ``helper`` task that turns the troubles of a job into lessons, once, at its end."""
 
 from __future__ import annotations
 
@@ -60,12 +60,20 @@ class Distiller:
             now_ms,
         )
 
-    async def add(self, origin: Origin, step: str, commit: str, sections: Sequence[tuple[str, str]]) -> None:
-        """Queue an account of a step, or of the job if ``step`` is empty; each is distilled at most once."""
+    async def note(self, job: str, step: str, sections: Sequence[tuple[str, str]]) -> None:
+        """Keep the account of a step until its job ends; it replaces an earlier one."""
+        if self._is_enabled():
+            text = await trio.to_thread.run_sync(summary_text, sections)
+            await self._database.write(partial(store.put_trouble, job=job, step=step, text=text, now_ms=self._now_ms()))
+
+    async def add(
+        self, origin: Origin, commit: str, sections: Sequence[tuple[str, str]], troubles: Sequence[str]
+    ) -> None:
+        """Queue the account of a job with those of its steps; a job is distilled at most once."""
         if self._is_enabled() and commit:
-            text = await trio.to_thread.run_sync(summary_text, [("Goal of the job", origin.text), *sections])
-            body = msgspec.json.encode(FailureSummary(msgspec.structs.replace(origin, text=""), step, commit, text))
-            id_ = f"{origin.job}/{step}/lessons/1"
+            head = await trio.to_thread.run_sync(summary_text, [("Goal of the job", origin.text), *sections])
+            summary = FailureSummary(msgspec.structs.replace(origin, text=""), commit, "\n".join((head, *troubles)))
+            id_, body = f"{origin.job}//lessons/1", msgspec.json.encode(summary)
             await self._database.write(
                 partial(store.put_summary, id_=id_, body=body, now_ms=self._now_ms(), daily_max=DAILY_MAX)
             )
@@ -91,7 +99,7 @@ class Distiller:
         origin = summary.origin
         action = RunAgent(
             id=id_,
-            step=summary.step,
+            step="",
             role="helper",
             commit=summary.commit,
             prompt=(PROMPT,),
@@ -112,7 +120,7 @@ class Distiller:
                     text=lesson.text,
                     files=lesson.files,
                     class_=TECHNIQUE if lesson.kind == "pitfall" else "",
-                    session=f"{origin.job}/{summary.step}".rstrip("/"),
+                    session=origin.job,
                 )
                 for lesson in parse_lessons_untrusted(reports.get(LESSONS_FILE, b""))
             ]

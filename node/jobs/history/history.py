@@ -18,6 +18,7 @@ from node.jobs.history import store
 from node.jobs.history.distiller import Distiller
 from node.jobs.history.estimate import SAMPLES_MAX, Estimate, Remaining, Sample, estimate
 from node.jobs.history.failed_tests import diagnose_untrusted
+from node.jobs.history.failure_summary import troubles_of
 from node.jobs.history.lessons import JobLessons
 from node.jobs.history.origin import Origin
 from node.jobs.history.passed_checks import Passes
@@ -101,57 +102,47 @@ class History:
             return ended
         found = await trio.to_thread.run_sync(diagnose_untrusted, action.command, ended.output or ended.tail)
         is_quarantined = self._quarantine.covers(origin, found.tests)
-        if not action.expects_failure and not is_quarantined:
+        if not action.expects_failure and not is_quarantined and not ended.lacks:
             await self._lessons.count_failure(origin, action.step, found)
         return msgspec.structs.replace(
             ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined
         )
 
     async def record(self, origin: Origin, record: Record, *, brief: str = "", tip: str = "", output: str = "") -> None:
-        """Store a finished or flaky step, credit its lessons, and have it distilled if it met trouble.
+        """Store a finished or flaky step, credit its lessons, and keep its troubles for the end of its job.
 
         Args:
             origin: Its job.
             record: The step.
             brief: Its prompt.
             output: The output of its last failure.
-            tip: The commit that the distiller reads if the step has none.
+            tip: Not used.
         """
         await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
         if record.outcome == "flaky":
             await self._quarantine.review(origin)
             return
         await self._lessons.credit_step(origin, record)
-        had_trouble = record.outcome == "blocked" or (
-            record.outcome == "merged" and (record.attempts > 1 or record.notes)
-        )
-        if had_trouble and record.step and record.choice.agent:
-            end = f"{record.step}: {record.outcome} in attempt {record.attempts}"
-            sections = [
-                ("Step", end),
-                ("Its brief", brief),
-                ("Files that it changed", "\n".join(record.changed)),
-                ("Its last failure", output),
-            ]
-            await self._distiller.add(
-                origin, record.step, record.commit or tip, [*sections, *(("Trouble", note) for note in record.notes)]
-            )
-            self.distillation.ask()
+        if sections := troubles_of(record, brief, output):
+            await self._distiller.note(origin.job, record.step, sections)
 
     async def end(self, origin: Origin, state: str, reason: str = "", commit: str = "") -> None:
-        """Learn from a job that has become ready, failed, or was discarded with a reason."""
+        """Learn from the end of a job; its troubles, or the reason for discarding it, go to the distiller."""
+        job, read = origin.job, self._database.read
         if state == "ready":
-            await self._lessons.credit_clean_job(origin.job)
+            await self._lessons.credit_clean_job(job)
+        rows, troubles = read(partial(store.rows_of_job, job=job)), read(partial(store.troubles, job=job))
         if state == "discarded":
-            await self._database.write(partial(store.delete_merges, job=origin.job))
-        if state == "failed" or (state == "discarded" and reason):
-            rows = self._database.read(partial(store.rows_of_job, job=origin.job))
-            if any(agent for *_, agent in rows):  # A job of commands alone never spends money.
-                steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
-                title = (
-                    "The person's reason for discarding its work" if state == "discarded" else "Reason why it failed"
-                )
-                await self._distiller.add(origin, "", commit, [(title, reason), ("Steps", steps)])
+            await self._database.write(partial(store.delete_merges, job=job))
+            title, teaches = "The person's reason for discarding its work", bool(reason)
+        elif state == "failed":
+            title, teaches = "Reason why it failed", bool(troubles or read(partial(store.failures, job=job)))
+        else:
+            title, teaches = "Its end", bool(troubles) and state != "cancelled"
+        if teaches and any(agent for *_, agent in rows):  # A job of commands alone never spends money.
+            steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
+            await self._distiller.add(origin, commit, [(title, reason), ("Steps", steps)], troubles)
+        await self._database.write(partial(store.delete_troubles, job=job))
         self.distillation.ask()
 
     # Reading.

@@ -23,6 +23,8 @@ PASS_KEPT_MS = 7 * DAY_MS
 """Age at which a passed check is run again, since tools and dependencies outside the tree change."""
 TESTS_MAX = 8
 """Names of flaky tests in one row; further ones are left out."""
+TROUBLES_MAX = 8
+"""Steps of a job whose troubles the distiller reads; later ones are left out."""
 FROZEN = ""
 """Step under which the lessons that a job began with are stored."""
 
@@ -241,19 +243,43 @@ def proposed_tests(connection: Connection, since_ms: int, count: int) -> list[tu
     return connection.execute(query, (since_ms, count)).fetchall()
 
 
-# Failure summaries that wait for the distiller.
+# The table ``dossier``: the troubles of steps until their job ends, with ids "trouble JOB/STEP", and the failure
+# summaries of jobs.
+
+
+def put_trouble(connection: Connection, job: str, step: str, text: str, now_ms: int) -> None:
+    """Store the account of a step in the place of its earlier one."""
+    connection.execute(
+        "INSERT INTO dossier VALUES (?1, ?2, ?3) ON CONFLICT (id) DO UPDATE SET at_ms = ?2, body = ?3",
+        (f"trouble {job}/{step}", now_ms, text.encode(errors="replace")),
+    )
+
+
+def troubles(connection: Connection, job: str) -> list[str]:
+    """Read the accounts of a job's steps, the oldest first."""
+    found: Any = connection.execute(
+        "SELECT body FROM dossier WHERE id GLOB ? ORDER BY rowid LIMIT ?", (f"trouble {job}/*", TROUBLES_MAX)
+    )
+    return [body.decode(errors="replace") for (body,) in found]
+
+
+def delete_troubles(connection: Connection, job: str) -> None:
+    """Delete the accounts of a job's steps."""
+    connection.execute("DELETE FROM dossier WHERE id GLOB ?", (f"trouble {job}/*",))
 
 
 def put_summary(connection: Connection, id_: str, body: bytes, now_ms: int, daily_max: int) -> None:
     """Queue a failure summary, unless its id is known or the last 24 hours have brought enough."""
-    if connection.execute("SELECT count(*) FROM dossier WHERE at_ms > ?", (now_ms - DAY_MS,)).get < daily_max:
+    query = "SELECT count(*) FROM dossier WHERE at_ms > ? AND id NOT GLOB 'trouble *'"
+    if connection.execute(query, (now_ms - DAY_MS,)).get < daily_max:
         connection.execute("INSERT OR IGNORE INTO dossier VALUES (?, ?, ?)", (id_, now_ms, body))
 
 
 def next_summary(connection: Connection, after: int) -> tuple[Any, ...] | None:
     """Read place, id, time and body of the next failure summary that waits behind a place."""
     return connection.execute(
-        "SELECT rowid, id, at_ms, body FROM dossier WHERE body IS NOT NULL AND rowid > ? ORDER BY rowid LIMIT 1",
+        "SELECT rowid, id, at_ms, body FROM dossier WHERE body IS NOT NULL AND id NOT GLOB 'trouble *' AND rowid > ? "
+        "ORDER BY rowid LIMIT 1",
         (after,),
     ).fetchone()
 

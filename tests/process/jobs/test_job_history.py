@@ -95,13 +95,18 @@ def test_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None
     assert "Mend the cart, recovered." in dossier
     assert "test_total" in dossier
     assert KEY[4:] not in dossier
-    assert f"{first['job']}/cart" in home.run("hive", "show", pitfall).out
+    assert first["job"] in home.run("hive", "show", pitfall).out
 
+    assert mend(fleet, top, "on trial", "right")["steps"][0]["lessons"] == []
+    assert "hivemesh-lessons" not in first_prompt(fleet, "on trial")
+
+    home.ask("hive", "accept", pitfall, "--yes")
+    before = home.ask("hive", "show", pitfall)["positive"]
     (top / "a.txt").write_text("uncommitted\n")
-    second = mend(fleet, top, "on trial", "right")
+    second = mend(fleet, top, "warned", "right")
     assert second["steps"][0]["lessons"] == [pitfall]
-    assert not any(word in first_prompt(fleet, "on trial") for word in ("PITFALL", "PRACTICE", "LOGCANARY"))
-    until("the merge has counted", lambda: home.ask("hive", "show", pitfall)["positive"] == 2)
+    assert not any(word in first_prompt(fleet, "warned") for word in ("PRACTICE", "LOGCANARY"))
+    until("the merge has counted", lambda: home.ask("hive", "show", pitfall)["positive"] == before + 1)
     assert git(home, top, "status", "--porcelain", "--ignored").strip() == "M a.txt"
     home.ask("job", "accept", second["job"], cwd=top)
     is_merge = len(git(home, top, "rev-list", "--parents", "-1", "HEAD").split()) > 2

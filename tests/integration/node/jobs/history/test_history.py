@@ -110,7 +110,7 @@ class Shop:
             self.origin(job), action, None, "linux", Ended(id="x", outcome="failed", output=output)
         )
 
-    async def record(self, job: str, outcome: Any = "merged", step: str = "a", **fields: Any) -> None:
+    async def record(self, job: str, outcome: Any = "merged", step: str = "a", output: str = "", **fields: Any) -> None:
         record = Record(
             **{
                 "id": f"{job}/{step}/{outcome}",
@@ -122,7 +122,11 @@ class Shop:
                 **fields,
             }
         )
-        await self.history.record(self.origin(job), record, brief="Fix the cart.", tip="line")
+        await self.history.record(self.origin(job), record, brief="Fix the cart.", output=output)
+
+    async def end(self, job: str, state: str = "ready", reason: str = "") -> None:
+        await self.history.end(self.origin(job), state, reason, "line")
+        await self.history.distillation.do()
 
     def lesson(self, word: str) -> Lesson:
         (found,) = (one for one in self.curator.lessons() if word in one.unit.text)
@@ -195,31 +199,55 @@ async def test_a_job_that_began_without_lessons_gets_none_when_its_start_is_repe
 
 async def test_no_distilled_text_enters_a_prompt_before_it_is_accepted(shop: Shop) -> None:
     shop.letter = PITFALL + PRACTICE
-    await shop.record("smooth")
-    await shop.record("command", attempts=2, choice=Choice())
-    for _ in range(2):
-        await shop.record("j1", attempts=2, notes=("the check failed",))
-        await shop.history.distillation.do()
+    await shop.record("j1", attempts=2, notes=("the check failed",))
+    await shop.end("j1")
     (action,) = shop.asked
     assert (action.role, action.read_only, action.commit) == ("helper", True, "line")
     assert "> Fix the cart." in action.files["dossier.md"]
     assert "the check failed" not in str(action.prompt)
     pitfall, practice = shop.lesson("CANARY"), shop.lesson("PRACTICE")
-    assert (pitfall.state, practice.state, shop.curator.show(pitfall.lesson)["source"]) == (
-        "trial",
-        "suggested",
-        "j1/a",
-    )
-    text = await shop.prompt("j2")
-    assert 'on trial: an earlier step had trouble with "cart.py"' in text
-    assert not any(word in text for word in ("CANARY", "PRACTICE", practice.lesson))
+    assert (pitfall.state, practice.state, shop.curator.show(pitfall.lesson)["source"]) == ("trial", "suggested", "j1")
+    assert await shop.prompt("j2") == "Do it."
     await shop.curator.accept_all({one.key: one.unit.content_id for one in (pitfall, practice)})
     text = await shop.prompt("j3")
     assert '"CANARY: rounding' in text
     assert '"PRACTICE: keep' in text
 
 
+async def test_all_troubles_of_a_job_are_distilled_in_one_run_at_its_end(shop: Shop) -> None:
+    await shop.record("j", "blocked", notes=("the total was wrong",))
+    await shop.record("j", attempts=3, notes=("the total was wrong", "the tax was wrong"))
+    await shop.record("j", step="b", attempts=2, notes=("the docs were wrong",))
+    await shop.record("jj", attempts=2, notes=("of another job",))
+    await shop.history.distillation.do()
+    assert not shop.asked
+    shop.start()
+    for state, reason in (("ready", ""), ("ready", ""), ("discarded", "unwanted")):
+        await shop.end("j", state, reason)
+    (action,) = shop.asked
+    words = ("total was", "tax was", "docs were", "another job")
+    assert [action.files["dossier.md"].count(one) for one in words] == [1, 1, 1, 0]
+
+
+@pytest.mark.parametrize("state", ["ready", "failed"])
+async def test_no_run_for_smooth_work_a_command_a_question_or_the_environment(shop: Shop, state: str) -> None:
+    await shop.record("j", step="smooth")
+    await shop.record("j", step="command", attempts=2, notes=("exit code 1",), choice=Choice())
+    await shop.record("j", "blocked", step="asks", notes=("The agent has a question.",))
+    await shop.record("j", step="asks", attempts=2, notes=("The agent has a question.", "Which port?"), output="Which port?")
+    await shop.record("j", "cancelled", step="lacks", notes=("The agent lacks something on its machine.",))
+    check = RunCommand(id="x", step="lacks", commit="c", command="pytest", is_check=True)
+    ended = Ended(id="x", outcome="failed", output=failing(1), lacks="the module hypothesis")
+    await shop.history.checked(shop.origin("j"), check, None, "linux", ended)
+    await shop.end("j", state)
+    assert (shop.asked, shop.curator.lessons()) == ([], [])
+
+
 async def test_only_a_reason_or_a_failure_is_distilled_and_at_most_twenty_a_day(shop: Shop) -> None:
+    async def troubled(job: str) -> None:
+        await shop.record(job, "blocked", notes=("the check failed",))
+        await shop.history.end(shop.origin(job), "failed", "", "line")
+
     for job, state, reason in (
         ("a", "discarded", ""),
         ("b", "cancelled", "why"),
@@ -227,25 +255,25 @@ async def test_only_a_reason_or_a_failure_is_distilled_and_at_most_twenty_a_day(
         ("d", "failed", "it broke"),
     ):
         await shop.record(job)
-        await shop.history.end(shop.origin(job), state, reason, "line")
-    await shop.history.distillation.do()
+        await shop.red(job, f"FAILED {job}.py::test_{job}")
+        await shop.end(job, state, reason)
     assert [("wrong approach" in one.files["dossier.md"], one.id[0]) for one in shop.asked] == [
         (True, "c"),
         (False, "d"),
     ]
-    shop.letter = b"not [toml"
+    shop.letter, known = b"not [toml", shop.curator.lessons()
     for number in range(DAILY_MAX):
-        await shop.record(f"j{number}", "blocked")
+        await troubled(f"j{number}")
     shop.start()
     await shop.history.distillation.do()
     assert len(shop.asked) == DAILY_MAX
     shop.days = 1.1
-    await shop.record("tomorrow", "blocked")
+    await troubled("tomorrow")
     await shop.history.distillation.do()
     shop.distils = False
-    await shop.record("off", "blocked")
+    await troubled("off")
     await shop.history.distillation.do()
-    assert (len(shop.asked), shop.curator.lessons()) == (DAILY_MAX + 1, [])
+    assert (len(shop.asked), len(shop.curator.lessons())) == (DAILY_MAX + 1, len(known))
 
 
 async def test_a_key_in_a_log_is_in_no_unit_row_dossier_or_prompt(shop: Shop) -> None:
@@ -253,7 +281,7 @@ async def test_a_key_in_a_log_is_in_no_unit_row_dossier_or_prompt(shop: Shop) ->
     for job in ("j1", "j2"):
         await shop.red(job, f"error: cannot log in with {KEY}\n")
         await shop.record(job, "blocked", notes=(f"the token {KEY} was refused",))
-    await shop.history.distillation.do()
+        await shop.end(job)
     text = await shop.prompt("j3")
     assert "pytest" in text
     assert len(shop.curator.lessons()) == 2
