@@ -187,7 +187,7 @@ def _exclusive(stage: Stage) -> None:
     token = _use(first, "claim_paths", **claim)["token"]
     _expect("error" in second.use("claim_paths", **claim), "two sessions hold one exclusive claim")
     _expect(stage.verdict(second, "migrations/1.sql"), "the other session's edit passes unasked")
-    _use(first, "claim_paths", paths=["migrations"])
+    _use(first, "claim_paths", paths=["migrations"], free=True)
     _expect(_use(second, "claim_paths", **claim)["token"] > token, "the next holder's token is not higher")
 
 

@@ -39,7 +39,6 @@ class Tool:
         required: Schemas of the arguments that a call needs, by name.
         optional: Schemas of the other ones.
         effect: The most that any call of it does: READS, ADDS, CHANGES or SPENDS.
-        bare: Arguments that the operation gets for a call without any optional one.
     """
 
     def __init__(
@@ -50,14 +49,12 @@ class Tool:
         optional: Mapping[str, Json] | None = None,
         *,
         effect: str,
-        bare: Mapping[str, object] | None = None,
     ) -> None:
         self.operation = operation
         self.about = about
         self.required = list(required or ())
         self.arguments = {**(required or {}), **(optional or {})}
         self.effect = effect
-        self._bare = bare or {}
 
     def definition(self, name: str) -> Json:
         """Describe it for ``tools/list``."""
@@ -70,8 +67,7 @@ class Tool:
 
     def operation_arguments(self, given: Mapping[str, object]) -> Json:
         """Select the arguments of its schema; so a model can name neither a sender nor an option that is a person's."""
-        known = {name: value for name, value in given.items() if name in self.arguments and value is not None}
-        return known if known.keys() - self.required else {**known, **self._bare}
+        return {name: value for name, value in given.items() if name in self.arguments and value is not None}
 
 
 def _typed(kind: str, about: str = "") -> Json:
@@ -141,7 +137,7 @@ TOOLS = {
     ),
     "claim_paths": Tool(
         "claim.take",
-        "Reserve files or folders against other agents, for some minutes; with paths alone, free them. "
+        "Reserve files or folders against other agents, for some minutes. "
         "Files that you edit are claimed softly by themselves.",
         {"paths": _texts()},
         {
@@ -149,10 +145,9 @@ TOOLS = {
             "minutes": _typed("integer", "1 to 480"),
             "wait_s": _typed("integer", "queue this long if another holds them"),
             "why": _text(),
-            "free": _typed("boolean"),
+            "free": _typed("boolean", "true gives them back"),
         },
         effect=CHANGES,
-        bare={"free": True},
     ),
     "submit_task": Tool(
         "work.submit",

@@ -83,11 +83,7 @@ def test_only_the_arguments_of_the_schema_reach_the_node():
     for name, tool in TOOLS.items():
         given = {argument: ["a"] if argument == "paths" else "a" for argument in tool.required}
         request = json.loads(parse_message_untrusted(call_line(1, name, given | forged)).line)
-        assert request == {
-            "v": 1,
-            "verb": tool.operation,
-            "args": given | ({"free": True} if name == "claim_paths" else {}),
-        }
+        assert request == {"v": 1, "verb": tool.operation, "args": given}
     line = call_line(1, "claim_paths", {"paths": ["a"], "minutes": 5}, _meta={"threadId": "t"})
     assert json.loads(parse_message_untrusted(line).line)["args"] == {"paths": ["a"], "minutes": 5, "codex_thread": "t"}
 
