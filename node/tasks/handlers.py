@@ -225,11 +225,13 @@ class TaskHandlers:
             )
 
     def used_agents(self) -> Iterator[tuple[int, str, str]]:
-        """List the time, project and agent of this machine's sessions and of the agent tasks that it requested."""
+        """List the time, project and agent of this machine's sessions and of the agent tasks that it requested; those
+        of jobs are left out, since no person chose their agent.
+        """
         for session in self.sessions():
             yield session.body.last_active_ms, session.body.project, session.body.agent
         for task in self.tasks.listed(all_=True):
-            if task.spec.agent is not None and task.key.side == REQUESTED:
+            if task.spec.agent is not None and task.spec.step is None and task.key.side == REQUESTED:
                 yield task.created_ms, task.spec.project, task.spec.agent.agent
 
     async def _follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> object:

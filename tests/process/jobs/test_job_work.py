@@ -40,6 +40,13 @@ def test_one_machine_with_default_settings_writes_verifies_and_shows_its_workers
         assert fleet.home.ask("inbox") == []
 
 
+def test_the_agent_of_a_job_is_not_the_one_last_used(tmp_path: Path):
+    with open_job_fleet(tmp_path, 2) as fleet:
+        assert fleet.run('[[task]]\nname = "a"\nagent = "codex"\nprompt = "SAY done"\n')["state"] == "ready"
+        said = fleet.home.run("delegate", "mini", "SAY done", cwd=fleet.shop).err
+        assert "agent: claude (the default" in said
+
+
 def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path: Path):
     with open_job_fleet(tmp_path, 2, runs="ask") as fleet:
         job = fleet.start("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\non = "mini"\n' for at in range(8)))
