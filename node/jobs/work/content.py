@@ -8,6 +8,9 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+import trio
+
+from hive.redaction.redact import TEXT_CHARS_MAX, redact_secrets
 from mesh.base.codec import encode
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import truncate
@@ -31,6 +34,8 @@ DIFF_BYTES_MAX = 64 << 20
 PROMPT_FILE, INPUT_FILE = "prompt.md", "stdin"
 _CUT = f"\n\nThis prompt is cut here. Read all of it in $HOME/{PROMPT_FILE} before you do anything else."
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+_PIECE = re.compile(rf"(?s:.{{1,{TEXT_CHARS_MAX - 1}}}(?:\n|\Z)|.{{1,{TEXT_CHARS_MAX - 1}}},)|.+")
+"""A part of a text that can be redacted at once, up to the end of a line or else a comma; or a longer line."""
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
@@ -64,7 +69,9 @@ async def content_of(context: TaskContext, top: Path, action: RunAgent | RunComm
         )
     ):
         raise Usage(f"the {gone.kind} of the step {gone.step} is no longer stored (tasks.keep_d)")
-    texts = {quote: await _quoted_text(context, top, quote) for quote in dict.fromkeys(quotes)}
+    # A command reaches no model and may need the exact bytes; its own output is redacted where it is quoted.
+    read = _quoted_text if isinstance(action, RunCommand) else _text_for_model
+    texts = {quote: await read(context, top, quote) for quote in dict.fromkeys(quotes)}
     files = {quote_path(quote): text for quote, text in texts.items()}
     if isinstance(action, RunCommand):
         return Content(
@@ -92,7 +99,7 @@ async def mail_text(context: TaskContext, top: Path, prompt: tuple[str | Quote, 
     """
     return "".join(
         [
-            inline(part, await _quoted_text(context, top, part), has_file=False) if isinstance(part, Quote) else part
+            inline(part, await _text_for_model(context, top, part), has_file=False) if isinstance(part, Quote) else part
             for part in prompt
         ]
     )
@@ -142,6 +149,14 @@ def _encode_files(files: dict[str, str]) -> bytes:
     if not all(is_file_name(name) and len(name.encode()) <= 200 for name in files):
         raise Usage("a file of this step has an invalid name")
     return encode(StepFiles(found)) if found else b""
+
+
+async def _text_for_model(context: TaskContext, top: Path, quote: Quote) -> str:
+    """Return a quote without secrets. A diff stays as it is, since the agent can read the same files."""
+    text = await _quoted_text(context, top, quote)
+    if quote.kind == "diff":
+        return text
+    return await trio.to_thread.run_sync(lambda: "".join(map(redact_secrets, _PIECE.findall(text))))
 
 
 async def _quoted_text(context: TaskContext, top: Path, quote: Quote) -> str:

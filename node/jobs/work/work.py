@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import trio
+from msgspec import structs
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
@@ -126,10 +127,10 @@ class Work:
 
         async with self._judging:
             began_s = trio.current_time()
-            passed, reasons = await judge(
-                self._endpoint(), action.question, await diff_text(self._context, site.top, action.old, action.new)
+            judged = await judge(
+                self._endpoint(), action, await diff_text(self._context, site.top, action.old, action.new)
             )
-        return Judged(id=action.id, passed=passed, reasons=reasons, took_ms=int(1000 * (trio.current_time() - began_s)))
+        return structs.replace(judged, took_ms=int(1000 * (trio.current_time() - began_s)))
 
     async def _end_later(self, task: Task) -> None:
         with trio.move_on_after(task.spec.timeout_s):

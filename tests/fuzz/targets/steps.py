@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from mesh.base.codec import encode
+from node.base.config.model_endpoint import Endpoint
 from node.base.messages.steps import HomeFile, StepFiles, StepReport
-from node.jobs.work.model import parse_judgement_untrusted
+from node.jobs.work.model import parse_judgement_untrusted, parse_usage_untrusted
 from node.tasks.step.step_files import read_files_untrusted, read_report_untrusted
 from tests.fakes.chat_server import completion
 from tests.fuzz.target import Target
@@ -26,6 +27,10 @@ STEP_TARGETS: dict[str, Target] = {
     "node.tasks.step.step_files.read_report_untrusted": Target(
         read_report_untrusted,
         (encode(StepReport((HomeFile("verdict.json", b"{}"),), "opus", 12, "WebFetch: x", 5, 9)),),
+    ),
+    "node.jobs.work.model.parse_usage_untrusted": Target(
+        lambda data: parse_usage_untrusted(data, Endpoint("https://models.example/v1")),
+        (b'{"model": "claude-haiku-4-5", "usage": {"prompt_tokens": 9, "completion_tokens": 2}}',),
     ),
     "node.jobs.work.model.parse_judgement_untrusted": Target(
         _judgement,

@@ -18,6 +18,7 @@ from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import AskModel, Cancel, Placement, Quote
 from node.jobs.state.events import Done, Failed, Judged
 from node.jobs.work import placer, run
+from node.jobs.work.content import mail_text
 from node.tasks.policy import Allow, Ask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.state.start_conditions import Wait
@@ -207,6 +208,20 @@ async def test_what_nobody_agreed_to_gets_no_carried_files(tmp_path: Path):
         assert "private" in (await site.run(site.command("cat .env", is_check=True))).tail
 
 
+async def test_a_model_gets_quoted_output_without_secrets_and_a_command_its_exact_bytes(tmp_path: Path):
+    key = "ghp_" + "a1B2" * 9
+    async with open_site(tmp_path) as site:
+        printed = await site.run(site.command(f"echo {key}; seq 60000; echo see /home/ann/a.txt with {key}"))
+        quotes = (Quote("one", "stdout", printed.task), Quote("two", "message", text=f"I used {key}"))
+        await site.run(site.agent(prompt=("DO cat ~/quotes/* | grep -c -e a1B2a1B2 -e ^1$ -e ^60000$\n", *quotes)))
+        (turn,) = site.models.turns
+        assert (key in turn.text, "see /home/ann/a.txt with" in turn.text) == (False, True)
+        assert turn.results[0].strip() == "2"
+        assert key not in await mail_text(site.tasks[0].context, site.top, quotes)
+        counted = await site.run(site.command(f"cat ~/quotes/* | grep -c {key}", quotes=quotes))
+        assert counted.tail == "3\n"
+
+
 async def test_under_a_hold_only_begun_work_starts(tmp_path: Path):
     async with open_site(tmp_path, sandbox=False) as site:
         context = site.tasks[0].context
@@ -358,3 +373,28 @@ async def test_only_a_clear_pass_of_the_model_passes(tmp_path: Path, answer: str
         assert isinstance(found, Judged)
         assert ["+two" in request and "Is it two?" in request for request in server.requests] == [True] * bool(answer)
         assert (found.passed, found.reasons) == (passed, (reason,))
+
+
+@pytest.mark.parametrize(
+    ("model", "more", "cost_usd", "tokens"),
+    [
+        ("small", {}, 0, 1200),
+        ("small", {"usage": None}, 0, 0),
+        ("big:cloud", {}, None, 1200),
+        ("big:cloud", {"model": "claude-haiku-4-5"}, 0.002, 1200),
+        ("big:cloud", {"model": "claude-haiku-4-5", "choices": [{"finish_reason": "length"}]}, 0.002, 1200),
+        ("big:cloud", {"model": "claude-haiku-4-5", "usage": {"prompt_tokens": -1, "completion_tokens": 1}}, None, 0),
+    ],
+)
+async def test_a_models_verdict_has_its_cost(
+    tmp_path: Path, model: str, more: dict[str, object], cost_usd: float | None, tokens: int
+):
+    body = json.loads(completion("PASS")) | {"usage": {"prompt_tokens": 1000, "completion_tokens": 200}} | more
+    async with open_site(tmp_path, sandbox=False) as site:
+        with open_chat_server() as server:
+            server.raw, site.endpoint = response(json.dumps(body).encode()), Endpoint(f"{server.url}/v1", model)
+            found = await site.work.perform(
+                AskModel(id="m", step="one", question="Is it?", old=site.commit, new="HEAD"), site.job
+            )
+    assert isinstance(found, Judged)
+    assert (found.cost_usd, found.tokens, found.is_answered) == (cost_usd, tokens, "choices" not in more)
