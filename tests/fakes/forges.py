@@ -150,15 +150,21 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
     def comments(self, name: str, number: int) -> list[str]:
         return [one["body"] for one in self.lists.get(f"{name}/issues/{number}/comments", [])]
 
-    def set_check(self, name: str, commit: str, context: str, state: str, words: str = "") -> None:
+    def set_check(
+        self, name: str, commit: str, context: str, state: str, words: str = "", workflow: int = 1, event: str = "push"
+    ) -> None:
+        """Add a check run in a new run of a workflow; those of earlier runs stay listed."""
         run = {"id": next(self.ids), "name": context, "head_sha": commit, "output": {"title": None, "summary": None}}
         run |= (
             {"status": "in_progress", "conclusion": None}
             if state == "pending"
             else {"status": "completed", "conclusion": state}
         )
-        self.logs[run["id"]], key = words, f"{name}/commits/{commit}/check-runs"
-        self.lists[key] = [*(one for one in self.lists.get(key, []) if one["name"] != context), run]
+        self.logs[run["id"]], run["check_suite"] = words, {"id": (suite := next(self.ids))}
+        self.lists.setdefault(f"{name}/commits/{commit}/check-runs", []).insert(0, run)
+        self.lists.setdefault(f"{name}/actions/runs{commit}", []).insert(
+            0, {"id": next(self.ids), "check_suite_id": suite, "workflow_id": workflow, "event": event}
+        )
 
     def statuses(self, name: str, commit: str) -> dict[str, tuple[str, str]]:
         return {
@@ -194,7 +200,7 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         name, _, path = url.path.partition("/repos/owner/")[2].partition("/")
         query = {key: values[0] for key, values in parse_qs(url.query).items()}
         size, page = int(query.get("per_page", 30)), int(query.get("page", 1))
-        listed = self.lists.get(f"{name}/{path}", [])[(page - 1) * size : page * size]
+        listed = self.lists.get(f"{name}/{path}{query.get('head_sha', '')}", [])[(page - 1) * size : page * size]
         if not self.bare(name).is_dir():
             return 404, {"message": "Not Found"}
         if method != "GET":
@@ -210,6 +216,7 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
             r"(pulls|issues)/\d+/(comments|reviews)": lambda _: listed,
             r"commits/\w+/status": lambda _: {"state": "pending", "statuses": listed, "total_count": len(listed)},
             r"commits/\w+/check-runs": lambda _: {"total_count": len(listed), "check_runs": listed},
+            "actions/runs": lambda _: {"total_count": len(listed), "workflow_runs": listed},
             r"collaborators/(.+)/permission": lambda found: {"permission": RIGHTS.get(found[1], "none")},
         }
         return next(

@@ -15,7 +15,7 @@ import msgspec
 
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from node.jobs.delivery.find_forge import ForgeSettings, check_named
-from node.jobs.delivery.replies import Permission, Pull, Remark, Repository, Runs, Statuses, parse_reply_untrusted
+from node.jobs.delivery.replies import Permission, Pull, Remark, Repository, Run, Runs, Statuses, parse_reply_untrusted
 from node.jobs.delivery.transports import Gh, Http, Transport
 from node.jobs.state.stack import Site
 
@@ -29,6 +29,8 @@ LOGS_MAX = 3
 LOG_BYTES_MAX = 16_384
 CONTEXT = "hivemesh/verifier"
 """Name of the commit status that ``job comment`` sets; it does not count as CI."""
+STOPPED = frozenset({"cancelled", "stale", "action_required"})
+"""States of a check that has ended without a verdict, which only a person can change."""
 _MOVED = "if it has moved, give the remote its new address: git remote set-url"
 _RED = frozenset({"failure", "error", "timed_out", "startup_failure"})
 _GREEN = frozenset({"success", "neutral", "skipped", "warning"})
@@ -70,13 +72,15 @@ class Denied(Refused):
 
 
 def verdict_of(checks: list[Check]) -> str:
-    """Sum up checks as ``none``, ``pending``, ``red`` or ``green``; red waits for the others, so that one fix gets all
-    failures.
+    """Sum up checks as ``none``, ``pending``, ``red``, ``stopped`` or ``green``; red waits for the others, so that one
+    fix gets all failures.
     """
     states = {one.state for one in checks}
     if not states:
         return "none"
-    return "pending" if "pending" in states else "red" if states & _RED else "green" if states <= _GREEN else "pending"
+    if states - _RED - _GREEN - STOPPED:
+        return "pending"
+    return "red" if states & _RED else "stopped" if states & STOPPED else "green"
 
 
 class Forge(ABC):
@@ -250,15 +254,35 @@ class GitHub(Forge):
     page_word = "per_page"
 
     async def checks(self, commit: str) -> list[Check]:
-        """List the statuses and the check runs of a commit."""
-        found = await super().checks(commit)
+        """List the statuses of a commit, and its newest check run for each name, workflow and event, as
+        ``gh pr checks`` does: the forge also lists those of a workflow's earlier runs.
+        """
+        found, runs = await super().checks(commit), list[Run]()
         for page in range(1, PAGES_MAX + 1):
-            runs = (await self._get(f"/commits/{commit}/check-runs?per_page={PAGE}&page={page}", Runs)).check_runs or []
-            for one in runs:
-                words = "\n".join(filter(None, (one.output.title, one.output.summary))) if one.output else ""
-                found.append(Check(one.name, one.conclusion or "pending", words, one.id))
-            if len(runs) < PAGE:
+            more = (await self._get(f"/commits/{commit}/check-runs?per_page={PAGE}&page={page}", Runs)).check_runs or []
+            runs += more
+            if len(more) < PAGE:
                 break
+        workflows = await self._workflows(commit) if len({one.name for one in runs}) < len(runs) else {}
+        newest: dict[object, Run] = {}
+        for one in sorted(runs, key=lambda one: one.id):
+            suite = one.check_suite.id if one.check_suite else 0
+            newest[one.name, workflows.get(suite, suite)] = one
+        for one in newest.values():
+            words = "\n".join(filter(None, (one.output.title, one.output.summary))) if one.output else ""
+            found.append(Check(one.name, one.conclusion or "pending", words, one.id))
+        return found
+
+    async def _workflows(self, commit: str) -> dict[int, tuple[int, str]]:
+        """Read workflow and event of a commit's check suites; none if the login may not read Actions."""
+        found: dict[int, tuple[int, str]] = {}
+        with suppress(Denied):
+            for page in range(1, PAGES_MAX + 1):
+                path = f"/actions/runs?head_sha={commit}&per_page={PAGE}&page={page}"
+                runs = (await self._get(path, Runs)).workflow_runs or []
+                found |= {one.check_suite_id: (one.workflow_id, one.event) for one in runs}
+                if len(runs) < PAGE:
+                    break
         return found
 
     async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:

@@ -9,10 +9,11 @@ from __future__ import annotations
 from datetime import datetime
 
 from mesh.base.errors import Refused
+from mesh.base.printable import one_line
 from node.jobs.branch.base import named
 from node.jobs.branch.branch import CUT_OFF
 from node.jobs.delivery import fixes, texts
-from node.jobs.delivery.forge import verdict_of
+from node.jobs.delivery.forge import STOPPED, Check, verdict_of
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
@@ -53,11 +54,12 @@ async def advance(look: Look) -> None:
         is_own, layer.ci = is_sound_below and (below is None or layer.ci == "red"), verdict_of(checks)
         if layer.fix is None and layer.head == layer.pushed:
             await fixes.start(look, layer, checks if is_own else [])
+        is_waiting = layer.ci == "pending" or (layer.ci == "stopped" and not await _may_ignore(look, layer, checks))
         # A failure below is also one here, and its fix arrives by a merge.
         is_sound_below &= (
             layer.fix is None
             and layer.head == layer.pushed
-            and layer.ci != "pending"
+            and not is_waiting
             and (layer.ci != "red" or layer.pushed in layer.marks)
         )
         below = layer
@@ -122,6 +124,20 @@ async def _may_pass(look: Look, layer: Layer) -> bool:
     elif answer == "stop":
         look.stack.is_watched = False
     return answer == "continue"
+
+
+async def _may_ignore(look: Look, layer: Layer, checks: list[Check]) -> bool:
+    """Tell whether a person lets the stages above go on without the checks that have stopped, and ask them."""
+    stopped = [one for one in checks if one.state in STOPPED]
+    text = (
+        f"{look.link(layer)}\n\n{named([f'{one_line(one.name, 100)} ({one.state})' for one in stopped])}\n\n"
+        "Run these checks again or approve them on the forge, and this item closes. Until then no stage above gets a "
+        "fix for its CI. `continue` goes on without these checks; `wait` leaves this to you."
+    )
+    name = f"stopped {layer.pushed} {max(one.run for one in stopped)}"
+    what = f"pull request #{layer.number}: its CI has stopped without a result"
+    await look.questions.ask(layer, Question(name, "problem", what, text, ("continue", "wait")))
+    return layer.answers.get(name) == "continue"
 
 
 async def _update_branch(look: Look, layer: Layer, below: Layer | None, pull: Pull | None) -> None:

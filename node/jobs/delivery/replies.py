@@ -101,6 +101,12 @@ class Output(Struct, frozen=True):
     summary: str | None = None
 
 
+class Suite(Struct, frozen=True):
+    """The check runs of one run of a workflow, or those of another app."""
+
+    id: int = 0
+
+
 class Run(Struct, frozen=True):
     """A check run of GitHub, or a job of Gitea's runner."""
 
@@ -110,6 +116,15 @@ class Run(Struct, frozen=True):
     conclusion: str | None = None
     head_sha: str = ""
     output: Output | None = None
+    check_suite: Suite | None = None
+
+
+class WorkflowRun(Struct, frozen=True):
+    """A run of a workflow of GitHub Actions."""
+
+    check_suite_id: int = 0
+    workflow_id: int = 0
+    event: str = ""
 
 
 class Runs(Struct, frozen=True):
@@ -117,6 +132,7 @@ class Runs(Struct, frozen=True):
 
     check_runs: list[Run] | None = None
     jobs: list[Run] | None = None
+    workflow_runs: list[WorkflowRun] | None = None
 
 
 def parse_reply_untrusted(data: bytes, kind: type[_Value]) -> _Value:

@@ -168,6 +168,32 @@ def test_red_ci_is_mended_within_its_limit_and_pushed_only_after_a_yes(scene):
     )
 
 
+def test_only_the_newest_run_of_a_check_counts_and_a_person_is_asked_about_one_that_has_stopped(scene):
+    server, name, fleet = scene.server, scene.name, scene.fleet
+    if server.kind != "github":
+        return  # Only GitHub has check runs.
+    one, two = scene.open(ONE + TWO, 2)
+
+    def after(context, state, **more):
+        server.set_check(name, one["pushed"], context, state, **more)
+        return scene.look()[0]["ci"], bool(scene.look()[0]["inbox"])
+
+    assert after("slow", "pending") == ("pending", False)
+    for state in ("failure", "cancelled", "success"):
+        server.set_check(name, one["pushed"], "unit", state)
+    assert after("slow", "success") == ("green", False)
+    for state, other in (("action_required", {"workflow": 2}), ("stale", {"event": "pull_request"})):
+        assert after("unit", state, **other) == after("unit", "success") == ("stopped", True)
+        assert after("unit", "success", **other) == ("green", False)
+
+    assert after("unit", "cancelled") == ("stopped", True)
+    fleet.on(WRITER, CI).play("WRITE two.txt mended")
+    server.set_check(name, two["pushed"], "unit", "failure")
+    assert [scene.look()[1]["fix"], scene.look()[1]["fix"], fleet.prompts(WRITER, CI)] == [None, None, []]
+    assert "unit (cancelled)" in scene.answer(1, "continue")
+    assert "+mended" in scene.answer(2, "skip")
+
+
 def test_only_what_a_person_with_write_access_visibly_wrote_becomes_a_fix(scene):
     server, name, fleet = scene.server, scene.name, scene.fleet
     (one,) = scene.open(ONE)
