@@ -57,10 +57,29 @@ class MailDirectory:
 
     def speaks(self, message: Message) -> bool:
         """Tell whether a message comes from this machine, or from one with the right to speak here."""
+        return self.may_speak(message.home)
+
+    def may_speak(self, machine: str | None) -> bool:
+        """Tell whether a machine is this one, or has the right to speak here."""
         me = self.replica.me
-        return message.home == self.machine_of(me.node) or bool(
-            may(SPEAK, me, self.others().get(message.home), self.rights())
+        return machine == self.machine_of(me.node) or bool(
+            may(SPEAK, me, self.others().get(machine or ""), self.rights())
         )
+
+    def is_user(self, party: Party) -> bool:
+        """Tell whether a proven party is a person on a machine with the right to speak here."""
+        return party.kind == "person" and self.may_speak(self._machine_named(party.node))
+
+    def is_users_answer(self, message: Message) -> bool:
+        """Tell whether a message is the user's own answer to a session, given and kept where they may speak."""
+        return message.kind == ANSWER and self.speaks(message) and self.is_user(message.sender)
+
+    def proven_reader(self, reader: Party | None, machine: str) -> Party | None:
+        """Put a person that a machine names as a reader on that machine, unless it has the right to speak."""
+        if reader is None or reader.kind != "person" or self.may_speak(machine):
+            return reader
+        member = self.others().get(machine)
+        return replace(reader, node=base32(member.node), name=member.name) if member else None
 
     def with_proven_sender(self, message: Message) -> Message:
         """Name the machine that a message came from as its sender's, unless that has the right to speak; a message's

@@ -9,6 +9,8 @@ from functools import partial
 
 import msgspec
 
+from mesh.base.names import base32
+from mesh.base.ports import Member
 from mesh.base.printable import one_line
 from node.base.messages.mail import TEXT_BYTES_MAX
 from node.base.wakeup import Wakeup
@@ -19,8 +21,8 @@ from node.coordination.mail.message import RESTORED, Message
 from node.coordination.mail.service import Mail, repeat
 from node.coordination.mail.state import name_of
 from node.coordination.mail.transaction import STORED_MAX
-from node.coordination.roles.proven_caller import PERSON
-from node.inbox.sources.questions import NodeQuestions, Question
+from node.coordination.roles.proven_caller import PERSON, Party
+from node.inbox.sources.questions import NodeQuestions, Question, WithAnswerer
 
 ITEMS_MAX = 8
 """Items of mail in the inbox, so that jobs keep room for theirs; the others open as these are answered."""
@@ -110,7 +112,9 @@ class PersonMail:
             what = f"{asks} to {to}: {one_line(message.text, LINE_CHARS_MAX)}"
             return Question(key, "question", what, text, partial(self._decide, message), ("send", "refuse"), project)
         what = f"mail from {who}: {one_line(message.text, LINE_CHARS_MAX)}"
-        return Question(key, "question", what, text, partial(self._answer, message), _choices(message), project)
+        return Question(
+            key, "question", what, text, WithAnswerer(partial(self._answer, message)), _choices(message), project
+        )
 
     async def _decide(self, first: Message, option: str, words: str) -> str:
         is_allowed = option in ("go on", "send")
@@ -120,9 +124,9 @@ class PersonMail:
                 await (self._mail.release(message.id) if is_allowed else self._mail.refuse(message.id, reason))
         return "the mail goes on" if is_allowed else "the mail is refused, and its sender is told"
 
-    async def _answer(self, message: Message, option: str, words: str) -> str:
+    async def _answer(self, message: Message, answerer: Member, option: str, words: str) -> str:
         answer = (
             ": ".join(filter(None, ("no" if option == "deny" and not _choices(message) else option, words))) or "yes"
         )
-        await self._mail.ack(replace(self._mail.me, kind="person", role=""), message.id, answer)
+        await self._mail.ack(Party("person", base32(answerer.node), answerer.name), message.id, answer)
         return f"the answer goes to {name_of(message.sender)}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import trio
 
@@ -210,7 +210,7 @@ class Transport:
                     (original, whole if len(whole) == item.size else b"", item.any and self.has_reader(item))
                 )
             elif isinstance(item, state.Report):
-                reports.append(item)
+                reports.append(replace(item, reader=self.directory.proven_reader(item.reader, machine)))
             whole = whole + item.data if isinstance(item, wire.Piece) else b""
         else:
             raise PeerFault("too many letters on one channel")

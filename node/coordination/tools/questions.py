@@ -17,6 +17,7 @@ from node.base.operations.call import Call
 from node.base.peers.machine_names import title
 from node.base.peers.on_demand import is_reachable, whom_to_ask
 from node.base.supervisor import Supervisor
+from node.coordination.mail.delivery.quote import OTHER_ANSWER, USERS_ANSWER
 from node.coordination.mail.feature import MAIL
 from node.coordination.mail.message import ENDS, Address, Draft
 from node.coordination.mail.state import answer_id
@@ -77,7 +78,16 @@ class Questions:
             }
         with suppress(MeshError):
             await mail.ack(party, answer_id(message.id))
-        return {"id": message.id, "state": "answered", "answer": message.result}
+        by = message.reader
+        by_user = by is not None and mail.directory.is_user(by)
+        return {
+            "id": message.id,
+            "state": "answered",
+            "answer": message.result,
+            "name": by and by.name,
+            "from_user": by_user,
+            "note": USERS_ANSWER if by_user else OTHER_ANSWER,
+        }
 
     async def ask_project(self, call: Call) -> object:
         """Search the project's index on this machine, or else on the first other own machine that has one."""

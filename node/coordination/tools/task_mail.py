@@ -168,7 +168,9 @@ class TaskMail:
         await self._wait(socket, ANSWER_S if at_stop else 0, new)
         if not (messages := new()):
             return ""
-        text, given = quote_mail(messages, speaks=self._mail.directory.speaks)
+        text, given = quote_mail(
+            messages, speaks=self._mail.directory.speaks, by_user=self._mail.directory.is_users_answer
+        )
         self._note_handed(socket, given)
         await self._mail.offered(self._party(socket), [message.id for message in given])
         return text

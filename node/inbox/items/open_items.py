@@ -49,7 +49,7 @@ class OpenItem:
         line: The rule that an answer with ``--always`` proposed.
         folder: Folder of the call for which it was proposed.
         settle: Applies the answer to any other proposal.
-        decide: Applies the answer to a decision, with its words.
+        decide: Applies the answer to a decision, with its machine and its words.
         barred: A machine that may not answer that decision.
         settling: One of these two runs.
         published: Other machines list it.
@@ -68,7 +68,7 @@ class OpenItem:
     line: str = ""
     folder: str | None = None
     settle: Callable[[bool], Awaitable[str]] | None = None
-    decide: Callable[[bool, str], Awaitable[str]] | None = None
+    decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
     barred: NodeId | None = None
     passes_words: bool = False
     settling: bool = False

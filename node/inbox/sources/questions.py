@@ -36,6 +36,13 @@ NOTE_BYTES = 200
 
 
 @dataclass(frozen=True, slots=True)
+class WithAnswerer:
+    """A function that settles a decision and first gets the machine that answered."""
+
+    settle: Callable[[Member, str, str], Awaitable[str]]
+
+
+@dataclass(frozen=True, slots=True)
 class Question:
     """A decision that a person has to make.
 
@@ -55,7 +62,7 @@ class Question:
     kind: str
     what: str
     text: str
-    settle: Callable[[str, str], Awaitable[str]]
+    settle: Callable[[str, str], Awaitable[str]] | WithAnswerer
     options: tuple[str, ...] = ()
     project: str = ""
     barred: NodeId | None = None
@@ -119,7 +126,7 @@ class NodeQuestions:
             one = self._backlog[question.key] = OpenItem(item, ("", question.key), bound=content)
         if isinstance(question, Question):
             one.barred, one.passes_words = one.barred or question.barred, question.passes_words
-            one.decide = lambda allowed, words: question.settle(*chosen(question.options, allowed, words))
+            one.decide = partial(_decide, question)
         else:
             one.settle = question.settle
             if (one.published, one.item.body.advice) != (question.published, question.advice):
@@ -147,7 +154,7 @@ class NodeQuestions:
         one, me, allowed = self._items.find(answer.request), self._directory.me, answer.decision == ALLOW
         if one is not None and one.decide is not None:
             self._check_decision(one, answer, answerer)
-            settle = partial(one.decide, allowed, answer.reason)
+            settle = partial(one.decide, answerer, allowed, answer.reason)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
             settle = partial(one.settle, allowed)
@@ -198,6 +205,11 @@ class NodeQuestions:
             alike = sum(other.is_question and other.mode == one.mode for other in self._items)
             if alike < limit and self._items.add(one):
                 del self._backlog[key]
+
+
+async def _decide(question: Question, answerer: Member, allowed: bool, words: str) -> str:
+    settle = partial(question.settle.settle, answerer) if isinstance(question.settle, WithAnswerer) else question.settle
+    return await settle(*chosen(question.options, allowed, words))
 
 
 def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> Item:

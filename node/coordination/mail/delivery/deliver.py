@@ -269,7 +269,8 @@ class MailDelivery:
         """Quote messages for a hook; returns the text, and the function that learns whether the hook got it."""
         if not messages:
             return "", None
-        text, given = quote_mail(messages, [one.id for one in self._orphans], self.mail.directory.speaks)
+        again, directory = [one.id for one in self._orphans], self.mail.directory
+        text, given = quote_mail(messages, again, directory.speaks, directory.is_users_answer)
         self._expect(reader, ids := [one.id for one in given])
         return text, partial(self._settle, reader, ids)
 

@@ -234,7 +234,9 @@ async def test_no_run_for_smooth_work_a_command_a_question_or_the_environment(sh
     await shop.record("j", step="smooth")
     await shop.record("j", step="command", attempts=2, notes=("exit code 1",), choice=Choice())
     await shop.record("j", "blocked", step="asks", notes=("The agent has a question.",))
-    await shop.record("j", step="asks", attempts=2, notes=("The agent has a question.", "Which port?"), output="Which port?")
+    await shop.record(
+        "j", step="asks", attempts=2, notes=("The agent has a question.", "Which port?"), output="Which port?"
+    )
     await shop.record("j", "cancelled", step="lacks", notes=("The agent lacks something on its machine.",))
     check = RunCommand(id="x", step="lacks", commit="c", command="pytest", is_check=True)
     ended = Ended(id="x", outcome="failed", output=failing(1), lacks="the module hypothesis")
