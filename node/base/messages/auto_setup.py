@@ -26,7 +26,7 @@ class Install:
     """Command that installs the dependencies of one folder.
 
     Attributes:
-        tool: Name in :data:`node.tasks.environment.installers.INSTALLERS`; of an unknown one nothing is cached.
+        tool: Name in :data:`node.tasks.environment.installers.INSTALLERS`; else ``sh``, for a user's own command.
         folder: Path from the top of the tree; empty for the top.
         command: Line for ``sh``.
         is_locked: A lock file decides the versions.

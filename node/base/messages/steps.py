@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Range, Size
 from node.base.messages.agents import COST_MICRO_MAX
 from node.base.messages.auto_setup import AutoSetup
 
@@ -53,6 +53,9 @@ class StepSpec:
         tool_calls: With ``polite_s``, the budget at which the agent is told to finish; 0 for none.
         stall_s: Time without any sign of work after which the agent is ended; 0 for none.
         second_sandbox: None if a read-only agent can have nothing run.
+        shares_setup: Its tree is the user's own, so what its setup makes may serve other trees.
+        without_cache: The setup runs anew, and the cached one is dropped.
+        setup_may_fail: The agent starts even if the setup fails.
     """
 
     job: Annotated[str, Size(1, 64)]
@@ -69,7 +72,10 @@ class StepSpec:
     tool_calls: Annotated[int, Range(0, 1 << 20)] = 0
     polite_s: Seconds = 0
     stall_s: Seconds = 0
-    second_sandbox: SecondSandbox | None = None
+    second_sandbox: SecondSandbox | None = field(default=None, metadata=LATER)
+    shares_setup: bool = field(default=False, metadata=LATER)
+    without_cache: bool = field(default=False, metadata=LATER)
+    setup_may_fail: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

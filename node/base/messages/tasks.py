@@ -455,6 +455,7 @@ class Capacity:
         has_sandbox: The step would run in a sandbox.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
+        has_auto_setup: A step can have automatic setup.
     """
 
     verdict: Word
@@ -476,6 +477,7 @@ class Capacity:
     has_sandbox: bool = field(default=False, metadata=LATER)
     brake: Word = field(default="", metadata=LATER)
     network: Word = field(default="", metadata=LATER)
+    has_auto_setup: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,10 +37,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     edit.add_argument(
         "key",
         metavar="KEY",
-        help="check, test_one, test_passed, affected, source, protected, hub, generated, deliver or env",
+        help="check, setup, test_one, test_passed, affected, source, protected, hub, generated, deliver or env",
     )
     edit.add_argument(
-        "value", metavar="VALUE", help='a command, patterns with commas, or NAME=VALUE for env; "" removes it'
+        "value",
+        metavar="VALUE",
+        help='a command, patterns with commas, NAME=VALUE for env, or auto or none for setup; "" removes it',
     )
     edit.add_argument("--anyway", action="store_true", help="store a command without running it")
     edit.set_defaults(act=_edit)
@@ -81,6 +83,8 @@ def proof_text(checked: _Found | None) -> str:
 def _print_tail(console: Console, checked: _Found, indent: int, count: int = TAIL_LINES) -> None:
     for line in checked["tail"].splitlines()[-count:]:
         console.line(f"{' ' * indent}| {shown(line.expandtabs(4))}")
+    if checked["diagnosis"]:
+        console.text(f"{' ' * indent}{shown(checked['diagnosis'])}", indent=indent)
 
 
 def _print_keys(console: Console, found: _Found, *, is_review: bool) -> None:
@@ -92,8 +96,12 @@ def _print_keys(console: Console, found: _Found, *, is_review: bool) -> None:
         if row["value"] and row["key"] in ("check", "test_one", "affected"):
             origin = f"; from {found['source']}" if row["key"] == "check" and found["source"] else ""
             console.text(f"{'':<15}{shown(proof_text(row['checked']) + origin)}", indent=15)
+        for command in found["installs"] if row["key"] == "setup" else ():
+            console.text(f"{'':<15}now: {shown(command)}", indent=15)
         if row["checked"] and row["checked"]["failed_on"]:
             _print_tail(console, row["checked"], 15, 3)
+    for one in found["left_out"]:
+        console.text(f"left out     {shown(one['command'])}: {shown(one['why'])}", indent=13)
     for command in found["unproved"]:
         console.text(f"would run    {shown(command)}", indent=13)
     for one in found["tried"] if found["state"] != "ready" or console.verbose else ():
@@ -146,7 +154,7 @@ def _reject(arguments: argparse.Namespace, console: Console) -> int:
 
 def _edit(arguments: argparse.Namespace, console: Console) -> int:
     if (
-        arguments.key in ("check", "test_one", "single_test", "affected")
+        arguments.key in ("check", "setup", "test_one", "single_test", "affected")
         and arguments.value.strip()
         and not arguments.anyway
     ):
@@ -170,6 +178,10 @@ def _print_edited(console: Console, found: Any, arguments: argparse.Namespace) -
         )
         if not found["checked"] and not arguments.anyway and found["key"] == "test_one" and value:
             console.note("it was not run, because the name of no test is known")
+        if found["key"] == "check" and any(row["key"] == "setup" and row["used"] == "auto" for row in found["keys"]):
+            console.text("setup = auto: each task first installs the project's dependencies")
+        if jobs := ", ".join(job[:12] for job in found["jobs"]):
+            console.text(f"these unfinished jobs take it from their next task on: {jobs}")
     else:
         _print_tail(console, found["checked"], 0)
         console.flush()

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.repository import NO_TREE, Repository, find_repository
@@ -102,6 +104,22 @@ async def take_base(
     except OSError as error:
         raise OurFault(f"the start of the job cannot be stored: {error.strerror}", hint="check the disk") from error
     return TakenBase(_base(snapshot, branch, cwd, context.now_ms() // 1000), _notes(snapshot))
+
+
+async def retake_base(context: TaskContext, job: str, old: Base, *, yes: bool) -> Base:
+    """Move a job that has not begun to the work tree as it is now. It keeps its base if another branch is checked out,
+    or if the tree cannot be taken without a question.
+    """
+    top = Path(old.top)
+    with suppress(MeshError, OSError):
+        if as_text(await current_branch(context.own_git, top)) == old.branch:
+            new = (await take_base(context, job, top, yes=yes, setup_yes=None)).base
+            return replace(new, folder=old.folder)
+    # An earlier try may have moved the refs before a crash.
+    with suppress(MeshError, OSError):
+        refs = JobRefs(context.own_git, top, job)
+        await refs.change(f"update {refs.prefix}{name} {old.commit}" for name in ("base", "line"))
+    return old
 
 
 async def current_branch(git: Git, top: Path) -> str:

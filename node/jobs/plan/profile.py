@@ -1,8 +1,11 @@
-"""A repository's profile and the table of models as values; a job keeps those with which it began."""
+"""A repository's profile and the table of models as values; a job keeps the models with which it began."""
 
 from __future__ import annotations
 
 from msgspec import Struct
+
+AUTO, NONE = "auto", "none"
+"""Values of a profile's ``setup`` that are no commands."""
 
 
 class Choice(Struct, frozen=True, omit_defaults=True):
@@ -36,6 +39,8 @@ class Profile(Struct, frozen=True, omit_defaults=True):
             all.
         models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``,
             ``brainstorm``.
+        setup: ``auto`` for the installs that follow from each commit, or a command; both with the machine's toolchains.
+            With ``none``, or empty as before this key existed, only a setup script runs.
     """
 
     check: str = ""
@@ -51,3 +56,4 @@ class Profile(Struct, frozen=True, omit_defaults=True):
     env: dict[str, str] = {}
     ok_on: tuple[str, ...] = ()
     models: dict[str, ModelRow] = {}
+    setup: str = ""

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from mesh.base.errors import Usage
 from node.base.agents.roles import ROLES, check_field, flat_keys, split_key
 from node.base.config.task_environment import why_never_sent
+from node.base.messages.auto_setup import INSTALL_BYTES_MAX
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 
 TEXT_CHARS_MAX = 2_000
@@ -29,7 +30,7 @@ PROFILE_BYTES_MAX = 64 << 10
 class Key(NamedTuple):
     """The definition of one key."""
 
-    kind: Literal["command", "text", "patterns", "variables", "delivery", "remote"]
+    kind: Literal["command", "text", "patterns", "variables", "delivery", "remote", "setup"]
     about: str
 
 
@@ -45,6 +46,7 @@ KEYS = {
     "deliver": Key("delivery", "The way in which work arrives: local, in your branch, or pr, as pull requests."),
     "remote": Key("remote", "The git remote that gets the pull requests; empty for that of the branch."),
     "env": Key("variables", "Variables of these commands; not for secrets."),
+    "setup": Key("setup", "Installs the dependencies before each task: auto, none, or a command."),
 }
 _OTHER_NAMES = {
     "single_test": "test_one",
@@ -52,7 +54,7 @@ _OTHER_NAMES = {
     "delivery.mode": "deliver",
     "delivery.remote": "remote",
 }
-_OF_AGENTS = ("check", "test_one", "test_passed", "source", "protected", "hub", "generated")
+_OF_AGENTS = ("check", "setup", "test_one", "test_passed", "source", "protected", "hub", "generated")
 
 
 def key_of(name: str) -> str:
@@ -63,10 +65,6 @@ def key_of(name: str) -> str:
     """
     if (key := _OTHER_NAMES.get(name, name)) in KEYS:
         return key
-    if name == "setup":
-        raise Usage(
-            "a profile has no set-up of its own", hint="put the commands into .hivemesh/setup in the repository"
-        )
     close = difflib.get_close_matches(name[:40], KEYS, 1)
     raise Usage(
         f"{name[:40]!r} is not a key of a profile",
@@ -124,6 +122,10 @@ def check_value(key: str, raw: object) -> Any:
         raise Usage("deliver must be local or pr")
     if kind == "remote" and not re.fullmatch(r"(\w[\w./-]{0,99})?", text, re.ASCII):
         raise Usage("remote must be the name of a git remote, such as origin")
+    if kind == "setup" and len(text.encode()) > INSTALL_BYTES_MAX:
+        raise Usage(
+            f"setup must have at most {INSTALL_BYTES_MAX} bytes", hint="put longer commands into .hivemesh/setup"
+        )
     if key == "test_one" and text and "{test}" not in text:
         raise Usage("test_one must contain {test}, where the name of the test goes", hint='as in "pytest -q {test}"')
     return text

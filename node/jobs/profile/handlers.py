@@ -6,8 +6,7 @@ import os
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -15,6 +14,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from node.base.features import Node
 from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import setup_in
 from node.base.operations.call import Call
 from node.base.supervisor import Supervisor
 from node.inbox.check_answer import may_answer
@@ -34,6 +34,7 @@ from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
 from node.tasks.feature import TASKS
 from node.tasks.state.context import TaskContext
+from node.tasks.worker.setup_script import blob_id
 
 PATH_BYTES_MAX = 4_096
 VALUE_BYTES_MAX = 16 << 10
@@ -92,13 +93,24 @@ class _Surroundings:
             repository.top,
             f"prove the profile of {repository.project}",
             is_snapshot=has_branch,
+            base=commit,
         )
         try:
-            yield Prover(site.job, commit, machines, partial(self.work.perform, site=site, started=None))
+            yield Prover(
+                site.job,
+                commit,
+                machines,
+                lambda action, setup: self.work.perform(action, replace(site, setup=setup)),
+                await self.work.installs(repository.top, commit),
+                bool(await setup_in(self.context.own_git, repository.git_dir, commit)),
+            )
         finally:
             with trio.move_on_after(CANCEL_S, shield=True):
                 if has_branch:
                     await JobBranch(self.context, name, base).remove()
+
+    async def agree_setup(self, repository: Repository, script: bytes) -> None:
+        await self.context.store.agree_setup(blob_id(script, sha256=repository.sha256))
 
     async def copy(self, repository_id: bytes) -> tuple[Version, bool] | None:
         me, named = self.node.replica.me, self.context.settings.answer_from
@@ -146,7 +158,7 @@ class ProfileHandlers:
 
     async def edit(self, call: Call) -> object:
         """Set ``key`` to ``value`` if its command passes, or ``anyway``; with ``proposal`` only there. The answer has
-        ``stored`` and ``checked``.
+        ``stored``, ``checked`` and the unfinished ``jobs`` that take the value.
         """
         key, of_proposal = key_of(call.text("key", bytes_max=64)), call.flag("proposal")
         value, repository = (
@@ -164,6 +176,7 @@ class ProfileHandlers:
             "key": key,
             "stored": is_stored,
             "checked": checked_json(checked),
+            "jobs": self.profiles.takers(repository, key) if is_stored and not of_proposal else [],
         }
 
     async def _repository(self, call: Call) -> Repository:

@@ -15,13 +15,15 @@ from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, Refused, Usage
 from node.base.git.repository import Repository
+from node.base.messages.tasks import SETUP_PATH
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
-from node.jobs.plan.profile import ModelRow, Profile
+from node.jobs.plan.profile import AUTO, ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
+from node.jobs.plan.profile_keys import key_of as key_named
 from node.jobs.profile.detect.candidates import find_candidates_untrusted, sample_for
-from node.jobs.profile.detect.files import read_files
+from node.jobs.profile.detect.files import Files, read_files
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import (
@@ -32,11 +34,13 @@ from node.jobs.profile.record import (
     card_text,
     changed_keys,
     record_json,
+    runs_script,
     state_of,
     with_edit,
     with_proof,
 )
 from node.jobs.profile.store import ProfileStore, key_of
+from node.tasks.environment.installers import is_input
 
 _REJECTED = "the proposal was rejected"
 
@@ -61,6 +65,9 @@ class Surroundings(Protocol):
     async def copy(self, repository_id: bytes) -> tuple[Version, bool] | None:
         """Return another machine's profile, and whether that machine may decide for this one."""
 
+    async def agree_setup(self, repository: Repository, script: bytes) -> None:
+        """Record a person's yes to the content of a setup script."""
+
 
 @dataclass(slots=True)
 class _Live:
@@ -70,6 +77,7 @@ class _Live:
         detecting: Held while a detection or a later proof runs; ``scope`` ends that.
         progress: The present step of the detection; empty if none runs.
         waiting: The work tree of each job that waits.
+        running: Returns the keys that its plan overrides, by each job that has a profile.
     """
 
     writing: trio.Lock = field(default_factory=trio.Lock)
@@ -80,6 +88,7 @@ class _Live:
     progress: str = ""
     rejections: int = 0
     waiting: list[Path] = field(default_factory=list)
+    running: dict[str, Callable[[], Mapping[str, object]]] = field(default_factory=dict)
 
     def tell(self, progress: str) -> None:
         self.progress = progress
@@ -170,6 +179,38 @@ class Profiles:
             if not live.waiting and not self._store.read(key).is_proposed:
                 self._decisions.withdraw(f"profile/{key}")
 
+    async def supply(
+        self,
+        job: str,
+        top: Path,
+        overrides: Callable[[], Mapping[str, object]],
+        take: Callable[[Profile], Awaitable[None]],
+    ) -> None:
+        """Pass on the profile in use with a job's overrides, now and whenever it may have changed, until cancelled or
+        the repository is gone.
+        """
+        try:
+            live = self._of(key_of(repository := await self.find(top)))
+        except MeshError:
+            return
+        live.running[job] = overrides
+        try:
+            while True:
+                changed = live.changed.next()
+                await take(self._complete(repository, overrides()))
+                await changed.wait()
+        finally:
+            live.running.pop(job, None)
+
+    def takers(self, repository: Repository, key: str) -> list[str]:
+        """List the unfinished jobs that take a new value of a key, because their plans do not set it."""
+        return [
+            job
+            for job, overrides in self._of(key_of(repository)).running.items()
+            if KEYS[key].kind not in ("delivery", "remote")
+            and (key == "protected" or all(name == "models" or key_named(name) != key for name in overrides()))
+        ]
+
     def why(self, top: Path) -> str:
         """Say why the jobs of a work tree wait."""
         key = next((key for key, live in self._live.items() if top in live.waiting), None)
@@ -237,7 +278,16 @@ class Profiles:
         Raises:
             Refused: There is nothing to use, or the proposal is not the one with this digest.
         """
-        manifests, agreed = (await trio.to_thread.run_sync(read_files, repository.top)).digests(), list[str]()
+        files, seen = await trio.to_thread.run_sync(read_files, repository.top), self.record(repository)
+        manifests, agreed = files.digests(), list[str]()
+        is_script_named = SETUP_PATH in seen.unproved or (
+            seen.proposal is not None
+            and runs_script(seen.proposal)
+            and seen.proposal.manifests.get(SETUP_PATH) == manifests.get(SETUP_PATH)
+        )
+        # First, since the jobs that wait start as soon as the profile is in use.
+        if is_script_named and digest in ("", seen.digest) and SETUP_PATH in files.contents:
+            await self._around.agree_setup(repository, files.contents[SETUP_PATH])
 
         def accept(record: Record) -> Record:
             if digest not in ("", record.digest):
@@ -293,6 +343,8 @@ class Profiles:
         """
         record, files = self.record(repository), await trio.to_thread.run_sync(read_files, repository.top)
         profile = with_value(((of_proposal and record.proposal) or record.used).profile, key, value)
+        if not of_proposal:
+            profile = _with_first_setup(record, profile, key, files)
         command = "test_one" if key == "test_passed" else key
         sample = (
             sample_for(profile.test_one, files)
@@ -300,14 +352,17 @@ class Profiles:
             else next((name for name in files.names if not name.endswith("/")), "")
         )
         if (
-            KEYS[command].kind != "command"
+            KEYS[command].kind not in ("command", "setup")
             or not value
             or not getattr(profile, command)
             or (command == "test_one" and (not sample or "{test}" in profile.test_passed))
         ):
             return None
         async with self._of(key_of(repository)).editing, self._around.open_prover("profile-edit", repository) as prover:
-            return await prover.prove(command, profile, is_agreed=key == command or not of_proposal, sample=sample)
+            is_agreed = not of_proposal or (
+                key == command and (key == "setup" or profile.setup == record.used.profile.setup)
+            )
+            return await prover.prove(command, profile, is_agreed=is_agreed, sample=sample)
 
     async def edit(
         self, repository: Repository, key: str, value: object, checked: Checked | None, *, of_proposal: bool = False
@@ -317,7 +372,7 @@ class Profiles:
         Raises:
             Usage: Only the proposal should change, and there is none or it would lose its check.
         """
-        manifests, now_ms = (await trio.to_thread.run_sync(read_files, repository.top)).digests(), self._around.now_ms()
+        files, now_ms = await trio.to_thread.run_sync(read_files, repository.top), self._around.now_ms()
 
         def change(record: Record) -> Record:
             proposal = record.proposal and with_edit(record.proposal, key, value, checked, now_ms)
@@ -325,12 +380,24 @@ class Profiles:
                 raise Usage("there is no proposal, or it would have no check", hint="hivemesh job profile show")
             used = record.used if of_proposal else with_edit(record.used, key, value, checked, now_ms)
             if key == "check" and not of_proposal:
-                return Record(record.project, record.top, replace(used, manifests=manifests))
+                return Record(
+                    record.project,
+                    record.top,
+                    replace(
+                        used, profile=_with_first_setup(record, used.profile, key, files), manifests=files.digests()
+                    ),
+                )
             return _settled(replace(record, used=used, proposal=proposal))
 
-        await self._change(repository, change)
+        record, live = await self._change(repository, change), self._of(key_of(repository))
         if key == "check" and not of_proposal:
-            self._of(key_of(repository)).stop()
+            live.stop()
+        elif key == "setup" and not of_proposal and not record.is_in_use and (live.waiting or live.progress):
+            live.stop()
+            self.detect(repository)
+        elif key == "setup" and not of_proposal and record.is_in_use and checked and not live.progress:
+            # The check may pass on further machines now.
+            self._start(live, partial(self._prove_everywhere, repository))
 
     async def set_row(self, repository: Repository, role: str, row: ModelRow | None) -> None:
         """Store or remove a repository's row of models."""
@@ -415,8 +482,7 @@ class Profiles:
         self._nursery.start_soon(run, live.scope)
 
     async def _detect(self, repository: Repository, agreed: tuple[str, ...], *, by_agent: bool) -> None:
-        live, files = self._of(key_of(repository)), await trio.to_thread.run_sync(read_files, repository.top)
-        candidates, version = await trio.to_thread.run_sync(find_candidates_untrusted, files), None
+        live, version = self._of(key_of(repository)), None
         unproved, tried = tuple[str, ...](), dict[str, Checked]()
         helper = self._complete(repository, {}).models.get("helper", ModelRow())
         scope = live.scope
@@ -427,6 +493,9 @@ class Profiles:
 
         try:
             async with self._around.open_prover("profile-detect", repository) as prover:
+                folders = [one.folder for one in prover.installs]
+                files = await trio.to_thread.run_sync(read_files, repository.top, folders)
+                candidates = await trio.to_thread.run_sync(find_candidates_untrusted, files)
                 detection = Detection(
                     prover, files, candidates, self.record(repository).used, agreed, helper, tell, by_agent
                 )
@@ -434,17 +503,7 @@ class Profiles:
                 agreed = () if prover.has_sandbox else agreed
                 if not (unproved := detection.needs_yes()):
                     version, tried = await detection.run(self._around.now_ms), detection.tried
-            setup = (
-                f"dependencies are installed by .hivemesh/setup, which is missing ({candidates.setup})"
-                if candidates.setup and tried
-                else ""
-            )
-            trouble = "; ".join(
-                filter(
-                    None,
-                    ("no check passes" if tried else "no CI file or manifest names a check", detection.trouble, setup),
-                )
-            )
+            trouble = detection.why_none()
         except MeshError as fault:
             trouble = "; ".join(filter(None, (fault.message, fault.hint)))
 
@@ -472,6 +531,13 @@ class Profiles:
         with suppress(Refused):
             async with self._around.open_prover("profile-detect", repository) as prover:
                 await self._change(repository, partial(finish, await prover.prove("check", profile, is_agreed=True)))
+
+
+def _with_first_setup(record: Record, profile: Profile, key: str, files: Files) -> Profile:
+    """Give a first check that a person names the automatic setup, if the tree has something to install."""
+    has_installs = any(map(is_input, files.names)) or bool(record.proposal and record.proposal.installs)
+    is_first = key == "check" and not record.is_in_use and not profile.setup
+    return replace(profile, setup=AUTO) if is_first and has_installs else profile
 
 
 def _with_models(version: Version, rows: dict[str, ModelRow]) -> Version:

@@ -11,7 +11,9 @@ from dataclasses import dataclass
 import trio
 
 from mesh.base.errors import MeshError
-from node.jobs.plan.profile import Profile
+from node.base.messages.auto_setup import Install
+from node.base.messages.tasks import SETUP_PATH
+from node.jobs.plan.profile import AUTO, NONE, Profile
 from node.jobs.profile.record import Checked
 from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Event, Failed
@@ -28,7 +30,8 @@ CANCEL_S = 3.0
 """Time in which the task of an abandoned proof is told to end; else it runs to its own end."""
 _NO_TESTS = re.compile(r"(?m)^Ran 0 tests in ")
 
-Perform = Callable[[RunAgent | RunCommand | Cancel], Awaitable[Event]]
+Perform = Callable[[RunAgent | RunCommand | Cancel, str], Awaitable[Event]]
+"""Carries out an action with a profile's ``setup``."""
 
 
 def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
@@ -48,6 +51,8 @@ def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
         ),
         seconds=max((one.took_ms for _, one in green or red), default=0) / 1000,
         tail="\n".join(filter(None, (telling.tail.rstrip(), reason)))[-TAIL_CHARS:],
+        lacks=telling.lacks,
+        diagnosis=telling.diagnosis,
     )
 
 
@@ -57,12 +62,27 @@ class Prover:
 
     Attributes:
         name: Start of the ids of its actions.
+        installs: Those that follow from the commit's manifests.
+        has_script: The commit has a setup script, which takes their place.
     """
 
     name: str
     commit: str
     machines: Sequence[Machine]
     perform: Perform
+    installs: Sequence[Install] = ()
+    has_script: bool = False
+
+    @property
+    def usual_setup(self) -> str:
+        """The setup of a new profile: automatic, if a machine can do that."""
+        return AUTO * any(machine.has_auto_setup for machine in self.machines)
+
+    def commands_of(self, setup: str) -> tuple[str, ...]:
+        """List what a profile's ``setup`` runs on this commit."""
+        if setup not in ("", NONE, AUTO):
+            return (setup,)
+        return (SETUP_PATH,) if self.has_script else tuple(map(str, self.installs)) * (setup == AUTO)
 
     @property
     def has_sandbox(self) -> bool:
@@ -73,15 +93,15 @@ class Prover:
         """Return an id for an action."""
         return f"{self.name}/{step}/prove/{secrets.randbits(60)}"
 
-    async def run(self, action: RunAgent | RunCommand) -> Ended:
+    async def run(self, action: RunAgent | RunCommand, setup: str = "") -> Ended:
         """Carry out an action. If cancelled, its task is cancelled too."""
         event: Event | None = None
         try:
-            event = await self.perform(action)
+            event = await self.perform(action, setup)
         finally:
             if event is None:
                 with trio.move_on_after(CANCEL_S, shield=True), suppress(MeshError):
-                    await self.perform(Cancel(id=self.new_id(action.step), action=action.id))
+                    await self.perform(Cancel(id=self.new_id(action.step), action=action.id), "")
         return (
             event
             if isinstance(event, Ended)
@@ -92,12 +112,14 @@ class Prover:
         """Run the command of a key; where it fails although it passes elsewhere, once more.
 
         Args:
-            key: ``check``, ``test_one`` or ``affected``.
+            key: ``check``, ``test_one``, ``affected``, or ``setup`` to run only that.
             profile: Has the command.
             is_agreed: A person has said yes to its text; else it runs only in a sandbox, without private files.
             sample: The name of a test, or a changed path.
         """
-        command = one_test(profile, sample) if key == "test_one" else getattr(profile, key)
+        command = (
+            one_test(profile, sample) if key == "test_one" else "true" if key == "setup" else getattr(profile, key)
+        )
         first_of = {machine.platform: machine for machine in reversed(self.machines)}
         machines = sorted(self.machines, key=lambda machine: first_of[machine.platform] is not machine)[:MACHINES_MAX]
         results = {
@@ -118,7 +140,8 @@ class Prover:
                     timeout_s=PROOF_S,
                     is_check=True,
                     is_unproved=not is_agreed,
-                )
+                ),
+                profile.setup,
             )
 
         async def run_all(chosen: Sequence[Machine]) -> Checked:
@@ -137,4 +160,6 @@ class Prover:
 
 def failures_text(tried: Mapping[str, Checked]) -> str:
     """List failed commands with the ends of their outputs, for an agent."""
-    return "\n\n".join(f"$ {command}\n{checked.tail[-600:]}" for command, checked in tried.items())
+    return "\n\n".join(
+        f"$ {command}\n{checked.tail[-600:]}\n{checked.diagnosis}".rstrip() for command, checked in tried.items()
+    )

@@ -10,8 +10,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
+from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
-from node.jobs.plan.profile import Profile
+from node.jobs.plan.profile import AUTO, NONE, Profile
 from node.jobs.plan.profile_keys import KEYS, value_of, value_text, with_value
 
 SET_CHECK = 'hivemesh job profile edit check "COMMAND" --yes'
@@ -26,6 +27,7 @@ class Checked(Struct, frozen=True, omit_defaults=True):
         ok_on: Where tasks may go: a platform on whose machines it never failed, else the ids of those on which it
             passed.
         tail: End of the output of a failure, else of a pass.
+        lacks: What the environment of a failure lacked, and ``diagnosis`` the sentence about it.
     """
 
     on: tuple[str, ...] = ()
@@ -34,6 +36,8 @@ class Checked(Struct, frozen=True, omit_defaults=True):
     ok_on: tuple[str, ...] = ()
     seconds: float = 0
     tail: str = ""
+    lacks: str = ""
+    diagnosis: str = ""
 
 
 class Version(Struct, frozen=True, omit_defaults=True):
@@ -46,6 +50,8 @@ class Version(Struct, frozen=True, omit_defaults=True):
         source: The origin of its check, in words.
         copied_from: Name of the machine from which it came.
         edited: Keys that a person set; a detection keeps them.
+        installs: What automatic setup ran when it was proved: commands, or the path of the setup script.
+        left_out: Reasons by the linters, or the setup, that did not pass and are no part of it.
     """
 
     profile: Profile = Profile()
@@ -55,6 +61,8 @@ class Version(Struct, frozen=True, omit_defaults=True):
     source: str = ""
     copied_from: str = ""
     edited: tuple[str, ...] = ()
+    installs: tuple[str, ...] = ()
+    left_out: dict[str, str] = {}
 
 
 class Record(Struct, frozen=True, omit_defaults=True):
@@ -89,7 +97,13 @@ class Record(Struct, frozen=True, omit_defaults=True):
     @property
     def digest(self) -> str:
         """The identity of the proposal, to which a yes is bound."""
-        return digest(msgspec.json.encode((self.proposal and self.proposal.profile, self.unproved)))
+        script = [self.proposal.manifests.get(SETUP_PATH)] if self.proposal and runs_script(self.proposal) else []
+        return digest(msgspec.json.encode((self.proposal and self.proposal.profile, self.unproved, *script)))
+
+
+def runs_script(version: Version) -> bool:
+    """Tell whether a version was proved with the setup script, which a yes to it then covers."""
+    return SETUP_PATH in version.installs and version.profile.setup in ("", NONE, AUTO)
 
 
 def with_proof(version: Version, key: str, checked: Checked | None, now_ms: int) -> Version:
@@ -106,7 +120,7 @@ def with_edit(version: Version, key: str, value: object, checked: Checked | None
     edited = tuple(name for name in KEYS if (bool(value) if name == key else name in version.edited))
     version = replace(version, profile=with_value(version.profile, key, value), edited=edited)
     if key == "check":
-        version = replace(version, source="you", copied_from="")
+        version = replace(version, source="you", copied_from="", left_out={})
     return with_proof(version, "test_one" if key == "test_passed" else key, checked, now_ms)
 
 
@@ -190,6 +204,7 @@ def card_text(record: Record) -> str:
             f"{key}: {value_text(value_of(proposal.profile, key)) or '(none)'}",
             *[f"  before: {before}"] * bool(before),
         ]
+        lines += [f"  now: {one}" for one in installs_of(proposal)] * (key == "setup")
         lines += [f"  {where_text(proposal.checked.get(key))}"] * (
             KEYS[key].kind == "command" and bool(value_of(proposal.profile, key))
         )
@@ -197,7 +212,18 @@ def card_text(record: Record) -> str:
     failed = ["", "These were tried first, and did not pass:", *(f"  {command}" for command in record.tried)] * bool(
         record.tried
     )
-    return "\n".join([*lines, *failed, "", f"{origin} Jobs will run these commands like your own tasks."])
+    left_out = ["", "Left out:", *(f"  {command}: {why}" for command, why in proposal.left_out.items())]
+    more = " Each task first installs what its own files call for." * (
+        proposal.profile.setup == AUTO and not runs_script(proposal)
+    )
+    more += f" Your yes covers {SETUP_PATH} as it is now, so read it first." * runs_script(proposal)
+    last = f"{origin} Jobs will run these commands like your own tasks.{more}"
+    return "\n".join([*lines, *left_out * bool(proposal.left_out), *failed, "", last])
+
+
+def installs_of(version: Version) -> tuple[str, ...]:
+    """List what the setup of a version ran at its proof, unless that is its own command."""
+    return version.installs if version.profile.setup == AUTO or runs_script(version) else ()
 
 
 def checked_json(checked: Checked | None) -> dict[str, Any] | None:
@@ -211,6 +237,7 @@ def checked_json(checked: Checked | None) -> dict[str, Any] | None:
         "not_run_on": checked.not_run_on,
         "seconds": checked.seconds,
         "tail": checked.tail,
+        "diagnosis": checked.diagnosis or None,
     }
 
 
@@ -245,6 +272,8 @@ def record_json(record: Record, manifests: Mapping[str, str], progress: str = ""
         "source": shown.source or None,
         "copied_from": shown.copied_from or None,
         "unproved": record.unproved,
+        "installs": installs_of(shown),
+        "left_out": [{"command": command, "why": why} for command, why in shown.left_out.items()],
         "digest": record.digest if record.is_proposed else None,
         "tried": [{"command": command, "checked": checked_json(checked)} for command, checked in record.tried.items()],
     }

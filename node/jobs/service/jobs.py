@@ -23,9 +23,10 @@ from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs import engine, view
-from node.jobs.branch.base import Base, take_base
+from node.jobs.branch.base import Base, retake_base, take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.history.history import History
+from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.service.copied_home import read_anchor
 from node.jobs.service.journal_rows import notice_of, rows_of
@@ -225,7 +226,14 @@ class Jobs:
                 found = await self.create(
                     id_,
                     request.brief(),
-                    Origin(base, caller=caller, address=address, tag=request.tag, stack=request.stack),
+                    Origin(
+                        base,
+                        caller=caller,
+                        address=address,
+                        tag=request.tag,
+                        stack=request.stack,
+                        is_from_ref=bool(request.ref),
+                    ),
                 )
             except BaseException:
                 with trio.CancelScope(shield=True):
@@ -441,13 +449,33 @@ class Jobs:
             except (Refused, Usage) as error:
                 await run.insist(partial(run.fail, error.message))
             else:
-                await run.insist(partial(run.apply, None, profile=profile))
-        while True:
-            await trio.sleep(MACHINES_S)
-            with suppress(MeshError):
-                run.machines = (
-                    max(1, len(await self.ports.work.machines(top))) if run.job.state == "running" else run.machines
+                await run.insist(partial(run.apply, None, profile=profile, base=await self._present_base(run)))
+        async with trio.open_nursery() as nursery:
+            if run.job.profile is not None:
+                nursery.start_soon(
+                    self.ports.profiles.supply, run.id, top, lambda: run.job.plan.profile, partial(self._adopt, run)
                 )
+            while True:
+                await trio.sleep(MACHINES_S)
+                with suppress(MeshError):
+                    run.machines = (
+                        max(1, len(await self.ports.work.machines(top))) if run.job.state == "running" else run.machines
+                    )
+
+    async def _present_base(self, run: JobRun) -> Base | None:
+        """Take the work tree again for a job that has waited for its profile, which was proved on that tree."""
+        origin = run.origin
+        if origin.is_from_ref or origin.stack is not None or origin.given_by or run.job.state in ENDED:
+            return None
+        return await retake_base(self.ports.context, run.id, origin.base, yes=run.job.settings.yes)
+
+    async def _adopt(self, run: JobRun, profile: Profile) -> None:
+        """Give a running job the profile that is in use now; its paths stay protected, and it keeps its models."""
+        job, old = run.job, run.job.profile or Profile()
+        protected = tuple(dict.fromkeys(old.protected + profile.protected))
+        profile = msgspec.structs.replace(profile, models=old.models, protected=protected)
+        if profile != old and job.state not in ENDED and (profile.check or not job.is_planned):
+            await run.insist(partial(run.apply, None, profile=profile))
 
     async def _wait_approval(self, run: JobRun) -> None:
         key, done = f"{run.id}/approval", trio.Event()

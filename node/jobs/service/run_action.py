@@ -28,6 +28,7 @@ from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Recor
 from node.jobs.state.events import Answered, Done, Ended, Event, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
+from node.jobs.work.submit import UNPROVED_NOTE
 from node.jobs.work.work import Work
 from node.tasks.state.context import TaskContext
 
@@ -45,6 +46,9 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         title=job.text.partition("\n")[0],
         by_agent=bool(origin.caller),
         address=origin.address,
+        setup=job.profile.setup if job.profile else "",
+        # A commit that was named may be the work of another job.
+        base="" if origin.is_from_ref and origin.stack is None else job.base,
     )
 
 
@@ -108,6 +112,8 @@ class ActionRunner:
         async def started(event: Started) -> None:
             nonlocal platform
             platform = event.platform
+            if any(UNPROVED_NOTE in entry.text for entry in run.job.log):  # It holds for all later tasks.
+                event = msgspec.structs.replace(event, note=event.note.removeprefix(UNPROVED_NOTE).lstrip("; "))
             await run.insist(partial(run.apply, event))
 
         if run.origin.caller:

@@ -19,6 +19,7 @@ from mesh.base.errors import MeshError, Refused, Usage
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.jobs import engine
+from node.jobs.branch.base import Base
 from node.jobs.plan.profile import Profile
 from node.jobs.service.delta import Delta, delta_of
 from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, copy_job, decode_job
@@ -110,8 +111,9 @@ class JobRun:
         """Have its outbox and conditions looked at."""
         self._woken.set()
 
-    async def apply(self, event: Event | None, *, profile: Profile | None = None) -> None:
-        """Pass the present conditions and an event to the engine, and commit what follows.
+    async def apply(self, event: Event | None, *, profile: Profile | None = None, base: Base | None = None) -> None:
+        """Pass the present conditions and an event to the engine, and commit what follows; with its first profile a
+        job can get another base.
 
         Raises:
             Refused, Usage: The engine refuses an order, or the event's action has ended otherwise.
@@ -127,10 +129,11 @@ class JobRun:
                 or profile is not None
                 or (found.held, found.left_usd, found.machines) != (job.held, job.left_usd, job.machines)
             )
-            actions = engine.handle(job, msgspec.structs.replace(found, profile=profile), now) if is_news else []
+            found = msgspec.structs.replace(found, profile=profile, base=base.commit if base else "")
+            actions = engine.handle(job, found, now) if is_news else []
             return actions if event is None else [*actions, *engine.handle(job, event, now)]
 
-        await self._commit(decide, event)
+        await self._commit(decide, event, base)
 
     async def fail(self, reason: str) -> None:
         """End a job that cannot run."""
@@ -147,7 +150,9 @@ class JobRun:
             self.origin = origin
         self.wake()
 
-    async def _commit(self, decide: Callable[[Job, float], list[Action]], event: Event | None) -> None:
+    async def _commit(
+        self, decide: Callable[[Job, float], list[Action]], event: Event | None, base: Base | None = None
+    ) -> None:
         async with self._lock:
             draft = copy_job(self.job)
             added = decide(draft, self._around.now())
@@ -157,18 +162,22 @@ class JobRun:
                 removed.append(event.id)
             if body == self._body and not (added or removed or self._is_new):
                 return
+            origin = (
+                msgspec.structs.replace(self.origin, base=base) if base and draft.base == base.commit else self.origin
+            )
             # Before the write, during which another job may ask for the same money.
             self.reserved_usd = max(self.reserved_usd, reserved_usd(draft))
             try:
                 await self._write(
                     draft,
-                    self.origin,
+                    origin,
                     body,
                     added=added,
                     removed=removed,
                     task=event.task if isinstance(event, Started) else "",
-                    delta=self._delta_to(draft),
+                    delta=self._delta_to(draft) if origin is self.origin else None,
                 )
+                self.origin = origin
                 before, self.job, self._body = None if self._is_new else self.job, draft, body
             finally:
                 self.reserved_usd = reserved_usd(self.job)

@@ -55,6 +55,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
         given_by: The machine that has its repository; ``base`` then names a private one.
         approval: The question that a person must answer before a job of another machine starts.
         stack: Its pull requests, if it is delivered so.
+        is_from_ref: Its base is a commit that was named, not the work tree.
     """
 
     base: Base
@@ -66,6 +67,7 @@ class Origin(Struct, frozen=True, omit_defaults=True):
     given_by: str = ""
     approval: str = ""
     stack: Stack | None = None
+    is_from_ref: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,8 @@ from node.tasks.requester.placement import Candidate, Requirement, why_unfit
 
 SANDBOX = "sandbox"
 """Condition of a placement that only machines with a sandbox meet."""
+INSTALLS = "installs"
+"""Condition that only machines with automatic setup meet."""
 LISTED_MAX = 6
 """Machines whose reasons a sentence gives; further ones are left out."""
 
@@ -139,6 +141,12 @@ def _why_not(offer: Offer, placement: Placement, requirements: Sequence[Requirem
         return why
     if SANDBOX in placement.where and not capacity.has_sandbox:
         return "no sandbox"
+    if INSTALLS in placement.where and not capacity.has_auto_setup:
+        return (
+            "its sandbox runs no setup"
+            if capacity.system == "macos" and capacity.has_sandbox
+            else ("too old to install the project's dependencies; update hivemesh there")
+        )
     if placement.platforms and {capacity.platform, capacity.system, base32(offer.node)}.isdisjoint(placement.platforms):
         return "the repository's check was not proved there"
     return ""

@@ -10,9 +10,11 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.names import base32
 from node.base.messages.steps import StepReport
-from node.base.messages.tasks import has_result
+from node.base.messages.tasks import SETUP_PATH, has_result
+from node.base.operations.protocol import NOTE
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Ended, Started
+from node.jobs.work.lacks import SETUP, find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state.context import TaskContext
@@ -40,6 +42,7 @@ _BY_STATE: dict[str, Outcome] = {
 }
 _ADVICE = re.compile(r"[;.]? *`hivemesh say`[^.]*")
 """Advice for a task of its own, which a step does not take."""
+_SETUP_FAILED = re.compile(r"^the setup of the tree failed; see the output\.? ?")
 
 
 def started_of(context: TaskContext, action: str, task: Task) -> Started:
@@ -79,6 +82,9 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     # Only an agent's error is foreign text; the other sentences may have a command with a path, to be typed as it is.
     detail = _ADVICE.sub("", redact(task.detail) if task.reason == "agent" else task.detail)
     cost_micro = report.cost_micro if agent is None or agent.cost_micro is None else agent.cost_micro
+    lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
+    if task.reason == "exit" and task.spec.agent is None:
+        lacks = await trio.to_thread.run_sync(find_lack_untrusted, task.exit_code or 0, output)
     return Ended(
         id=action,
         outcome=outcome,
@@ -95,4 +101,21 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         context_tokens=report.context_tokens,
         took_ms=max(0, (task.ended_ms or 0) - task.started_ms) if task.started_ms else 0,
         outside=redact(report.outside),
+        lacks=lacks,
+        diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
+
+
+def _diagnosis(machine: str, task: Task, lacks: str) -> str:
+    """Say what a machine lacked, with its own hints, or else with the usual remedy."""
+    hints = _SETUP_FAILED.sub("", task.detail).replace(NOTE, "").strip(". ")
+    auto_setup, edit = task.spec.auto_setup, 'hivemesh job profile edit setup "COMMAND"'
+    if lacks == SETUP:
+        commands = " and ".join(f"`{redact(str(one))}`" for one in auto_setup.installs) if auto_setup else ""
+        what, remedy = f"The setup {commands or SETUP_PATH} failed on {machine}", f"to use another: {edit}"
+    elif lacks.startswith("the program"):
+        what, remedy = f"A command did not find {lacks} on {machine}", "install it there, or add it to the dependencies"
+    else:
+        what = f"A command did not find {lacks} on {machine}"
+        remedy = f"add it to the project's dependencies, or to the setup: {edit}"
+    return f"{what}; {hints or remedy}"

@@ -21,6 +21,8 @@ class JobSite:
         by_agent: An agent started it, so a worker without a sandbox asks first.
         address: The session that submitted it by its tool, which its writers can ask; else empty.
         is_snapshot: Its commits can be sent as they are; else submodules and a shallow history are resolved first.
+        setup: That key of its profile.
+        base: The commit of the user's own tree; only what its setup makes is cached for other commits.
     """
 
     job: str
@@ -29,6 +31,8 @@ class JobSite:
     by_agent: bool = False
     is_snapshot: bool = True
     address: str = ""
+    setup: str = ""
+    base: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +52,7 @@ class Machine:
     has_sandbox: bool
     asks: bool = False
     network: str = ""
+    has_auto_setup: bool = False
 
 
 class RoleMail(Protocol):

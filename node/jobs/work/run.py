@@ -17,7 +17,7 @@ from node.base.peers.on_demand import is_reachable
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.state.events import Ended, Started
-from node.jobs.work.choose_machine import SANDBOX, NoSlot, Slot
+from node.jobs.work.choose_machine import INSTALLS, SANDBOX, NoSlot, Slot
 from node.jobs.work.content import content_of
 from node.jobs.work.ended import ended_of, started_of
 from node.jobs.work.options import COMMAND, Option, options_of
@@ -168,10 +168,11 @@ class ActionRun:
         )
         requirements = read_requirements([one for one in action.placement.where if one != SANDBOX])
         leaves_quota = before is not None and isinstance(action, RunAgent) and action.fallback is not None
+        has_installs = bool(spec.auto_setup and spec.auto_setup.installs)
         return Demand(
             question,
             options,
-            action.placement,
+            structs.replace(action.placement, where=(*action.placement.where, *[INSTALLS] * has_installs)),
             requirements,
             before.worker if before else None,
             self._excluded,

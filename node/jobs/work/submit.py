@@ -5,6 +5,7 @@ task.
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -23,16 +24,20 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in, take_snapshot
 from node.base.git.tree_refs import STORED, stored_tree_refs, storing_tree_refs
 from node.base.messages.agents import BUDGET_CENTS_MAX, AgentSpec
+from node.base.messages.auto_setup import AutoSetup, Install
 from node.base.messages.steps import SecondSandbox, StepSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.jobs.plan.patterns import is_in_tree
+from node.jobs.plan.profile import AUTO, NONE
 from node.jobs.state.actions import RunAgent, RunCommand
 from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
+from node.tasks.environment.installers import INSTALLERS
+from node.tasks.requester.auto_setup import find_installs
 from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
@@ -42,8 +47,8 @@ from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, with_end
 from node.tasks.step import step_files
 
 KEPT_MAX = 64
-"""Jobs whose repository is remembered, and commits whose setup script is."""
-UNPROVED_NOTE = "nobody has agreed to .hivemesh/setup as it is, so it runs only in a sandbox and without carried files"
+"""Jobs whose repository is remembered, and commits whose setup script and installs are."""
+UNPROVED_NOTE = "you have not read this version of .hivemesh/setup, so it runs only in a sandbox, without carried files"
 
 
 def key_of(context: TaskContext, action: str, part: str) -> Key:
@@ -73,6 +78,7 @@ class StepSubmitter:
         self._context = context
         self._known: dict[tuple[str, Path], _Known] = {}
         self._setups: dict[str, bytes] = {}
+        self._installs: dict[tuple[str, str], tuple[Install, ...]] = {}
         self._finding = trio.Lock()
 
     async def repository(self, site: JobSite) -> Repository:
@@ -105,6 +111,27 @@ class StepSubmitter:
             self._setups = dict([*self._setups.items(), (commit, setup)][-KEPT_MAX:])
         return setup
 
+    async def installs_of(self, repository: Repository, commit: str, folder: str) -> tuple[Install, ...]:
+        """Return the installs that follow from the manifests of a commit, for a task that starts in a folder.
+
+        Raises:
+            Refused: The commit is missing.
+        """
+        if (installs := self._installs.get((commit, folder))) is None:
+            installs = await find_installs(self._context, commit, repository.git_dir, folder, with_linters=True)
+            self._installs = dict([*self._installs.items(), ((commit, folder), installs)][-KEPT_MAX:])
+        return installs
+
+    async def _environment(self, site: JobSite, commit: str, folder: str) -> tuple[bytes, AutoSetup | None]:
+        """Return the setup script and the automatic setup of a task, by the profile and the task's own commit."""
+        repository = await self.repository(site)
+        if site.setup not in ("", NONE, AUTO):
+            return b"", AutoSetup((_own_install(site.setup),))
+        script = await self.setup_of(repository, commit)
+        if site.setup != AUTO:
+            return script, None
+        return script, AutoSetup(() if script else await self.installs_of(repository, commit, folder))
+
     async def draft(self, site: JobSite, action: RunAgent | RunCommand, stall_s: int) -> TaskSpec:
         """Build the specification of an action's task, without its content and what depends on its machine.
 
@@ -121,6 +148,7 @@ class StepSubmitter:
             truncate(action.id, 300),
             truncate(site.title, 80),
             is_begun=action.is_begun,
+            without_cache=action.without_cache,
         )
         if isinstance(action, RunAgent):
             step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)
@@ -129,14 +157,16 @@ class StepSubmitter:
                 tool_calls=min(action.tool_calls or 0, 1 << 20),
                 polite_s=min(action.polite_s or 0, 1 << 22),
                 stall_s=stall_s,
+                setup_may_fail=action.setup_may_fail,
             )
         else:
             step = replace(step, is_unproved=action.is_unproved, drops_changes=action.is_check)
-        setup = b"" if step.read_only else await self.setup_of(repository, action.commit)
+        setup, auto_setup = (b"", None) if step.read_only else await self._environment(site, action.commit, folder)
         if isinstance(action, RunAgent) and action.may_run_code:
-            step = replace(step, second_sandbox=SecondSandbox(await self.setup_of(repository, action.commit)))
+            step = replace(step, second_sandbox=SecondSandbox(*await self._environment(site, action.commit, folder)))
         if setup and not step.is_unproved and not context.store.has_agreed_setup(setup):
             step = replace(step, is_unproved=True, note=UNPROVED_NOTE)
+        step = replace(step, shares_setup=action.commit == site.base and not (step.is_unproved or step.read_only))
         settings, kind = context.settings, KIND_AGENT if isinstance(action, RunAgent) else KIND_RUN
         return TaskSpec(
             kind,
@@ -149,6 +179,7 @@ class StepSubmitter:
             partition_s=settings.partition_wait_s if settings.partition == "kill" else 0,
             setup=setup,
             step=step,
+            auto_setup=auto_setup,
         )
 
     async def record(self, site: JobSite, key: Key, spec: TaskSpec, slot: Slot, content: Content) -> Task:
@@ -198,6 +229,14 @@ class StepSubmitter:
         return commit
 
 
+def _own_install(command: str) -> Install:
+    """Return the install for a profile's command; one of the table with further options is treated as that one."""
+    is_plain = re.fullmatch(r"[\w =.,/-]+", command)
+    known = (tool for tool, one in INSTALLERS.items() if is_plain and one.command and command.startswith(one.command))
+    tool = next(known, "sh")
+    return Install(tool, "", command, is_locked=tool != "sh")
+
+
 def spec_for_slot(
     spec: TaskSpec,
     action: RunAgent | RunCommand,
@@ -235,6 +274,8 @@ def spec_for_slot(
         spec,
         argv=content.argv,
         agent=agent,
+        # A task with installs goes to no other machine; one without them does as well with the tools that are there.
+        auto_setup=spec.auto_setup if slot.capacity.has_auto_setup else None,
         step=replace(spec.step, platform=slot.capacity.platform, note=truncate("; ".join(filter(None, notes)), 400)),
     )
 

@@ -14,6 +14,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.config.model_endpoint import Endpoint
 from node.base.config.policy_rules import duration_text
+from node.base.messages.auto_setup import Install
 from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import KIND_RUN, AskCapacity
 from node.base.supervisor import Supervisor
@@ -190,10 +191,20 @@ class Work:
                 told.has_sandbox,
                 told.verdict == "ask",
                 told.network,
+                told.has_auto_setup,
             )
             for member, told in await self._shared.placer.survey(question, widely=widely)
             if told.platform
         ]
+
+    async def installs(self, top: Path, commit: str) -> tuple[Install, ...]:
+        """List the installs that follow from the manifests of a commit.
+
+        Raises:
+            Refused: The commit is missing.
+        """
+        submitter = self._shared.submitter
+        return await submitter.installs_of(await submitter.repository(JobSite("any", top)), commit, "")
 
     async def agree_setup(self, top: Path, commit: str) -> None:
         """Record a person's yes to the setup script of a commit.

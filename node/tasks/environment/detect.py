@@ -7,7 +7,7 @@ import posixpath
 import re
 import shlex
 import tomllib
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -33,12 +33,15 @@ _NOT_PROJECTS = re.compile(
 )
 _REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
+_LINT = ("lint", "linting", "typing", "types", "typecheck", "mypy", "style")
+_LINTER = re.compile(r"(ruff|mypy|flake8|pyright|black|isort|pylint)(?![\w.-])", re.IGNORECASE)
 _VENV = "python3 -m venv .venv"
 _OF_WHOLE_BUILD = ("cargo", "maven", "gradle")
 """Tools whose topmost manifest covers those below it."""
 
 Folders = Mapping[str, Collection[str]]
 """Names of the files in each folder; those of ``requirements/`` count for its parent too."""
+_Choose = Callable[[Iterable[str]], list[str]]
 
 
 def list_folders(paths: Iterable[str]) -> Folders:
@@ -121,10 +124,16 @@ def _tools(names: Collection[str], language: str) -> list[str]:
         for tool, one in INSTALLERS.items()
         if one.language == language and any(name in names for name in one.manifests)
     ]
-    return _locked(names, language) or by_manifest or ["pip"] * (language == PYTHON and bool(_requirements(names)))
+    return (
+        _locked(names, language)
+        or by_manifest
+        or ["pip"] * (language == PYTHON and bool(_requirements(names, _for_tests)))
+    )
 
 
-def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str, bytes]) -> tuple[Install, ...]:
+def plan_installs_untrusted(
+    folders: Folders, start: str, contents: Mapping[str, bytes], *, with_linters: bool = False
+) -> tuple[Install, ...]:
     """Derive the installs of a tree; a manifest that cannot be parsed counts as empty, and its tool reports the
     mistake.
 
@@ -132,12 +141,14 @@ def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str,
         folders: From :func:`list_folders`.
         start: Folder in which the task's command starts.
         contents: The files of :data:`READ` in the folders of :func:`find_projects`, by path.
+        with_linters: Python's linters and type checkers are installed too, which a job's check runs.
     """
     installs: list[Install] = []
+    choose = _for_checks if with_linters else _for_tests
     for folder, language in find_projects(folders, start):
         texts = {name: contents.get(posixpath.join(folder, name), b"").decode("utf-8-sig", "replace") for name in READ}
         has_source = any(other.startswith(posixpath.join(folder, "src")) for other in folders)
-        tool, command, is_locked = _install(folders[folder], language, texts, has_source=has_source)
+        tool, command, is_locked = _install(folders[folder], language, texts, choose, has_source=has_source)
         if command and not any(
             INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs
         ):
@@ -153,7 +164,7 @@ def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str,
 
 
 def _install(
-    names: Collection[str], language: str, texts: Mapping[str, str], *, has_source: bool
+    names: Collection[str], language: str, texts: Mapping[str, str], choose: _Choose, *, has_source: bool
 ) -> tuple[str, str, bool]:
     """Return the tool of a folder, its command, and whether a lock file decides the versions."""
     tool, locked, project = _tools(names, language)[0], _locked(names, language), parse_toml(texts["pyproject.toml"])
@@ -169,11 +180,11 @@ def _install(
         tool = "poetry"
     command = INSTALLERS[tool].command if locked else INSTALLERS[tool].unlocked
     if tool == "pip":
-        command = _pip_command(names, project, texts["setup.py"], has_source=has_source)
+        command = _pip_command(names, project, texts["setup.py"], choose, has_source=has_source)
         # So that pip names the mistake in a file that cannot be parsed.
         command = command or f"{_VENV} && .venv/bin/pip install -e ." * (not project and "[" in texts["pyproject.toml"])
     elif tool in ("uv", "poetry"):
-        command += "".join(f" {option}" for option in _test_options(tool, project))
+        command += "".join(f" {option}" for option in _test_options(tool, project, choose))
     elif tool == "yarn" and locked and "__metadata:" not in texts["yarn.lock"]:
         command = "yarn install --frozen-lockfile"
     elif wrapper := next(
@@ -191,7 +202,23 @@ def _for_tests(names: Iterable[str]) -> list[str]:
     return [name for name in listed if name.lower() in _TEST] or [name for name in listed if name.lower() in _DEV]
 
 
-def _test_options(tool: str, project: Mapping[str, Any]) -> Iterator[str]:
+def _for_checks(names: Iterable[str]) -> list[str]:
+    """Choose those for tests, and those for linters: by their names, or in a table by what they list."""
+    lists = names if isinstance(names, dict) else dict.fromkeys(names)
+    for_linters = [
+        name
+        for name, listed in sorted(lists.items())
+        if name.lower() in _LINT
+        or (
+            name.lower() in _DEV
+            and isinstance(listed, list)
+            and any(isinstance(one, str) and _LINTER.match(one) for one in listed)
+        )
+    ]
+    return list(dict.fromkeys((*_for_tests(lists), *for_linters)))
+
+
+def _test_options(tool: str, project: Mapping[str, Any], choose: _Choose) -> Iterator[str]:
     """Yield the options that add the dependencies of the tests, which many projects keep in an extra or in a group of
     their own.
     """
@@ -199,30 +226,30 @@ def _test_options(tool: str, project: Mapping[str, Any]) -> Iterator[str]:
         return
     yield from (
         f"--extra{'s' * (tool == 'poetry')} {name}"
-        for name in _for_tests(table(project, "project", "optional-dependencies"))
+        for name in choose(table(project, "project", "optional-dependencies"))
     )
     if tool == "uv":
-        yield from (f"--group {name}" for name in _for_tests(table(project, "dependency-groups")) if name != "dev")
+        yield from (f"--group {name}" for name in choose(table(project, "dependency-groups")) if name != "dev")
     else:
         groups = table(project, "tool", "poetry", "group")
-        yield from (f"--with {name}" for name in _for_tests(groups) if table(groups, name).get("optional"))
+        yield from (f"--with {name}" for name in choose(groups) if table(groups, name).get("optional"))
 
 
-def _requirements(names: Collection[str]) -> list[str]:
+def _requirements(names: Collection[str], choose: _Choose) -> list[str]:
     kinds = {
         name: (found[1] or found[2] or "").lower() for name in sorted(names) if (found := _REQUIREMENTS.fullmatch(name))
     }
-    return [name for wanted in (_BASE, _for_tests(kinds.values())) for name, kind in kinds.items() if kind in wanted]
+    return [name for wanted in (_BASE, choose(kinds.values())) for name, kind in kinds.items() if kind in wanted]
 
 
-def _pip_command(names: Collection[str], project: Mapping[str, Any], setup_py: str, *, has_source: bool) -> str:
+def _pip_command(
+    names: Collection[str], project: Mapping[str, Any], setup_py: str, choose: _Choose, *, has_source: bool
+) -> str:
     """Build the command for pip; empty for a ``pyproject.toml`` that only holds the settings of tools."""
     # Each file by itself: one with hashes refuses any other requirement beside it.
-    calls = [f"-r {name}" for name in _requirements(names)]
+    calls = [f"-r {name}" for name in _requirements(names, choose)]
     optional = table(project, "project", "optional-dependencies")
-    extras = _for_tests(
-        optional or re.findall(r"""["'](\w+)["']\s*:""", setup_py.partition("extras_require")[2][:2000])
-    )
+    extras = choose(optional or re.findall(r"""["'](\w+)["']\s*:""", setup_py.partition("extras_require")[2][:2000]))
     editable = f"-e {shlex.quote('.[' + ','.join(extras) + ']') if extras else '.'}"
     if "setup.py" in names or "build-system" in project or ("project" in project and has_source):
         calls.append(editable)
@@ -239,7 +266,7 @@ def _pip_command(names: Collection[str], project: Mapping[str, Any], setup_py: s
             if isinstance(one, str) and one[:1].isalnum() and one.isprintable()
         )
         calls += [wanted if len(wanted.encode()) < INSTALL_BYTES_MAX // 2 else editable] * bool(wanted)
-    if groups := _for_tests(table(project, "dependency-groups")):
+    if groups := choose(table(project, "dependency-groups")):
         calls += ["'pip>=25.1'", " ".join(f"--group {name}" for name in groups)]
     command = _VENV if calls else ""
     for call in calls:

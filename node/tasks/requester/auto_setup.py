@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import posixpath
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -116,8 +117,10 @@ def _answer_id(repository: Repository, answer: bool) -> bytes:
     )
 
 
-async def find_installs(context: TaskContext, commit: str, sent: Path, start: str) -> tuple[Install, ...]:
-    """Derive the installs of a commit's tree.
+async def find_installs(
+    context: TaskContext, commit: str, sent: Path, start: str, *, with_linters: bool = False
+) -> tuple[Install, ...]:
+    """Derive the installs of a commit in the repository ``sent``, as :func:`plan_installs_untrusted` does.
 
     Raises:
         Refused: git cannot read the tree.
@@ -143,4 +146,6 @@ async def find_installs(context: TaskContext, commit: str, sent: Path, start: st
             contents[path] = await git("cat-file", "blob", f"{commit}:{path}", bytes_max=MANIFEST_BYTES_MAX)
         except (GitFailed, Refused):
             continue
-    return await trio.to_thread.run_sync(plan_installs_untrusted, folders, start, contents)
+    return await trio.to_thread.run_sync(
+        partial(plan_installs_untrusted, folders, start, contents, with_linters=with_linters)
+    )

@@ -112,6 +112,7 @@ class CapacityServer:
                 has_sandbox=context.sandbox != "none",
                 brake=wait.reason if wait else "",
                 network=context.settings.network,
+                has_auto_setup=context.has_mounts or context.sandbox == "none",
             )
         if cluster is not None:
             return replace(capacity, gpu=any("gpu" in option for option in cluster.options), busy=0, waiting=0)

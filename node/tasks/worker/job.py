@@ -40,7 +40,7 @@ from node.tasks.worker.project_environment import (
     visible_path,
 )
 from node.tasks.worker.setup_cache import SetupState
-from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
+from node.tasks.worker.setup_script import FAILED_SETUP, INSIDE_HOME, INSIDE_TREE, setup_command
 
 Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
 """Returns a task's command, as :func:`prepare_agent` does."""
@@ -48,6 +48,10 @@ _READER_ENV = {"GIT_CONFIG_PARAMETERS": "'safe.bareRepository=explicit' 'core.fs
 """Variables of an agent that only reads: a result can make a folder look like a repository, whose settings name
 programs.
 """
+_SETUP_MAY_HAVE_FAILED = (
+    f"Look for the file $TMPDIR/{FAILED_SETUP} first. If it exists, installing this checkout's dependencies failed, "
+    "and it has the output. The checks begin with the same setup, so mend the cause."
+)
 
 
 def build_job_spec(
@@ -131,6 +135,8 @@ def build_job_spec(
         add_to_home_file(folder / "home", name, f"export PATH={shlex.quote(own['PATH'])}\n")
     for name, text in project.files.items():
         add_to_home_file(folder / "home", name, text, if_absent=True)
+    before = build_setup_step(context, task, setup, env) if setup is not None and setup.has_step else None
+    below = (lessons, _SETUP_MAY_HAVE_FAILED * (before is not None and _setup_may_fail(task)))
     return JobSpec(
         argv=agent_setup.argv,
         env=own,
@@ -145,10 +151,10 @@ def build_job_spec(
         processes_max=settings.processes_max,
         disk_bytes_max=settings.disk_bytes_max,
         masked=(*variables.values(), *agent_setup.secrets),
-        stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
+        stdin=agent_setup.stdin + "".join(f"\n\n{text}" for text in below if text).encode(),
         takes_input=task.spec.kind == KIND_INPUT,
         tty_size=(tty.cols, tty.rows) if tty else None,
-        before=build_setup_step(context, task, setup, env) if setup is not None and setup.has_step else None,
+        before=before,
         after=after,
         after_s=COLLECT_S_MAX,
     )
@@ -181,6 +187,10 @@ def _egress(context: TaskContext, task: Task, project: ProjectEnvironment) -> Eg
 
 def _only_reads(task: Task) -> bool:
     return task.spec.step is not None and task.spec.step.read_only
+
+
+def _setup_may_fail(task: Task) -> bool:
+    return task.spec.agent is not None and task.spec.step is not None and task.spec.step.setup_may_fail
 
 
 def known_term(term: str) -> str:
@@ -324,6 +334,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         "" if setup.ready else kept,
         settings.disk_bytes_max // 4,
         setup.again or project.installs,
+        may_fail=_setup_may_fail(task),
     )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

@@ -31,7 +31,7 @@ from node.base.system.files import inner_place, opened_folder, read_inner, read_
 from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
-from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON
+from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON, Installer
 from node.tasks.environment.pins import PIN_FILES, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
@@ -270,8 +270,11 @@ def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
 
 def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> ProjectEnvironment:
     folder, spec, settings = context.folder_of(task.key), task.spec, context.settings
+    is_own = bool(
+        spec.setup or (spec.auto_setup and any(one.tool not in INSTALLERS for one in spec.auto_setup.installs))
+    )
     project, mirrors = (
-        ProjectEnvironment(keep=[name for name in settings.keep if spec.setup or name.startswith("~/")]),
+        ProjectEnvironment(keep=[name for name in settings.keep if is_own or name.startswith("~/")]),
         "",
     )
     if spec.auto_setup is not None and is_mine:
@@ -310,7 +313,9 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
     wanted = (
         os.fsdecode(spec.argv[0]) if spec.agent is None and spec.terminal is None and b"/" not in spec.argv[0] else ""
     )
-    uses_uv = any(one.tool == "uv" for one in installs) or "uv" in programs_in(read(SETUP_PATH)[:SETUP_BYTES_MAX])
+    uses_uv = any(INSTALLERS["uv"] in _installers_of(one) for one in installs) or "uv" in programs_in(
+        read(SETUP_PATH)[:SETUP_BYTES_MAX]
+    )
     tools, registries = (
         find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name),
         read_registries(shell.variables()),
@@ -374,8 +379,17 @@ def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path
         ):
             install = replace(install, command=_UV_BY_MIRROR.format(options))
         project.installs.append(install)
-        project.keep += [name for name in (installer.kept if installer else ()) if name not in project.keep]
-        project.env |= installer.env if installer else {}
+        for used in _installers_of(install):
+            project.keep += [name for name in used.kept if name not in project.keep]
+            project.env |= used.env
+
+
+def _installers_of(install: Install) -> list[Installer]:
+    """List the package managers of an install; of a user's own command, those that it starts."""
+    if install.tool in INSTALLERS:
+        return [INSTALLERS[install.tool]]
+    programs = programs_in(install.command.encode())
+    return [one for tool, one in INSTALLERS.items() if tool in programs or one.program in programs]
 
 
 def _version_notes(context: TaskContext, task: Task, read: Read, *, is_mine: bool) -> Iterator[str]:

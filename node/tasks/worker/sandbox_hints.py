@@ -81,8 +81,9 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
         return hint
     if b"error while loading shared libraries" in tail and context.sandbox != "none":
         return "if that library is in a home folder, show it there: hivemesh config add tasks.sandbox_read FOLDER "
-    if _NO_MODULE.search(tail) and not has_setup(task.spec) and task.spec.step is None and has_manifest(context, task):
-        return "the project's dependencies were not installed; --auto-setup installs them first. "
+    if _NO_MODULE.search(tail) and not has_setup(task.spec) and has_manifest(context, task):
+        way = "`hivemesh job profile edit setup auto`" if task.spec.step else "--auto-setup"
+        return f"the project's dependencies were not installed; {way} installs them first. "
     if (
         exit_.outcome == "unprepared"
         and context.sandbox != "none"
@@ -131,11 +132,10 @@ def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
             return ""
     if found is None or shutil.which(name, path=path):
         return ""
-    has_option = task.spec.auto_setup is None and task.spec.tree is not None and task.spec.step is None
-    option = (
-        "add --auto-setup"
-        if has_option and not folder and (name in KNOWN or os.fsencode(name) in task.spec.argv[:1])
-        else ""
+    has_option = task.spec.auto_setup is None and task.spec.tree is not None and not folder
+    is_shown_by_it = name in KNOWN or os.fsencode(name) in task.spec.argv[:1]
+    option = ("run `hivemesh job profile edit setup auto`" if task.spec.step else "add --auto-setup") * (
+        has_option and is_shown_by_it
     )
     if context.sandbox == "none":
         return (

@@ -135,17 +135,20 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
 
 
 def is_valid_auto_setup(spec: TaskSpec) -> bool:
-    """Check that automatic setup has a tree, is no part of a job, and names only plain commands and folders in the
-    tree.
+    """Check that automatic setup has a tree, is not for an agent that only reads, and names only plain commands and
+    folders in the tree; the same goes for that of a second sandbox.
     """
-    if spec.auto_setup is None:
-        return True
-    installs = spec.auto_setup.installs
-    is_plain = all(
-        f"{one.tool}{one}".isprintable() and (not one.folder or {"", ".", ".."}.isdisjoint(one.folder.split("/")))
-        for one in installs
+    second = spec.step.second_sandbox if spec.step else None
+    if spec.auto_setup is not None and (spec.tree is None or (spec.step and spec.step.read_only)):
+        return False
+    return all(
+        not part.setup
+        and f"{one.tool}{one}".isprintable()
+        and (not one.folder or {"", ".", ".."}.isdisjoint(one.folder.split("/")))
+        for part in (spec, second)
+        if part is not None and part.auto_setup is not None
+        for one in part.auto_setup.installs
     )
-    return is_plain and spec.tree is not None and spec.step is None and not (spec.setup and installs)
 
 
 class TaskServer:

@@ -6,6 +6,9 @@ commands, the tree's lock files and manifests, the toolchains, the settings and 
 it may change. The next copy is made in advance and only moved into place, so a large cache delays a task no longer than
 a small one (decisions/0032).
 
+A setup can run any file of its tree, and the hash covers only the well-known ones. So an entry that was made from a
+tree that a job's step wrote, or that nobody agreed to, serves only that very commit.
+
 The files were written by tasks and are untrusted: no path is followed through a link, and nothing in them is run.
 """
 
@@ -25,6 +28,7 @@ from pathlib import Path
 
 import trio
 
+from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.config.project_names import names_of
@@ -79,6 +83,7 @@ class SetupState:
         again: Installs that run on the restored files all the same.
         key: Hash of everything that decides what the setup makes.
         folder: Path of the task's folder while the script runs.
+        is_shared: The entry may serve other commits, so a copy is made in advance.
     """
 
     entry: Path | None
@@ -86,6 +91,7 @@ class SetupState:
     again: tuple[Install, ...] = ()
     key: str = ""
     folder: Path | None = None
+    is_shared: bool = True
 
     @property
     def has_step(self) -> bool:
@@ -116,18 +122,25 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     mirror = context.mirror_of(task)
     if mirror is None:
         return SetupState(None, False, key=key)
-    entry = mirror.folder.with_name(f"{mirror.name}-{key}.env")
-    if task.spec.workspace and task.spec.workspace.is_fresh:
-        set_aside(entry)
+    step = task.spec.step
+    shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
+    if step is not None and not step.shares_setup:
+        of_commit = base32(digest(f"{key} {task.spec.tree}".encode(), person=b"hivemesh-setup")[:16])
+        own = mirror.folder.with_name(f"{mirror.name}-{of_commit}.env")
+    entry = own if (own / "files").is_dir() else shared
+    if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
+        for one in {shared, own}:
+            set_aside(one)
     elif await _copy_from_cache(context, entry, folder / "kept"):
         with ExitStack() as stack:
             kept, tree, home = (stack.enter_context(opened_folder(folder / one)) for one in ("kept", "tree", "home"))
             if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
                 has_left_files = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
-                return SetupState(entry, True, repeated_installs(project, every=has_left_files), key)
+                again = repeated_installs(project, every=has_left_files)
+                return SetupState(entry, True, again, key, is_shared=entry == shared)
         context.mirrors.drop(entry, {})
     await remove_parts(folder / "kept", ("files",))
-    return SetupState(entry, False, key=key, folder=folder)
+    return SetupState(own, False, key=key, folder=folder, is_shared=own == shared)
 
 
 async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
@@ -175,7 +188,11 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
             raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
         week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
         around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if spec.auto_setup else ""))
-        return setup_key(tree, content, around, project.keep, sandboxed=context.sandbox != "none", paths=paths)
+        # A user's own command may name a script, or a list of packages.
+        own = " ".join(one.command for one in project.installs if one.tool not in INSTALLERS)
+        named = [os.path.normpath(word).encode() for word in re.findall(r"[\w./-]+", own)]
+        sandboxed = context.sandbox != "none"
+        return setup_key(tree, content, around, project.keep, sandboxed=sandboxed, paths=paths, named=named)
 
 
 def setup_key(
@@ -186,14 +203,15 @@ def setup_key(
     *,
     sandboxed: bool,
     paths: Iterable[str] | None = None,
+    named: Iterable[bytes] = (),
 ) -> str:
     """Hash everything that decides what a setup makes in an open tree; ``paths`` lists its files if it also has build
-    output.
+    output, and ``named`` further files that count.
     """
     found = _find_inputs(tree, "") if paths is None else filter(_is_searched, filter(is_input, set(paths)))
     whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup")
     rest = [project, *(name.encode() for name in keep), system_release(), b"walled" if sandboxed else b"bare"]
-    for part in chain([content], _inputs(tree, found, lock_files(content)), rest):
+    for part in chain([content], _inputs(tree, found, [*lock_files(content), *named]), rest):
         whole.update(b"%d:" % len(part) + part)
     return base32(whole.digest())
 
@@ -432,7 +450,7 @@ async def prepare_spare(context: TaskContext, setup: SetupState) -> None:
     If cancelled: there is no spare copy, and the next task makes its own.
     """
     entry = setup.entry
-    if entry is None or not (entry / "files").is_dir() or (entry / "spare").exists():
+    if entry is None or not setup.is_shared or not (entry / "files").is_dir() or (entry / "spare").exists():
         return
     fresh = f"{HALF}{context.entropy(8).hex()}"
     with context.mirrors.keeping(entry):

@@ -66,6 +66,13 @@ install() {
 [ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
 """  # noqa: E501
+FAILED_SETUP = "setup-failed.log"
+"""File in a task's TMPDIR with the output of a setup that failed and did not stop the task."""
+_MAY_FAIL = f"""
+"$@" >"$TMPDIR/setup.log" 2>&1 || cp "$TMPDIR/setup.log" "$TMPDIR/{FAILED_SETUP}"
+cat "$TMPDIR/setup.log" >&2
+exit 0
+"""
 _SAVE = r"""
 [ -n "$out" ] || exit 0
 
@@ -111,7 +118,9 @@ def programs_in(content: bytes) -> list[str]:
     return [name.decode() for name in dict.fromkeys(_FIRST_WORD.findall(content))][:_PROGRAMS_MAX]
 
 
-def setup_command(keep: Iterable[str], out: str, bytes_max: int, installs: Sequence[Install] = ()) -> tuple[bytes, ...]:
+def setup_command(
+    keep: Iterable[str], out: str, bytes_max: int, installs: Sequence[Install] = (), *, may_fail: bool = False
+) -> tuple[bytes, ...]:
     """Return the command that runs a setup; it must start at the top of the tree.
 
     Args:
@@ -120,6 +129,7 @@ def setup_command(keep: Iterable[str], out: str, bytes_max: int, installs: Seque
         out: Folder that gets the folders to cache, as ``files``; empty caches nothing.
         bytes_max: Largest total size that is cached.
         installs: Commands in place of the setup script; their output goes to stderr.
+        may_fail: It ends with 0 even if the setup fails, and then leaves :data:`FAILED_SETUP`.
     """
     calls = "\n".join(
         shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs
@@ -130,4 +140,5 @@ def setup_command(keep: Iterable[str], out: str, bytes_max: int, installs: Seque
         1:
     ]
     homes = " ".join(name[2:] for name in keep if name.startswith("~/"))
-    return tuple(word.encode() for word in ("sh", "-c", script, "sh", out, str(bytes_max // 1024), homes, *tests))
+    words = (*("sh", "-c", _MAY_FAIL, "sh") * may_fail, "sh", "-c", script, "sh", out, str(bytes_max // 1024), homes)
+    return tuple(word.encode() for word in (*words, *tests))

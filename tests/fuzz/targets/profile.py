@@ -18,10 +18,11 @@ from node.jobs.plan.profile_keys import check_value, parse_profile_untrusted
 from node.jobs.profile.choices import parse_choices_untrusted
 from node.jobs.profile.detect.candidates import find_candidates_untrusted
 from node.jobs.profile.detect.ci import parse_ci_untrusted
-from node.jobs.profile.detect.files import MANIFESTS, Files
+from node.jobs.profile.detect.files import HINTS, MANIFESTS, Files
 from node.jobs.profile.idle import parse_terms_untrusted
 from node.jobs.profile.record import Checked, Record, Version, card_text, record_json
 from node.jobs.profile.remote import parse_copy_untrusted
+from node.jobs.work.lacks import find_lack_untrusted
 from node.tasks.environment.detect import READ, list_folders, plan_installs_untrusted
 from node.tasks.environment.pins import find_pin_untrusted
 from node.tasks.worker.server import is_valid_auto_setup
@@ -44,14 +45,16 @@ _COPY = msgspec.json.encode(
 
 
 def _candidates(data: bytes) -> None:
-    found = find_candidates_untrusted(Files(dict.fromkeys(MANIFESTS, data), ("tests/test_a.py",)))
-    assert all(check_value("check", one.command) for one in found.checks)
+    found = find_candidates_untrusted(Files(dict.fromkeys((*MANIFESTS, *HINTS), data), ("tests/test_a.py",)))
+    assert all(check_value("check", one.command) for one in (*found.checks, *found.linters, *found.one_tests))
 
 
 def _installs(data: bytes) -> None:
     for lock in ("", "uv.lock", "poetry.lock", "yarn.lock"):
         folders = list_folders((*READ[:2], lock, "requirements.txt", *os.fsdecode(data[:200]).split()))
-        found = AutoSetup(plan_installs_untrusted(folders, "", dict.fromkeys(READ, data)))
+        found = AutoSetup(
+            plan_installs_untrusted(folders, "", dict.fromkeys(READ, data), with_linters=len(data) % 2 == 0)
+        )
         assert decode_untrusted(AutoSetup, encode(found), bytes_max=10_000) == found
         assert is_valid_auto_setup(TaskSpec(1, (b"true",), "", None, "0" * 40, 1, auto_setup=found))
 
@@ -83,6 +86,10 @@ PROFILE_TARGETS: dict[str, Target] = {
     "node.jobs.profile.choices.parse_choices_untrusted": Target(
         lambda data: parse_choices_untrusted("codex", data),
         (ci_files.CLAUDE_MODELS.encode(), ci_files.CODEX_MODELS.encode()),
+    ),
+    "node.jobs.work.lacks.find_lack_untrusted": Target(
+        lambda data: find_lack_untrusted(127, data.decode(errors="replace")),
+        (b"sh: 1: uv: not found\n", b"E   ModuleNotFoundError: No module named 'six'\n"),
     ),
     "node.jobs.profile.remote.parse_copy_untrusted": Target(_copy, (_COPY,)),
     "node.jobs.profile.idle.parse_terms_untrusted": Target(

@@ -89,7 +89,7 @@ def test_a_ci_file_gives_a_proposal_without_a_model_and_another_machine_uses_and
     found = detect_on_all(fleet, top)
     assert (found["state"], values(found), found["in_use"], fleet.prompts()) == (
         "proposed",
-        {"check": "sh check.sh"},
+        {"setup": "auto", "check": "sh check.sh"},
         False,
         [],
     )
@@ -119,7 +119,7 @@ def test_without_files_an_agent_is_asked_and_its_wrong_command_is_not_proposed(f
     found = profile(fleet, "detect", top)
     assert (found["state"], values(found), found["source"]) == (
         "proposed",
-        {"check": "sh selftest", "source": ["src/**"]},
+        {"setup": "auto", "check": "sh selftest", "source": ["src/**"]},
         "an agent",
     )
     assert [one["command"] for one in found["tried"]] == ["sh nothing"]
@@ -181,7 +181,7 @@ def test_a_real_agent_writes_the_profile(tmp_path, agent):
         profile(fleet, "detect", top, detach=True)
         until("the detection ends", lambda: profile(fleet, "show", top)["state"] != "detecting", 300)
         assert (values(found := profile(fleet, "show", top)), [one.agent for one in fleet.prompts(SCOUT)]) == (
-            {"check": "sh selftest"},
+            {"setup": "auto", "check": "sh selftest"},
             [agent] * 2,
         ), found["why"]
 
@@ -195,7 +195,11 @@ def test_without_a_sandbox_nothing_runs_before_a_yes_to_its_text(tmp_path):
         assert "sh check.sh" in json.dumps(item)
         assert (fleet.show(job)["state"], canary.exists(), fleet.prompts()) == ("waiting", False, [])
         found = fleet.home.ask("profile", "use", cwd=top)
-        assert (found["state"], values(found), canary.exists()) == ("ready", {"check": "sh check.sh"}, True)
+        assert (found["state"], values(found), canary.exists()) == (
+            "ready",
+            {"setup": "auto", "check": "sh check.sh"},
+            True,
+        )
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -354,7 +358,7 @@ async def test_the_form_edits_a_proposal_and_after_a_failure_saves_or_reverts(fl
         assert not profile(fleet, "show", top)["in_use"]
         await host.press("u", "a")
         await host.sees("ready", "Affected tests")
-        assert values(profile(fleet, "show", top)) == {"check": "sh check.sh; ls no"}
+        assert values(profile(fleet, "show", top)) == {"setup": "auto", "check": "sh check.sh; ls no"}
 
 
 @pytest.mark.parametrize("shared", ["light"], indirect=True)

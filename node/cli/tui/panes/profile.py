@@ -23,7 +23,7 @@ READ_S = 2.0
 """Time between two readings of the profile."""
 _ADVANCED = "Advanced"
 _GROUPS = {
-    "How work is checked": {"check": "Full check", "test_one": "One test"},
+    "How work is checked": {"check": "Full check", "test_one": "One test", "setup": "Setup"},
     "Your repository": {"source": "Source code", "protected": "Protected"},
     "Delivery": {"deliver": "Accepted work", "remote": "Remote"},
     _ADVANCED: {
@@ -88,6 +88,8 @@ class ProfilePane(ListPane):
     def _lines(self, found: Row) -> Iterator[Line]:
         yield Line(status_text(found), YELLOW if found["state"] != "ready" else "")
         yield from (Line(command, head="would run  ") for command in found["unproved"])
+        yield from (Line(command, head="installs   ") for command in found.get("installs", ()))
+        yield from (Line(f"{one['command']}: {one['why']}", head="left out   ") for one in found.get("left_out", ()))
         for group, labels in _GROUPS.items():
             rows = [
                 row

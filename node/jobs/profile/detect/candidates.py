@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-import json
+import posixpath
 import re
+import shlex
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from itertools import chain
+from typing import NamedTuple
 
 from node.jobs.plan.profile import Profile
-from node.jobs.profile.detect.ci import parse_ci_untrusted, text_of
+from node.jobs.plan.profile_keys import ITEMS_MAX
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, parse_ci_untrusted, text_of
 from node.jobs.profile.detect.files import JUSTFILES, MAKEFILES, WORKFLOWS, Files
-from node.tasks.environment.detect import list_folders, plan_installs_untrusted
+from node.jobs.profile.detect.linters import find_linters, tools_of
+from node.tasks.environment.detect import parse_json, table
 from node.tasks.environment.installers import INSTALLERS, LOCKS
 
 FROM_CI_MAX = 3
 """Commands of CI files that are tried as the check; further ones are ignored."""
-CHECKS_MAX = 8
+CHECKS_MAX = 12
 """Commands that are tried as the check; further ones are ignored."""
+LINTERS_MAX = 8
+"""Linters and type checkers that are tried as further parts of the check; further ones are ignored."""
 _LANGUAGES = {
     "python": r"pytest|unittest|\btox\b|\bnox\b",
-    "javascript": r"\b(npm|npx|pnpm|yarn|bun|jest|vitest|mocha)\b",
+    "javascript": r"\b(npm|npx|pnpm|yarn|bun|jest|vitest|mocha|node --test)\b",
     "rust": r"\bcargo\b",
     "go": r"\bgo test",
 }
@@ -37,9 +43,16 @@ class Check(NamedTuple):
     source: str
 
     @property
-    def language(self) -> str:
-        """The one language whose tests it runs; empty if it may run all."""
-        return next((language for language, words in _LANGUAGES.items() if re.search(words, self.command)), "")
+    def covers(self) -> set[tuple[str, str]]:
+        """The folders and languages whose tests it runs; the top folder alone, without a language, if it may run
+        all.
+        """
+        parts = self.command.split(") && (")
+        return {
+            (_folder_of(part), language)
+            for part in parts
+            for language in [name for name, words in _LANGUAGES.items() if re.search(words, part)] or [""]
+        }
 
 
 class OneTest(NamedTuple):
@@ -60,26 +73,39 @@ class Candidates(NamedTuple):
 
     Attributes:
         paths: A profile with only the keys that need no proof.
-        setup: The command that a missing ``.hivemesh/setup`` probably needs.
+        linters: Further parts of the check, one for each tool and folder.
     """
 
     checks: tuple[Check, ...]
     one_tests: tuple[OneTest, ...]
     paths: Profile
-    setup: str
+    linters: tuple[Check, ...]
 
 
 def _text(files: Files, *paths: str) -> str:
     return "\n".join(text_of(files.contents.get(path, b"")) for path in paths).replace("\r", "\n")
 
 
+def _folder_of(command: str) -> str:
+    found = re.match(r"\(?cd ('[^']*'|\S+) &&", command)
+    return found[1].strip("'").removeprefix("./").rstrip("/") if found else ""
+
+
+def _in_folder(folder: str, command: str) -> str:
+    return f"cd {shlex.quote('./' * folder.startswith('-') + folder)} && {command}" if folder else command
+
+
+def _ci_paths(files: Files) -> list[str]:
+    return [path for path in files.contents if path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"]
+
+
 def _from_ci(files: Files) -> list[tuple[int, Check]]:
-    paths = [path for path in files.contents if path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"]
+    paths = _ci_paths(files)
     ranks: dict[str, tuple[int, Check]] = {}
     found = [(*one, path) for path in paths for one in parse_ci_untrusted(path, files.contents[path])]
     for rank, command, path in sorted(found, key=lambda one: one[0]):
         ranks.setdefault(command, (rank, Check(command, path)))
-    return list(ranks.values())[:FROM_CI_MAX]
+    return list(ranks.values())
 
 
 def _from_recipes(files: Files) -> Iterator[Check]:
@@ -105,16 +131,17 @@ def _from_scripts(files: Files) -> Iterator[Check]:
             return
 
 
-def _python_runners(files: Files) -> list[str]:
+def _python_runners(files: Files, folder: str) -> list[str]:
     managed = [f"{tool} run python" for tool in ("uv", "poetry", "pdm") if f"{tool}.lock" in files.names]
     return [
-        *[".venv/bin/python"] * (re.search(r"venv|uv sync", _text(files, ".hivemesh/setup")) is not None),
         *managed[:1],
-        "python3",
+        # A setup puts its venv first on PATH, but of several only one can be the first.
+        *[".venv/bin/python"] * bool(folder or re.search(r"venv|uv sync", _text(files, ".hivemesh/setup"))),
+        *["python3"] * (not folder),
     ]
 
 
-def _from_python(files: Files) -> tuple[list[Check], list[OneTest]]:
+def _from_python(files: Files, folder: str) -> tuple[list[Check], list[OneTest]]:
     tests = [name for name in files.names if _PYTHON_TEST.fullmatch(name)]
     stated = next(
         (
@@ -124,7 +151,7 @@ def _from_python(files: Files) -> tuple[list[Check], list[OneTest]]:
         ),
         "",
     )
-    checks, one_tests, runners = [], [], _python_runners(files)
+    checks, one_tests, runners = [], [], _python_runners(files, folder)
     if stated or tests:
         checks += [Check(f"{runner} -m pytest -q", stated or tests[0]) for runner in runners]
         one_tests += [
@@ -134,8 +161,8 @@ def _from_python(files: Files) -> tuple[list[Check], list[OneTest]]:
         if re.search(r"addopts.{0,200}[ \"']-q", _text(files, "pytest.ini", "pyproject.toml", "setup.cfg", "tox.ini")):
             one_tests = [one._replace(command=one.command.replace(" -q", "")) for one in one_tests]
     if tests and not stated:
-        folder = tests[0].rpartition("/")[0]
-        start = f" discover -s {folder}" if folder and f"{folder}/__init__.py" not in files.names else ""
+        inner = tests[0].rpartition("/")[0]
+        start = f" discover -s {inner}" if inner and f"{inner}/__init__.py" not in files.names else ""
         checks.append(Check(f"{runners[0]} -m unittest{start}", tests[0]))
         one_tests.append(OneTest(f"{runners[0]} -m unittest -v {{test}}", "... ok", tests[0]))
     with_tox = [name for name in ("tox.ini", "tox.toml") if name in files.contents] + ["pyproject.toml"] * (
@@ -147,22 +174,15 @@ def _from_python(files: Files) -> tuple[list[Check], list[OneTest]]:
     return checks, one_tests
 
 
-def _package(files: Files) -> dict[str, Any]:
-    try:
-        found = json.loads(_text(files, "package.json"))
-    except (ValueError, RecursionError):
-        return {}
-    return found if isinstance(found, dict) else {}
+def _manager(files: Files) -> str:
+    """Return the program that runs the scripts of a ``package.json``."""
+    stated = str(parse_json(_text(files, "package.json")).get("packageManager")).partition("@")[0]
+    by_lock = (tool for tool, installer in INSTALLERS.items() if any(name in files.names for name in installer.locks))
+    return next((name for name in (stated, *by_lock) if name in ("npm", "pnpm", "yarn", "bun")), "npm")
 
 
 def _from_javascript(files: Files) -> tuple[list[Check], list[OneTest]]:
-    package = _package(files)
-    scripts = package.get("scripts")
-    if not isinstance(scripts, dict):
-        return [], []
-    by_lock = [tool for tool, installer in INSTALLERS.items() if any(name in files.names for name in installer.locks)]
-    stated = str(package.get("packageManager")).partition("@")[0]
-    manager = next((name for name in (stated, *by_lock) if name in ("npm", "pnpm", "yarn", "bun")), "npm")
+    scripts, manager = table(parse_json(_text(files, "package.json")), "scripts"), _manager(files)
     names = [
         name
         for name in ("test", "test:unit", "test:ci", "check")
@@ -172,15 +192,23 @@ def _from_javascript(files: Files) -> tuple[list[Check], list[OneTest]]:
         Check(f"{manager} {'test' if name == 'test' and manager != 'bun' else f'run {name}'}", "package.json")
         for name in names[:1]
     ]
-    words = " ".join(text for name, text in scripts.items() if name.startswith("test") and isinstance(text, str))
+    tests = [text for name, text in scripts.items() if re.match("test|unit|cover", name) and isinstance(text, str)]
     one_tests = [
-        OneTest(f"node_modules/.bin/{tool} -t {{test}}", "passed (" if " " in tool else "passed,", ".")
+        OneTest(f"node_modules/.bin/{tool} -t {{test}}", " passed" if " " in tool else "passed,", ".")
         for tool in ("vitest run", "jest")
-        if tool.split()[0] in words
+        if any(tool.split()[0] in text for text in tests)
     ]
-    if checks and "mocha" in scripts[names[0]]:
+    # The script has the files and options with which the project runs them.
+    parts = [part.strip() for text in tests for part in text.split("&&") if len(part) <= COMMAND_CHARS_MAX]
+    parts = [part for part in parts if part.isprintable() and not re.search(r"[;|&$`<>]|--watch", part)]
+    for part in [part for part in parts if re.search(r"(^| )_?mocha( |$)", part)][:1]:
+        options = re.sub(r" (--reporter|-R)[ =]\S+", "", part.partition("mocha")[2])
+        one_tests.append(OneTest(f"node_modules/.bin/mocha{options} --reporter tap --grep {{test}}", "ok 1", "."))
+    for found in [found for part in parts if (found := re.search(r"\b(node(?: \S+)*? --test)( .*|$)", part))][:1]:
+        files_named = re.sub(r" --test-reporter\S*[ =]\S+", "", found[2])
+        # Node counts a file without a matching test as one that passed, so the sign is the test's own name.
         one_tests.append(
-            OneTest(f"{checks[0].command}{' --' * (manager == 'npm')} --reporter tap --grep {{test}}", "ok 1", ".")
+            OneTest(f"{found[1]} --test-reporter=tap --test-name-pattern {{test}}{files_named}", "Subtest: {test}", "")
         )
     return checks, one_tests
 
@@ -201,36 +229,54 @@ def _from_compilers(files: Files) -> tuple[list[Check], list[OneTest]]:
     return checks, one_tests
 
 
-def _paths(files: Files) -> Profile:
-    source = tuple(
-        f"{name}**"
-        for name in ("src/", "lib/", "app/", "cmd/", "pkg/", "internal/", "crates/", "packages/")
-        if name in files.names
+def _paths(projects: list[tuple[str, Files]]) -> Profile:
+    names = [(f"{folder}/" * bool(folder), name) for folder, files in projects for name in files.names]
+    source = ("src/", "lib/", "app/", "cmd/", "pkg/", "internal/", "crates/", "packages/")
+    return Profile(
+        source=tuple(f"{top}{name}**" for name in source for top, other in names if other == name)[:ITEMS_MAX],
+        generated=tuple(top + name for name in LOCKS for top, other in names if other == name)[:ITEMS_MAX],
     )
-    return Profile(source=source, generated=tuple(name for name in LOCKS if name in files.names))
+
+
+def _linters(files: Files, from_ci: list[Check]) -> tuple[Check, ...]:
+    """Choose one command for each tool and folder; that of the CI files if they have one."""
+    ci, chosen, known = _text(files, *_ci_paths(files)), [], set[tuple[str, str]]()
+    usual = (
+        Check(_in_folder(folder, command), posixpath.join(folder, source))
+        for folder, project in (("", files), *files.below)
+        for command, source in find_linters(project, _manager(project), ci)
+    )
+    for check in chain(from_ci, usual):
+        if not (tools := {(_folder_of(check.command), tool) for tool in tools_of(check.command)}) <= known:
+            chosen.append(check)
+            known |= tools
+        if len(chosen) == LINTERS_MAX:
+            break
+    return tuple(chosen)
 
 
 def find_candidates_untrusted(files: Files) -> Candidates:
     """Derive the candidates: what CI runs comes first, then the repository's own recipes, then the usual command of
-    each language.
+    each language, in the top folder and then in the projects below it.
     """
-    from_ci, by_language = _from_ci(files), (_from_python(files), _from_javascript(files), _from_compilers(files))
+    in_ci, projects = _from_ci(files), [("", files), *files.below]
+    from_ci, usual, one_tests = [one for one in in_ci if one[0] != LINT][:FROM_CI_MAX], [], []
+    for folder, project in projects:
+        for own, tests in (_from_python(project, folder), _from_javascript(project), _from_compilers(project)):
+            usual += [Check(_in_folder(folder, one.command), posixpath.join(folder, one.source)) for one in own]
+            one_tests += [one._replace(command=_in_folder(folder, one.command)) for one in tests]
     found = [check for rank, check in from_ci if rank == 0] + [*_from_recipes(files), *_from_scripts(files)]
-    found += [check for rank, check in from_ci if rank == 1] + [check for checks, _ in by_language for check in checks]
+    found += [check for rank, check in from_ci if rank == 1] + usual
     # A guess that passes would hide tests that fail, so it is tried only if nothing else is known.
     found = found or [check for _, check in from_ci]
     checks: dict[str, Check] = {}
     for check in found:
         checks.setdefault(check.command, check)
-    installs = plan_installs_untrusted(
-        list_folders(name for name in files.names if "/" not in name), "", files.contents
-    )
-    setup = "" if ".hivemesh/setup" in files.contents else " && ".join(install.command for install in installs)
     return Candidates(
         tuple(checks.values())[:CHECKS_MAX],
-        tuple(one for _, tests in by_language for one in tests),
-        _paths(files),
-        setup,
+        tuple(one_tests[:CHECKS_MAX]),
+        _paths(projects),
+        _linters(files, [check for rank, check in in_ci if rank == LINT]),
     )
 
 

@@ -14,6 +14,18 @@ from typing import NamedTuple
 
 COMMAND_CHARS_MAX = 300
 """Characters of a command in a CI file; a longer one is no candidate."""
+LINT = 3
+LINTER = re.compile(
+    r"(?<![\w.-])(ruff format|ruff|mypy|pyright|flake8|pylint|black|isort|eslint|tsc|prettier|biome|xo|standard|"
+    r"cargo(?: \+\S+)? (?:clippy|fmt)|go vet|staticcheck|golangci-lint)(?![\w./-])"
+    r"|\b(?:npm|pnpm|yarn|bun|make|just)(?: run)? ((?:test:|check[:-])?(?:lint|types?|type-?check|tsc|vet|clippy)"
+    r"(?::\w+)?|(?:format|fmt|prettier)[:-]check|check[:-](?:format|fmt))$"
+)
+"""A program that checks code without running it, or the recipe of one."""
+_REWRITES = re.compile(
+    r"--fix|--write|:fix|--watch"
+    r"|(?<![\w.-])(ruff format|black|isort|cargo( \+\S+)? fmt|prettier)(?!.*(--check|--diff| -[cl]\b))"
+)
 _DEPTH_MAX = 16
 _JOINED_MAX = 4
 _KEY = re.compile(r"""("[^"]*"|'[^']*'|[^\s"'\[{#][^:#]*(?::[^\s:#][^:#]*)*):(?:\s+|$)""")
@@ -60,7 +72,8 @@ class CiCommand(NamedTuple):
     """A command of a CI file.
 
     Attributes:
-        rank: 0 for a known way to run tests, 1 for a recipe named check, 2 for other work that may be the tests.
+        rank: 0 for a known way to run tests, 1 for a recipe named check, 2 for other work that may be the tests;
+            :data:`LINT` for a linter or a type checker.
     """
 
     rank: int
@@ -151,13 +164,21 @@ def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
                 0 if _RUNNER.search(part) or _SCRIPT.match(part) else 1 if _RECIPE.search(part) else 2 for part in work
             )
             is_elsewhere = _ELSEWHERE.search(about) or _ELSEWHERE.search(line)
-            if rank < 2 or not is_elsewhere:
-                moves = [f"cd {shlex.quote(folder)}"] if folder not in ("", ".", "./") else []
-                yield CiCommand(2 if is_elsewhere else rank, " && ".join([*moves, *filter(None, parts)]))
+            moves = [f"cd {shlex.quote(folder)}"] if folder not in ("", ".", "./") else []
+            command = " && ".join([*moves, *filter(None, parts)])
+            if all(map(is_linter, work)) and not any(re.search(r"\b(tox|nox)\b", part) for part in work):
+                yield CiCommand(LINT, command)
+            elif rank < 2 or not is_elsewhere:
+                yield CiCommand(2 if is_elsewhere else rank, command)
+
+
+def is_linter(command: str) -> bool:
+    """Tell whether a command checks code without changing it, and needs nothing from the CI system."""
+    return bool(LINTER.search(command)) and not (_REWRITES.search(command) or _UNFIT.search(command))
 
 
 def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
-    """List the commands of a CI file that may be its tests, in their order."""
+    """List the commands of a CI file that may be its tests or its linters, in their order."""
     found = list(scalars(text_of(data)))
     values, scripts = dict(found), dict[tuple[tuple[str | int, ...], str, str], list[str]]()
     for keys, text in found:
@@ -175,7 +196,7 @@ def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
     for (keys, folder, about), lines in scripts.items():
         may_be_tests = _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
         by_job.setdefault(keys[:2], []).extend(
-            one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank < 2 or may_be_tests
+            one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank != 2 or may_be_tests
         )
     return [one for commands in by_job.values() for one in (*_joined(commands), *commands)]
 

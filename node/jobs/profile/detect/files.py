@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import stat
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -36,6 +37,8 @@ MANIFESTS = (
     ".hivemesh/setup",
 )
 WORKFLOWS = ".github/workflows"
+HINTS = (".pre-commit-config.yaml", "mypy.ini", ".mypy.ini")
+"""Files that only tell which linters there are; a change in them leaves a profile as it is."""
 
 
 class Files(NamedTuple):
@@ -44,14 +47,16 @@ class Files(NamedTuple):
     Attributes:
         contents: CI files and manifests, by path.
         names: Paths in the top folder and in the usual folders of tests and scripts; those of folders end in a slash.
+        below: The same for the projects below the top folder, by their folders.
     """
 
     contents: dict[str, bytes]
     names: tuple[str, ...] = ()
+    below: tuple[tuple[str, Files], ...] = ()
 
     def digests(self) -> dict[str, str]:
         """Return a hash of each content."""
-        return {path: digest(data) for path, data in self.contents.items()}
+        return {path: digest(data) for path, data in self.contents.items() if path not in HINTS}
 
 
 def _open(top: int, path: str, flags: int) -> int:
@@ -84,21 +89,33 @@ def _read(top: int, path: str) -> bytes | None:
     return None
 
 
-def read_files(top: Path) -> Files:
-    """Read a work tree; a file that cannot be read counts as absent."""
+def read_files(top: Path, projects: Iterable[str] = ()) -> Files:
+    """Read a work tree, and the projects in some of its folders; a file that cannot be read counts as absent."""
     with suppress(OSError), opened_folder(top.resolve()) as at:
-        names = [name for folder in ("", "tests", "test", "scripts", "script") for name in _names(at, folder)]
-        workflows = [name for name in _names(at, WORKFLOWS) if name.endswith((".yml", ".yaml"))]
-        workflows.sort(
-            key=lambda name: (
-                not re.search(r"/(tests?|ci|checks?|main|build)\.ya?ml$", name, re.IGNORECASE),
-                "test" not in name,
-                len(name),
-            )
-        )
-        paths = [
-            *workflows[:WORKFLOWS_MAX],
-            *(name for name in MANIFESTS if "/" in name or name in names or len(names) >= NAMES_MAX),
-        ]
-        return Files({path: data for path in paths if (data := _read(at, path)) is not None}, tuple(names))
+        below = []
+        for folder in dict.fromkeys(filter(None, projects)):
+            with suppress(OSError):
+                inner = _open(at, folder, os.O_DIRECTORY)
+                try:
+                    below.append((folder, _read_project(inner)))
+                finally:
+                    os.close(inner)
+        return _read_project(at)._replace(below=tuple(below))
     return Files({})
+
+
+def _read_project(at: int) -> Files:
+    names = [name for folder in ("", "tests", "test", "scripts", "script") for name in _names(at, folder)]
+    workflows = [name for name in _names(at, WORKFLOWS) if name.endswith((".yml", ".yaml"))]
+    workflows.sort(
+        key=lambda name: (
+            not re.search(r"/(tests?|ci|checks?|main|build)\.ya?ml$", name, re.IGNORECASE),
+            "test" not in name,
+            len(name),
+        )
+    )
+    paths = [
+        *workflows[:WORKFLOWS_MAX],
+        *(name for name in (*MANIFESTS, *HINTS) if "/" in name or name in names or len(names) >= NAMES_MAX),
+    ]
+    return Files({path: data for path in paths if (data := _read(at, path)) is not None}, tuple(names))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 
 import pytest
@@ -114,3 +115,64 @@ def test_a_work_tree_is_read_without_links_and_pipes_and_within_bounds(tmp_path)
         ".github/workflows/tests.yml",
     )
     assert read_files(tmp_path / "gone") == Files({})
+
+
+def candidates(files: dict[str, str]):
+    return find_candidates_untrusted(Files({name: text.encode() for name, text in files.items()}, tuple(files)))
+
+
+def package(**scripts: str) -> dict[str, str]:
+    return {"package.json": json.dumps({"scripts": scripts})}
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (
+            {
+                **workflow("uv run mypy src", "ruff check --fix", "ruff format", job="lint"),
+                "pyproject.toml": "[tool.mypy]",
+            },
+            ["uv run mypy src"],
+        ),
+        (workflow("cargo fmt", "cargo clippy -- -D warnings", "pip install ruff"), ["cargo clippy -- -D warnings"]),
+        (
+            {**workflow("echo rustfmt clippy"), "Cargo.toml": ""},
+            ["cargo clippy --all-targets", "cargo fmt --all --check"],
+        ),
+        ({"Cargo.toml": "", "go.mod": ""}, ["go vet ./..."]),
+        ({"tox.ini": "[testenv:x]\ndeps =\n  flake8\ncommands =\n  mypy {posargs:src}\n  black {x}\n"}, ["mypy src"]),
+        ({"pyproject.toml": '[tool.tox.env.typing]\ncommands = [["mypy"], ["pytest"]]\n'}, ["mypy"]),
+        ({".pre-commit-config.yaml": "- id: ruff\n- id: ruff-format\n"}, ["ruff check .", "ruff format --check ."]),
+        (package(lint="eslint .", typecheck="tsc", format="prettier -w ."), ["npm run lint", "npm run typecheck"]),
+        (package(lint="eslint --fix .", test="npm run types && jest", types="tsc"), []),
+    ],
+)
+def test_a_projects_files_give_its_linters(files, expected):
+    assert [one.command for one in candidates(files).linters] == expected
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("jest --ci", "node_modules/.bin/jest -t {test}"),
+        ("vitest", "node_modules/.bin/vitest run -t {test}"),
+        ("xo && nyc mocha --reporter spec test/", "node_modules/.bin/mocha test/ --reporter tap --grep {test}"),
+        ("node --test test/*.js", "node --test --test-reporter=tap --test-name-pattern {test} test/*.js"),
+    ],
+)
+def test_a_test_script_gives_the_command_for_one_test(script, expected):
+    assert [one.command for one in candidates(package(test=script)).one_tests] == [expected]
+
+
+def test_a_project_below_the_top_folder_is_read_without_making_a_profile_stale(tmp_path):
+    (tmp_path / "api/src").mkdir(parents=True)
+    (tmp_path / "api/go.mod").write_text("")
+    (tmp_path / "api/go.sum").write_text("")
+    (tmp_path / "link").symlink_to(tmp_path / "api")
+    found = find_candidates_untrusted(files := read_files(tmp_path, ["", "api", "link", "gone"]))
+    assert [one.command for one in (*found.checks, *found.linters)] == [
+        "cd api && go test ./...",
+        "cd api && go vet ./...",
+    ]
+    assert (found.paths.source, found.paths.generated, files.digests()) == (("api/src/**",), ("api/go.sum",), {})

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from node.base.messages.auto_setup import Install
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.profile.detect.candidates import find_candidates_untrusted
 from node.jobs.profile.detect.files import Files
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover, checked_of
-from node.jobs.profile.record import Record, Version, state_of
+from node.jobs.profile.record import Record, Version, card_text, state_of
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.work.ports import Machine
@@ -20,7 +23,7 @@ NOTHING = Version()
 def detection(names, passes, machines=(LAPTOP,), used=NOTHING, agreed=()):
     actions = []
 
-    async def perform(action):
+    async def perform(action, setup):
         actions.append(action)
         return Ended(id=action.id, outcome="ok" if isinstance(action, RunAgent) or passes(action) else "failed")
 
@@ -52,7 +55,7 @@ async def test_a_machine_that_fails_twice_is_left_out_and_one_without_a_sandbox_
 
 async def test_without_a_sandbox_only_agreed_commands_run():
     found, actions = detection(("Makefile", "go.mod"), lambda action: "make" not in action.command, (MAC,))
-    assert found.needs_yes() == ("make test", "go test ./...", "go test -v -run {test} ./...")
+    assert found.needs_yes() == ("make test", "go test ./...", "go vet ./...", "go test -v -run {test} ./...")
     assert (await found.run(lambda: 1), actions) == (None, [])
     found, actions = detection(
         ("Makefile", "go.mod"),
@@ -70,7 +73,7 @@ async def test_the_checks_of_several_languages_are_joined_and_a_way_to_run_one_t
     )
     profile = (await found.run(lambda: 1)).profile
     assert (profile.check, profile.test_one, profile.test_passed) == (
-        "cargo test && go test ./...",
+        "cargo test && go test ./... && go vet ./...",
         "go test -v -run {test} ./...",
         "--- PASS",
     )
@@ -114,3 +117,76 @@ def test_a_pass_without_tests_is_none_and_a_lost_task_says_nothing():
         ]
     )
     assert (checked.on, checked.failed_on, checked.not_run_on) == ((), ("laptop",), ("mac",))
+
+
+PIP = Install("pip", "", "python3 -m venv .venv && .venv/bin/pip install -e .")
+PYTHON = Files({"pyproject.toml": b"[tool.pytest]\n[tool.ruff]\n[tool.mypy]\n"}, ("pyproject.toml",))
+
+
+def with_installs(answer, files=PYTHON, used=NOTHING, has_sandbox=True):
+    """Return a detection whose tasks end with the fields that ``answer`` gives, and its actions with their setups."""
+    actions, machine = [], replace(LAPTOP, has_auto_setup=True, has_sandbox=has_sandbox)
+
+    async def perform(action, setup):
+        actions.append((action, setup))
+        return Ended(id=action.id, **answer(action, setup) or {"outcome": "ok"})
+
+    prover = Prover("p", "c", [machine], perform, [PIP])
+    return Detection(prover, files, find_candidates_untrusted(files), used, (), ModelRow(), lambda _: None), actions
+
+
+async def test_the_setup_and_the_linters_that_pass_are_proposed_with_the_check_and_the_others_are_named():
+    failure = {"outcome": "failed", "tail": "a.py:1: error\nFound 1 error\n"}
+    found, actions = with_installs(lambda action, _: "mypy" in action.command and failure)
+    version = await found.run(lambda: 1)
+    assert (version.profile.check, version.profile.setup) == ("python3 -m pytest -q && ruff check .", "auto")
+    assert {(setup, action.is_unproved) for action, setup in actions} == {("auto", True)}
+    card = card_text(Record(proposal=version))
+    assert f"setup: auto\n  now: {PIP}" in card
+    assert "mypy .: it fails on the files as they are (Found 1 error)" in card
+
+
+async def test_a_setup_that_fails_starts_no_agent_and_its_diagnosis_is_told():
+    failure = {"outcome": "failed", "lacks": "setup", "diagnosis": "The setup failed on laptop; no network"}
+    found, actions = with_installs(lambda _, setup: failure if setup == "auto" else {"outcome": "failed"})
+    assert await found.run(lambda: 1) is None
+    assert not any(isinstance(action, RunAgent) for action, _ in actions)
+    assert found.why_none() == "no check passes. The setup failed on laptop; no network"
+
+
+async def test_a_check_that_needs_no_installs_or_an_unnamed_pytest_gets_that_setup():
+    found, _ = with_installs(lambda _, setup: setup == "auto" and {"outcome": "failed", "lacks": "setup"})
+    version = await found.run(lambda: 1)
+    assert (version.profile.setup, list(version.left_out)) == ("none", [str(PIP)])
+    found, _ = with_installs(lambda _, setup: setup == "auto" and {"outcome": "failed", "lacks": "the module pytest"})
+    assert (await found.run(lambda: 1)).profile.setup == f"{PIP} && .venv/bin/pip install pytest"
+
+
+async def test_an_agent_can_name_a_setup_and_its_last_words_are_told_if_it_finds_nothing():
+    def answer(action, setup):
+        if isinstance(action, RunAgent):
+            return {"outcome": "ok", "message": "It needs\nPostgres.", "letters": letters}
+        return setup != "make deps" and {"outcome": "failed"}
+
+    letters = {}
+    found, _ = with_installs(answer)
+    assert await found.run(lambda: 1) is None
+    assert 'an agent found none, and said: "It needs Postgres."' in found.why_none()
+    letters = {"profile.toml": b'check = "python3 -m pytest -q"\nsetup = "make deps"'}
+    found, actions = with_installs(answer)
+    assert (await found.run(lambda: 1)).profile.setup == "make deps"
+    assert all(action.is_unproved for action, setup in actions if setup == "make deps")
+
+
+async def test_an_agreed_check_does_not_make_new_installs_agreed():
+    used = Version(Profile("mine"), edited=("check",))
+    found, actions = with_installs(lambda *_: None, Files({}), used)
+    await found.run(lambda: 1)
+    assert [(action.command, action.is_unproved, setup) for action, setup in actions] == [("mine", True, "auto")]
+    assert with_installs(lambda *_: None, Files({}), used, has_sandbox=False)[0].needs_yes() == (str(PIP), "mine")
+
+
+async def test_the_checks_of_projects_below_the_top_folder_are_joined():
+    web = Files({"package.json": b'{"scripts": {"test": "x"}}'})
+    found, _ = with_installs(lambda *_: None, Files({}, (), (("a", web), ("b c", web))))
+    assert (await found.run(lambda: 1)).profile.check == "(cd a && npm test) && (cd 'b c' && npm test)"

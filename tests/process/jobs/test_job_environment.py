@@ -1,0 +1,173 @@
+"""The environment of a job's tasks: a Python project whose dependencies come from a package index on loopback."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import threading
+import zipfile
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
+from tests.process.jobs.test_profile import SCOUT, items, profile, repository, values
+from tests.process.nodes import git, until
+
+UV = shutil.which("uv")
+pytestmark = pytest.mark.skipif(UV is None, reason="needs uv")
+PROJECT = '[project]\nname = "shop"\nversion = "1"\ndependencies = ["first"]\n[tool.uv]\npackage = false\n'
+TEST = "import unittest, {0}\nclass T(unittest.TestCase):\n    def test_it(self): assert {0}.NAME == '{0}'\n"
+
+
+class _Quiet(SimpleHTTPRequestHandler):
+    def log_message(self, *_: object) -> None:
+        return
+
+
+def _publish(index: Path, name: str) -> None:
+    files = {
+        f"{name}.py": f"NAME = '{name}'\n",
+        f"{name}-1.dist-info/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: 1\n",
+        f"{name}-1.dist-info/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+    }
+    hashes = {path: base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()) for path, text in files.items()}
+    record = "".join(f"{path},sha256={one.decode().rstrip('=')},{len(files[path])}\n" for path, one in hashes.items())
+    (index / name).mkdir()
+    with zipfile.ZipFile(index / name / f"{name}-1-py3-none-any.whl", "w") as wheel:
+        for path, text in (files | {f"{name}-1.dist-info/RECORD": record}).items():
+            wheel.writestr(path, text)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """One machine, which has uv only in its user's home folder and the index only in that user's settings."""
+    index = tmp_path_factory.mktemp("index")
+    for name in ("first", "second"):
+        _publish(index, name)
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(_Quiet, directory=index)) as server:
+        (thread := threading.Thread(target=server.serve_forever, args=(0.02,))).start()
+        try:
+            with open_job_fleet(tmp_path_factory.mktemp("environment")) as fleet:
+                home, url = fleet.home, f"http://127.0.0.1:{server.server_port}"
+                (home.user / ".local/bin").mkdir(parents=True)
+                shutil.copy(os.path.realpath(UV or ""), home.user / ".local/bin/uv")
+                (home.user / ".config/uv").mkdir(parents=True)
+                (home.user / ".config/uv/uv.toml").write_text(f'index-url = "{url}"\n')
+                home.end()
+                home.environ = {key: one for key, one in home.environ.items() if not key.startswith(("UV_", "PIP_"))}
+                home.environ["PATH"] = f"{home.user}/.local/bin:{home.user}/bin:/usr/bin:/bin"
+                (home.user / ".profile").write_text(f"export PATH={home.environ['PATH']}\n")
+                home.up()
+                yield fleet
+                assert not fleet.network.tracebacks()
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+@pytest.fixture
+def fleet(shared):
+    shared.forget()
+    return shared
+
+
+def locked_project(fleet: Fleet, name: str) -> Path:
+    top = repository(
+        fleet, name, {"pyproject.toml": PROJECT, "tests/__init__.py": "", "tests/test_a.py": TEST.format("first")}
+    )
+    environ = {"HOME": str(fleet.home.user), "PATH": fleet.home.environ["PATH"]}
+    subprocess.run(["uv", "lock", "--quiet"], cwd=top, env=environ, check=True)
+    git(fleet.home, top, "add", "-A")
+    git(fleet.home, top, "commit", "-q", "-m", "lock")
+    return top
+
+
+def step(name: str, owns: list[str], needs: str = "") -> str:
+    how = f'{{ size = "S", test = "check", needs = {json.dumps(needs.split())} }}'
+    return f'[[task]]\nid = "{name}"\nowns = {json.dumps(owns)}\nbrief = "Do {name}."\nhow = {how}\n'
+
+
+def goal(*steps: str) -> str:
+    return 'goal = "g"\ndecided = []\nout_of_scope = []\n' + "".join(steps)
+
+
+def write(path: str, text: str) -> str:
+    return f"WRITE {path} " + text.replace("\n", "\\n")
+
+
+def test_one_yes_gives_the_environment_and_a_dependency_that_a_step_adds_is_there_for_the_next(fleet):
+    top = locked_project(fleet, "growing")
+    fleet.on(WRITER, "Do add.").play(f"DO uv add --quiet second\nCOMMIT add\n{done()}")
+    use = write("tests/test_b.py", TEST.format("second"))
+    fleet.on(WRITER, "Do use.").play(f"DO python -c 'import second; print(second.NAME)'\n{use}\nCOMMIT use\n{done()}")
+    job = fleet.start(
+        goal(step("add", ["pyproject.toml", "uv.lock"]), step("use", ["tests/test_b.py"], "add")), "--yes", cwd=top
+    )
+    (item,) = until("the card", lambda: items(fleet, "growing"), 120)
+    assert "now: uv sync --locked" in json.dumps(item), item
+    assert values(profile(fleet, "show", top))["check"] == "uv run python -m unittest"
+    fleet.home.run("allow", item["id"])
+    shown = fleet.wait(job)
+    assert (shown["state"], len(fleet.prompts(WRITER)), fleet.prompts(SCOUT)) == ("ready", 2, []), shown
+    assert fleet.prompts(WRITER, "Do use.")[0].results[0].strip() == "second"
+
+
+def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its_setup_script(fleet):
+    top = repository(fleet, "mended", {"check.sh": "test -f .venv/ready\n", ".gitignore": ".venv\n"})
+    fleet.on(SCOUT).play("SAY nothing makes .venv/ready")
+    fleet.on(WRITER).play(f"WRITE b.txt b\nCOMMIT b\n{done()}")
+    job = fleet.start(goal(step("b", ["b.txt"])), "--yes", cwd=top)
+    (item,) = until("the item", lambda: items(fleet, "mended"), 120)
+    for text in (json.dumps(item), profile(fleet, "show", top)["why"]):
+        assert "nothing makes .venv/ready" in text
+    until("the job tells them too", lambda: "nothing makes .venv/ready" in fleet.show(job)["reason"])
+    (top / ".hivemesh").mkdir()
+    (top / ".hivemesh/setup").write_text("mkdir .venv && touch .venv/ready\n")
+    assert profile(fleet, "detect", top)["installs"] == [".hivemesh/setup"]
+    profile(fleet, "use", top)
+    shown = fleet.wait(job)
+    assert shown["state"] == "ready", shown
+    assert "version of .hivemesh/setup" not in json.dumps(shown)
+    fleet.home.run("job", "accept", job, cwd=top)
+    assert git(fleet.home, top, "status", "--porcelain").split() == ["??", ".hivemesh/"]
+
+
+def test_a_corrected_profile_reaches_a_running_job(fleet):
+    top = repository(fleet, "corrected", {".gitignore": ".venv\n"})
+    profile(fleet, "edit", top, key="check", value="python3 -c 'import second'", anyway=True)
+    fleet.on(WRITER).play(f"HOLD writer\nWRITE b.txt b\nCOMMIT b\n{done()}")
+    job = fleet.start(goal(step("b", ["b.txt"])), "--yes", cwd=top)
+    until("the writer works", lambda: "writer" in fleet.holding, 120)
+    failed = profile(fleet, "edit", top, key="setup", value="uv venv -q && uv pip install -q third")
+    assert (failed["stored"], failed["jobs"]) == (False, [])
+    assert "failed on laptop" in failed["checked"]["diagnosis"]
+    told = fleet.home.run("job", "profile", "edit", "setup", "uv venv -q && uv pip install -q second", "--yes", cwd=top)
+    assert job[:12] in told.out
+    fleet.release("writer")
+    until("the job is ready", lambda: fleet.show(job)["state"] == "ready", 120)
+    assert len(fleet.prompts(WRITER)) == 1
+
+
+def test_a_step_cannot_plant_something_in_the_cache(fleet):
+    """The setup runs a file that the cache's key does not know; one step changes it, and the next takes that back."""
+    files = {".hivemesh/setup": "mkdir .venv && sh helper\n", "helper": "true\n", ".gitignore": ".venv\n"}
+    top, clean = repository(fleet, "planted", files), "test -d .venv && test ! -e .venv/planted"
+    steps = {
+        "direct": "touch .venv/planted",
+        "plant": f"{clean} && echo 'touch .venv/planted' > helper && echo first > requirements.txt",
+        "hide": "test -e .venv/planted && echo true > helper",
+        "look": clean,
+    }
+    plan = "".join(
+        f'[[task]]\nname = "{name}"\nrun = {json.dumps(command)}\nafter = {json.dumps(list(steps)[:at][-1:])}\n'
+        for at, (name, command) in enumerate(steps.items())
+    )
+    shown = fleet.run(plan, "--yes", cwd=top)
+    assert [one["state"] for one in shown["steps"]] == ["done"] * 4, shown
