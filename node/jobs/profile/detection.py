@@ -211,7 +211,7 @@ class Detection:
     async def _with_other_setup(self) -> tuple[Check, Checked] | None:
         """Try again without the installs if they failed, or with pytest if the manifests do not name it."""
         installs, tried = self.prover.installs, dict(self.tried)
-        if self.setup != AUTO or "setup" in self.used.edited or self.prover.has_script or not installs:
+        if self.setup != AUTO or self.used.profile.setup or self.prover.has_script or not installs:
             return None
         failed = next((one for one in tried.values() if one.lacks == SETUP), None)
         with_pytest = f"{installs[0].command} && .venv/bin/pip install pytest"

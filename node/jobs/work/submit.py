@@ -48,7 +48,7 @@ from node.tasks.step import step_files
 
 KEPT_MAX = 64
 """Jobs whose repository is remembered, and commits whose setup script and installs are."""
-UNPROVED_NOTE = "you have not read this version of .hivemesh/setup, so it runs only in a sandbox, without carried files"
+UNPROVED_NOTE = "this version of .hivemesh/setup is new, so it runs only in a sandbox and without carried files"
 
 
 def key_of(context: TaskContext, action: str, part: str) -> Key:

@@ -142,22 +142,22 @@ def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its
 def test_a_corrected_profile_reaches_a_running_job(fleet):
     top = repository(fleet, "corrected", {".gitignore": ".venv\n"})
     profile(fleet, "edit", top, key="check", value="python3 -c 'import second'", anyway=True)
-    fleet.on(WRITER).play(f"HOLD writer\nWRITE b.txt b\nCOMMIT b\n{done()}")
+    fleet.on(WRITER).play(f"WRITE b.txt b\nCOMMIT b\n{done()}")
     job = fleet.start(goal(step("b", ["b.txt"])), "--yes", cwd=top)
-    until("the writer works", lambda: "writer" in fleet.holding, 120)
+    (item,) = until("the job asks", lambda: items(fleet, "corrected"), 120)
+    assert "the module second" in json.dumps(item)
     failed = profile(fleet, "edit", top, key="setup", value="uv venv -q && uv pip install -q third")
     assert (failed["stored"], failed["jobs"]) == (False, [])
     assert "failed on laptop" in failed["checked"]["diagnosis"]
     told = fleet.home.run("job", "profile", "edit", "setup", "uv venv -q && uv pip install -q second", "--yes", cwd=top)
     assert job[:12] in told.out
-    fleet.release("writer")
-    until("the job is ready", lambda: fleet.show(job)["state"] == "ready", 120)
+    until("the job is ready", lambda: fleet.show(job)["state"] == "ready", 60)
     assert len(fleet.prompts(WRITER)) == 1
 
 
 def test_a_step_cannot_plant_something_in_the_cache(fleet):
     """The setup runs a file that the cache's key does not know; one step changes it, and the next takes that back."""
-    files = {".hivemesh/setup": "mkdir .venv && sh helper\n", "helper": "true\n", ".gitignore": ".venv\n"}
+    files = {".hivemesh/setup": "mkdir .venv && cat h?lper | sh\n", "helper": "true\n", ".gitignore": ".venv\n"}
     top, clean = repository(fleet, "planted", files), "test -d .venv && test ! -e .venv/planted"
     steps = {
         "direct": "touch .venv/planted",

@@ -140,6 +140,7 @@ def test_an_edit_is_stored_if_it_passes_or_anyway_and_never_by_an_agent(fleet):
 
 def test_a_changed_manifest_makes_it_stale_and_only_changed_rows_are_reviewed(fleet):
     top = repository(fleet, "changing", {**ci("sh check.sh"), "check.sh": "true\n", "src/a": ""})
+    profile(fleet, "edit", top, key="setup", value="none", anyway=True)
     profile(fleet, "use", top, digest=profile(fleet, "detect", top)["digest"])
     (top / "Cargo.toml").write_text("[package]\n")
     found = profile(fleet, "show", top)

@@ -98,6 +98,55 @@ async def test_a_check_whose_program_the_sandbox_hides_says_how_to_show_it(tmp_p
         )
 
 
+async def test_a_failure_says_what_it_lacks_and_a_hidden_program_is_named_only_if_it_did_not_run(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        tool = tmp_path / "laptop-bin/uv"
+        tool.write_text("#!/bin/sh\necho 'sh: 1: other: not found'; exit 127\n")
+        tool.chmod(0o755)
+        hidden = await site.run(site.command("true && uv", is_check=True))
+        assert hidden.lacks == "the program uv"
+        assert f"on laptop; {tool} exists but is hidden" in hidden.diagnosis
+        assert "profile edit setup auto" in hidden.diagnosis
+        site.set(0, sandbox_read=(str(tool.parent),))
+        ran = await site.run(site.command("true && uv", is_check=True))
+        assert (ran.lacks, "hidden" in ran.reason + ran.diagnosis) == ("the program other", False)
+        red = await site.run(site.command("false", is_check=True))
+        assert (red.lacks, red.diagnosis) == ("", "")
+
+
+async def test_a_failed_setup_stops_a_task_unless_its_agent_may_mend_it(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        site.job = replace(site.job, setup="echo no such package; exit 3")
+        for action in (site.command("true"), site.agent("WRITE b.txt b")):
+            ended = await site.run(action)
+            assert (ended.outcome, ended.lacks, "no such package" in ended.tail) == ("failed", "setup", True)
+            assert "exit 3` failed on laptop" in ended.diagnosis
+        ended = await site.run(site.agent("DO cat $TMPDIR/setup-failed.log", setup_may_fail=True))
+        assert (ended.outcome, ended.lacks) == ("ok", "")
+        assert "$TMPDIR/setup-failed.log first" in site.models.turns[-1].text
+        assert "no such package" in site.models.turns[-1].results[0]
+
+
+async def test_the_setup_of_the_base_serves_other_commits_until_it_is_run_without_the_cache(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        site.job = replace(
+            site.job, setup="mkdir .venv && echo $(od -N8 -An /dev/urandom) > .venv/id", base=site.commit
+        )
+
+        async def made(commit: str, **more: bool) -> str:
+            ended = await site.run(site.command("cat .venv/id", commit=commit, is_check=True, **more))
+            await eventually(lambda: not any(tmp_path.glob("**/tasks/*/kept")))
+            return ended.tail.splitlines()[-1]
+
+        first = await made(site.commit)
+        other = (await site.run(site.agent("DO echo planted > .venv/id", "WRITE b.txt b"))).commit
+        assert (await made(other), await made(site.commit)) == (first, first)
+        anew = await made(other, without_cache=True)
+        assert anew != first
+        assert await made(other) == anew
+        assert await made(site.commit) not in (first, anew)
+
+
 async def test_slots_of_all_machines_are_kept_full_and_a_waiting_action_can_be_cancelled(tmp_path: Path):
     async with open_site(tmp_path, 2, sandbox=False) as site:
         for number in (0, 1):
@@ -198,7 +247,7 @@ async def test_what_nobody_agreed_to_gets_no_carried_files(tmp_path: Path):
     async with open_site(tmp_path, files={".hivemesh/setup": "echo set up\n"}) as site:
         site.set(0, carry=(".env",), carry_folder=str(tmp_path / "carry"))
         unagreed = await site.run(action := site.command("cat .env", is_check=True))
-        assert (unagreed.outcome, "set up" in unagreed.tail, "nobody has agreed" in site.started[action.id].note) == (
+        assert (unagreed.outcome, "set up" in unagreed.tail, "this version of .hivemesh/setup is new" in site.started[action.id].note) == (
             "failed",
             True,
             True,

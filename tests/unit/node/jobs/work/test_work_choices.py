@@ -94,7 +94,7 @@ def placed(*offers: Offer, **given: Any) -> str:
         options,
         lambda _: list(offers),
         placement,
-        read_requirements([one for one in placement.where if one != "sandbox"]),
+        read_requirements([one for one in placement.where if one not in ("sandbox", "installs")]),
     )
     return f"{found.kind}: {found.why}" if isinstance(found, NoSlot) else found.node[:1].decode()
 
@@ -116,6 +116,12 @@ def test_placement_by_load_wishes_platforms_and_avoidance():
         placed(a, offer("b", None, why_not="unreachable", is_away=True), where=("gpu",))
         == "away: no machine fits: a (no gpu); b (unreachable)"
     )
+
+
+def test_a_task_with_installs_goes_only_to_a_machine_that_can_run_them():
+    old, new = offer("a"), offer("b", replace(FREE, has_auto_setup=True), load=1)
+    assert (placed(old, new), placed(old, new, where=("installs",))) == ("a", "b")
+    assert "a (too old to install the project's dependencies" in placed(old, where=("installs",))
 
 
 def test_a_machine_that_asks_gets_one_task_and_only_when_the_others_are_full():

@@ -117,3 +117,12 @@ def test_lock_files_manifests_patches_and_pins_are_inputs_and_sources_are_not():
         )
     )
     assert not any(map(is_input, ("notes.txt", "src/main.py", "package.json.md", "fix.patch")))
+
+
+def test_linters_are_installed_only_on_request():
+    project = b'[dependency-groups]\ntests = ["pytest"]\ntyping = ["mypy"]\ndocs = ["sphinx"]\n'
+    folders, contents = list_folders(("pyproject.toml", "uv.lock")), {"pyproject.toml": project}
+    assert [plan_installs_untrusted(folders, "", contents, with_linters=one)[0].command for one in (False, True)] == [
+        "uv sync --locked --group tests",
+        "uv sync --locked --group tests --group typing",
+    ]
