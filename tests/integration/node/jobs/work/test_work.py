@@ -247,11 +247,11 @@ async def test_what_nobody_agreed_to_gets_no_carried_files(tmp_path: Path):
     async with open_site(tmp_path, files={".hivemesh/setup": "echo set up\n"}) as site:
         site.set(0, carry=(".env",), carry_folder=str(tmp_path / "carry"))
         unagreed = await site.run(action := site.command("cat .env", is_check=True))
-        assert (unagreed.outcome, "set up" in unagreed.tail, "this version of .hivemesh/setup is new" in site.started[action.id].note) == (
-            "failed",
-            True,
-            True,
-        )
+        assert (
+            unagreed.outcome,
+            "set up" in unagreed.tail,
+            "this version of .hivemesh/setup is new" in site.started[action.id].note,
+        ) == ("failed", True, True)
         await site.work.agree_setup(site.top, site.commit)
         assert (await site.run(site.command("cat .env", is_check=True, is_unproved=True))).outcome == "failed"
         assert "private" in (await site.run(site.command("cat .env", is_check=True))).tail
