@@ -456,6 +456,7 @@ class Capacity:
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
         has_auto_setup: A step can have automatic setup.
+        has_carry: The setting ``tasks.carry`` names files, for a step.
     """
 
     verdict: Word
@@ -478,6 +479,7 @@ class Capacity:
     brake: Word = field(default="", metadata=LATER)
     network: Word = field(default="", metadata=LATER)
     has_auto_setup: bool = field(default=False, metadata=LATER)
+    has_carry: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

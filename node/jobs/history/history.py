@@ -108,7 +108,7 @@ class History:
             ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined
         )
 
-    async def record(self, origin: Origin, record: Record, *, brief: str = "", tip: str = "", output: str = "") -> None:
+    async def record(self, origin: Origin, record: Record, *, brief: str = "", output: str = "") -> None:
         """Store a finished or flaky step, credit its lessons, and keep its troubles for the end of its job.
 
         Args:
@@ -116,7 +116,6 @@ class History:
             record: The step.
             brief: Its prompt.
             output: The output of its last failure.
-            tip: Not used.
         """
         await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
         if record.outcome == "flaky":

@@ -47,8 +47,8 @@ class Passes:
     async def keep(
         self, origin: Origin, action: RunCommand, profile: Profile | None, platform: str, ended: Ended
     ) -> None:
-        """Remember a pass."""
-        if (key := await self._key(origin, action, profile)) is not None:
+        """Remember a pass, unless it may rest on carried files: no hash of those may leave their machine."""
+        if not ended.has_carry and (key := await self._key(origin, action, profile)) is not None:
             tail = ended.tail[-TAIL_CHARS_MAX:].encode(errors="replace").decode()
             await self._database.write(
                 partial(store.put_pass, key=key, platform=platform, task=ended.task, tail=tail, now_ms=self._now_ms())

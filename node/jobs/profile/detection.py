@@ -21,7 +21,7 @@ from node.jobs.profile.detect.linters import tools_of
 from node.jobs.profile.proof import Prover, failures_text
 from node.jobs.profile.record import Checked, Version, with_proof
 from node.jobs.state.actions import RunAgent
-from node.jobs.work.lacks import SETUP
+from node.jobs.state.events import SETUP
 
 AGENT_TRIES = 2
 """Times that an agent is asked for a profile in one detection; then a person has to name the check."""

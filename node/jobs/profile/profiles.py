@@ -23,7 +23,7 @@ from node.jobs.plan.profile import AUTO, ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
 from node.jobs.plan.profile_keys import key_of as key_named
 from node.jobs.profile.detect.candidates import find_candidates_untrusted, sample_for
-from node.jobs.profile.detect.files import Files, read_files
+from node.jobs.profile.detect.files import read_files
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import (
@@ -40,7 +40,6 @@ from node.jobs.profile.record import (
     with_proof,
 )
 from node.jobs.profile.store import ProfileStore, key_of
-from node.tasks.environment.installers import is_input
 
 _REJECTED = "the proposal was rejected"
 
@@ -343,8 +342,6 @@ class Profiles:
         """
         record, files = self.record(repository), await trio.to_thread.run_sync(read_files, repository.top)
         profile = with_value(((of_proposal and record.proposal) or record.used).profile, key, value)
-        if not of_proposal:
-            profile = _with_first_setup(record, profile, key, files)
         command = "test_one" if key == "test_passed" else key
         sample = (
             sample_for(profile.test_one, files)
@@ -362,6 +359,14 @@ class Profiles:
             is_agreed = not of_proposal or (
                 key == command and (key == "setup" or profile.setup == record.used.profile.setup)
             )
+            is_first = key == "check" and not (of_proposal or record.is_in_use or profile.setup)
+            if is_first and prover.installs and prover.usual_setup:
+                installed = await prover.prove(command, replace(profile, setup=AUTO), is_agreed=True)
+                if installed.on:
+                    return replace(installed, setup=AUTO)
+                # The check may need only what the machines have.
+                plain = await prover.prove(command, profile, is_agreed=True)
+                return plain if plain.on else installed
             return await prover.prove(command, profile, is_agreed=is_agreed, sample=sample)
 
     async def edit(
@@ -380,13 +385,8 @@ class Profiles:
                 raise Usage("there is no proposal, or it would have no check", hint="hivemesh job profile show")
             used = record.used if of_proposal else with_edit(record.used, key, value, checked, now_ms)
             if key == "check" and not of_proposal:
-                return Record(
-                    record.project,
-                    record.top,
-                    replace(
-                        used, profile=_with_first_setup(record, used.profile, key, files), manifests=files.digests()
-                    ),
-                )
+                profile = replace(used.profile, setup=used.profile.setup or (checked.setup if checked else ""))
+                return Record(record.project, record.top, replace(used, profile=profile, manifests=files.digests()))
             return _settled(replace(record, used=used, proposal=proposal))
 
         record, live = await self._change(repository, change), self._of(key_of(repository))
@@ -531,13 +531,6 @@ class Profiles:
         with suppress(Refused):
             async with self._around.open_prover("profile-detect", repository) as prover:
                 await self._change(repository, partial(finish, await prover.prove("check", profile, is_agreed=True)))
-
-
-def _with_first_setup(record: Record, profile: Profile, key: str, files: Files) -> Profile:
-    """Give a first check that a person names the automatic setup, if the tree has something to install."""
-    has_installs = any(map(is_input, files.names)) or bool(record.proposal and record.proposal.installs)
-    is_first = key == "check" and not record.is_in_use and not profile.setup
-    return replace(profile, setup=AUTO) if is_first and has_installs else profile
 
 
 def _with_models(version: Version, rows: dict[str, ModelRow]) -> Version:

@@ -28,6 +28,7 @@ class Checked(Struct, frozen=True, omit_defaults=True):
             passed.
         tail: End of the output of a failure, else of a pass.
         lacks: What the environment of a failure lacked, and ``diagnosis`` the sentence about it.
+        setup: ``auto`` if a first check that a person named passed with the automatic setup, which it then keeps.
     """
 
     on: tuple[str, ...] = ()
@@ -38,6 +39,7 @@ class Checked(Struct, frozen=True, omit_defaults=True):
     tail: str = ""
     lacks: str = ""
     diagnosis: str = ""
+    setup: str = ""
 
 
 class Version(Struct, frozen=True, omit_defaults=True):

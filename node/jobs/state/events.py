@@ -9,6 +9,8 @@ from msgspec import Struct
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice, Profile
 
+SETUP = "setup"
+"""``Ended.lacks`` of a task whose setup failed."""
 QUARANTINE_RUNS = 5
 """Runs of a check in which only quarantined tests fail, before it counts as red."""
 
@@ -48,6 +50,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         output: More of a failed command's output than ``tail``, for the history, which clears it.
         is_quarantined: Only tests in quarantine failed.
         by_session: A role's session did the work, and ``task`` is the id of its message.
+        has_carry: Its machine may have added private files to its tree.
         lacks: What a failed task's environment seems to lack: ``setup`` if the setup failed and nothing else ran, else
             words such as ``the program uv`` or ``the module hypothesis``. Equal for the same cause.
         diagnosis: Sentences for the user about ``lacks``, with the remedy if one is known.
@@ -72,6 +75,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     output: str = ""
     is_quarantined: bool = False
     by_session: bool = False
+    has_carry: bool = False
     lacks: str = ""
     diagnosis: str = ""
 

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.jobs.state.actions import Record, RunCommand
-from node.jobs.state.events import QUARANTINE_RUNS, Ended, Failed
+from node.jobs.state.events import QUARANTINE_RUNS, SETUP, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
 from node.jobs.steps import commands, environment, escalation, models
 from node.jobs.steps.turn import Turn, brief
@@ -76,7 +76,7 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
     is_suspect = _is_suspect(turn, pending, check, event)
     if is_suspect and _look_further(turn, pending, replace(check, avoid=avoid), event):
         return None
-    if is_suspect and (pending.stage == "base" or (check.kind in _MUST_FAIL and event.lacks == environment.SETUP)):
+    if is_suspect and (pending.stage == "base" or (check.kind in _MUST_FAIL and event.lacks == SETUP)):
         return environment.obstacle_of(event, pending.name, is_written=True)
     if check.lacks and not event.lacks:
         turn.job.avoid = tuple(dict.fromkeys((*turn.job.avoid, *check.avoid[-1:])))[-AVOIDED_MAX:]
@@ -126,16 +126,14 @@ def _look_further(turn: Turn, pending: Pending, check: Check, event: Ended) -> b
     """
     job, step = turn.job, turn.job.steps.get(pending.step)
     if not check.without_cache:
-        lacked = "its setup failed" if event.lacks == environment.SETUP else f"it lacked {event.lacks}"
+        lacked = "its setup failed" if event.lacks == SETUP else f"it lacked {event.lacks}"
         turn.log(pending.step, f"a check runs again without the setup's cache, because {lacked}")
         run(turn, pending.step, pending.stage, replace(check, without_cache=True, avoid=check.avoid[:-1]), pending.node)
     elif not check.lacks and job.machines > 1:
         run(turn, pending.step, pending.stage, replace(check, lacks=event.lacks))
     elif step is None or check.kind in _MUST_FAIL:
         return False
-    elif (
-        check.kind == "run" and event.lacks != environment.SETUP and not re.fullmatch(r"the program [^/]+", event.lacks)
-    ):
+    elif check.kind == "run" and event.lacks != SETUP and not re.fullmatch(r"the program [^/]+", event.lacks):
         return False  # A step's own command may name just what the step is to write.
     else:
         command = check.text if check.kind == "run" else commands.profile_of(job).check or check.text
@@ -209,7 +207,7 @@ def _reason(check: Check, event: Ended) -> str:
         return f"{label(check)} {how} on the step's start with only the new test files, so it proves nothing."
     if check.kind == "red_before":
         return f"{label(check)} passes without the step's work, so it proves nothing."
-    if event.lacks == environment.SETUP:
+    if event.lacks == SETUP:
         return f"{label(check)} could not run, because the setup fails on the result."
     if event.lacks:
         return f"{label(check)} lacks {brief(event.lacks, 100)}, which the setup does not install from the result."

@@ -9,14 +9,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from node.jobs.state.events import Ended
+from node.jobs.state.events import SETUP, Ended
 from node.jobs.state.job import Failure, Obstacle, Step
 from node.jobs.steps import escalation, graph
 from node.jobs.steps.prompts import quoted
 from node.jobs.steps.turn import Turn, awaited, brief
 
-SETUP: Final = "setup"
-"""``Ended.lacks`` of a task whose setup failed."""
 _REPORTED: Final = "reported"
 """The cause of a fault of which only a writer's words tell."""
 _REMEDY: Final = (

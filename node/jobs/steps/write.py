@@ -10,13 +10,15 @@ from node.jobs.plan.agent_reports import DoneReport, parse_done_untrusted
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Offer, Quote, RunAgent, RunCommand
-from node.jobs.state.events import Ended, Failed
+from node.jobs.state.events import SETUP, Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
 from node.jobs.steps import budget, commands, documents, environment, escalation, graph, models, prompts
 from node.jobs.steps.turn import Turn, brief
 
 REPORT_TURNS_MAX: Final = 3
 MESSAGE_MAX: Final = 2000
+QUESTION: Final = "The agent has a question."
+"""The reason of an attempt that ends although nothing is wrong with its work."""
 _SIZES: Final = {"S": (40, 20 * 60), "M": (150, 60 * 60), "hub": (150, 60 * 60)}
 """Tool calls and seconds after which the writer of a planned step is told to finish."""
 _ENDS: Final = {
@@ -86,7 +88,7 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
         step.next = "resume" if step.next == "same" else step.next
         escalation.park(turn, step, Obstacle("Its task was cancelled."))
         return
-    if event.lacks == environment.SETUP:
+    if event.lacks == SETUP:
         environment.on_setup_failed(turn, step, event, pending.name)
         return
     _keep(step, pending, event)
@@ -168,7 +170,7 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             is_begun=bool(step.began) or step.is_fix,
             offer=_offer(job, step) if plan.role and stage == "write" else None,
             without_cache=step.without_cache,
-            setup_may_fail=step.commit != step.start or job.base_lacks == environment.SETUP,
+            setup_may_fail=step.commit != step.start or job.base_lacks == SETUP,
         )
     )
 
@@ -269,7 +271,7 @@ def _read_report(turn: Turn, step: Step, pending: Pending, event: Ended) -> None
             return
     step.without_cache = False
     if report is not None and report.blocked:
-        reason = "The agent has a question." if report.blocked == "question" else "The agent finds the step too large."
+        reason = QUESTION if report.blocked == "question" else "The agent finds the step too large."
         escalation.fail(turn, step, Failure("blocked", reason, report.text[:4096], "the agent"), is_final=True)
         return
     if report is not None and needs_test:

@@ -13,8 +13,8 @@ from node.base.messages.steps import StepReport
 from node.base.messages.tasks import SETUP_PATH, has_result
 from node.base.operations.protocol import NOTE
 from node.jobs.plan.profile import Choice
-from node.jobs.state.events import Ended, Started
-from node.jobs.work.lacks import SETUP, find_lack_untrusted
+from node.jobs.state.events import SETUP, Ended, Started
+from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state.context import TaskContext
@@ -101,6 +101,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         context_tokens=report.context_tokens,
         took_ms=max(0, (task.ended_ms or 0) - task.started_ms) if task.started_ms else 0,
         outside=redact(report.outside),
+        has_carry=step.has_carry,
         lacks=lacks,
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-SETUP = "setup"
-"""What a task lacks whose setup failed."""
 SEARCHED_CHARS_MAX = 64 << 10
 """Characters at the end of an output in which a missing program or package is looked for."""
 _LINE_CHARS_MAX = 400

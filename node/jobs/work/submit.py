@@ -276,7 +276,12 @@ def spec_for_slot(
         agent=agent,
         # A task with installs goes to no other machine; one without them does as well with the tools that are there.
         auto_setup=spec.auto_setup if slot.capacity.has_auto_setup else None,
-        step=replace(spec.step, platform=slot.capacity.platform, note=truncate("; ".join(filter(None, notes)), 400)),
+        step=replace(
+            spec.step,
+            platform=slot.capacity.platform,
+            has_carry=slot.capacity.has_carry,
+            note=truncate("; ".join(filter(None, notes)), 400),
+        ),
     )
 
 

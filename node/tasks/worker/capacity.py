@@ -113,6 +113,7 @@ class CapacityServer:
                 brake=wait.reason if wait else "",
                 network=context.settings.network,
                 has_auto_setup=context.has_mounts or context.sandbox == "none",
+                has_carry=bool(context.settings.carry),
             )
         if cluster is not None:
             return replace(capacity, gpu=any("gpu" in option for option in cluster.options), busy=0, waiting=0)

@@ -139,6 +139,27 @@ def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its
     assert git(fleet.home, top, "status", "--porcelain").split() == ["??", ".hivemesh/"]
 
 
+def test_a_first_check_that_a_person_names_gets_the_installs_only_if_it_passes_with_them(fleet):
+    found = profile(fleet, "edit", locked_project(fleet, "named"), key="check", value="python -m unittest")
+    assert values(found) == {"check": "python -m unittest", "setup": "auto"}
+    top = repository(fleet, "unneeded", {"pyproject.toml": PROJECT.replace("first", "absent"), "uv.lock": ""})
+    assert values(profile(fleet, "edit", top, key="check", value="true")) == {"check": "true"}
+
+
+def test_a_pass_on_a_machine_with_carried_files_is_not_reused(fleet):
+    top = repository(fleet, "carrying", {})
+    carried = fleet.home.home / "carry" / "carrying" / ".env"
+    carried.parent.mkdir(parents=True)
+    fleet.home.run("config", "add", "tasks.carry", ".env", "--yes")
+    try:
+        for text, state in (("right", "done"), ("wrong", "needs_human")):
+            carried.write_text(text)
+            shown = fleet.run('[[task]]\nname = "a"\nrun = "echo a > a"\nverify = "grep right .env"\n', cwd=top)
+            assert shown["steps"][0]["state"] == state, shown
+    finally:
+        fleet.home.run("config", "unset", "tasks.carry")
+
+
 def test_a_corrected_profile_reaches_a_running_job(fleet):
     top = repository(fleet, "corrected", {".gitignore": ".venv\n"})
     profile(fleet, "edit", top, key="check", value="python3 -c 'import second'", anyway=True)

@@ -237,7 +237,7 @@ async def test_no_run_for_smooth_work_a_command_a_question_or_the_environment(sh
     await shop.record(
         "j", step="asks", attempts=2, notes=("The agent has a question.", "Which port?"), output="Which port?"
     )
-    await shop.record("j", "cancelled", step="lacks", notes=("The agent lacks something on its machine.",))
+    await shop.record("j", "cancelled", step="lacks")
     check = RunCommand(id="x", step="lacks", commit="c", command="pytest", is_check=True)
     ended = Ended(id="x", outcome="failed", output=failing(1), lacks="the module hypothesis")
     await shop.history.checked(shop.origin("j"), check, None, "linux", ended)
