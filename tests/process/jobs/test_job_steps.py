@@ -13,7 +13,9 @@ FILES = {"check.sh": RUN_ALL, "tests/old.sh": "test ! -e broken\n"}
 
 @pytest.fixture(scope="module", params=KINDS)
 def shared(request, tmp_path_factory):
-    with open_job_fleet(tmp_path_factory.mktemp("steps"), **of_kind(request.param, 2)) as fleet:
+    # The distiller runs after its job, so it would appear among the next test's agents.
+    folder = tmp_path_factory.mktemp("steps")
+    with open_job_fleet(folder, **of_kind(request.param, 2), settings="hive.distil = false") as fleet:
         yield fleet
 
 
