@@ -59,7 +59,7 @@ def test_the_distiller_spends_only_what_the_steps_have_left_and_its_cost_is_the_
             "all is distilled",
             lambda: (
                 not database.execute(
-                    "SELECT 1 FROM dossier WHERE body IS NOT NULL AND id LIKE ?", (f"{job}%",)
+                    "SELECT 1 FROM dossier WHERE body IS NOT NULL AND id LIKE ?", (f"%{job}%",)
                 ).fetchall()
             ),
         )
