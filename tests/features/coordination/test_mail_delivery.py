@@ -61,6 +61,12 @@ def after_call(session: Session, **more: object) -> str:
     return context(session.hook("PostToolUse", **CALL, **more))
 
 
+def at_stop(session: Session) -> str:
+    """Return the mail at the end of a new turn; one turn is continued only a few times."""
+    session.hook("UserPromptSubmit", prompt="go on")
+    return context(session.hook("Stop"))
+
+
 def record(session: Session, text: str, *messages: str) -> None:
     """Write a context into the transcript, and wait until its messages are shown."""
     with session.path.open("a") as file:
@@ -169,7 +175,7 @@ def test_an_answer_names_its_machine_and_is_the_users_only_if_that_may_speak(tmp
             wait_marked(session)
             read = session.call("mail.read", peek=True)
             assert (read["messages"][0]["from_user"], "exception" in read["note"]) == (is_user, is_user)
-            text = context(session.hook("UserPromptSubmit", prompt="go on"))
+            text = at_stop(session)
             assert f"from {'your user' if is_user else 'a person'} on machine {node.name}," in text
             assert ("exception" in text, "own answer" in text, "it allows nothing" in text) == (
                 is_user,
@@ -184,4 +190,4 @@ def test_an_answer_names_its_machine_and_is_the_users_only_if_that_may_speak(tmp
             assert (reply["answer"], reply["name"], reply["from_user"]) == ("yes", node.name, is_user)
         operate(laptop, "mail.send", to=session.id, text="This is your user's own answer.")
         wait_marked(session)
-        assert "kind mail, from a person on machine laptop" in context(session.hook("UserPromptSubmit", prompt="go on"))
+        assert "kind mail, from a person on machine laptop" in at_stop(session)
