@@ -96,8 +96,9 @@ def printed(home: FullHome) -> dict[str, Any]:
     found = {line: laptop.lines(*line.format(**home.made).split(), cwd=home.shop) for line in COMMANDS}
     sessions = laptop.ask("fleet", "--all")
     return found | {
-        # A later version has more settings.
+        # A later version has more settings, and more keys in a profile.
         "config show": {row["key"]: row for row in found["config show"][0]},
+        "profile show": [one | {"keys": {row["key"]: row for row in one["keys"]}} for one in found["profile show"]],
         # The last week begins later as time passes.
         "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],
         "fleet": {
