@@ -24,7 +24,7 @@ from node.base.messages.steps import (
     StepFiles,
     StepReport,
 )
-from node.base.messages.tasks import TASK_MESSAGES, TaskSpec
+from node.base.messages.tasks import TASK_MESSAGES, TaskSpec, has_setup
 from node.base.peers.channels import receive_message
 from node.base.system.files import inner_place
 from node.base.system.open_at import open_file, read_file
@@ -51,7 +51,7 @@ def is_valid_step(spec: TaskSpec) -> bool:
     """Return whether the terms of a received task, if it has any, fit the rest of it."""
     if (step := spec.step) is None:
         return True
-    only_reads = spec.agent is not None and not spec.setup and step.drops_changes
+    only_reads = spec.agent is not None and not has_setup(spec) and step.drops_changes
     return (
         spec.terminal is None
         and spec.tree is not None

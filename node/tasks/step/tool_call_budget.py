@@ -14,6 +14,7 @@ import trio
 
 from node.base.agents.catalog import GATE, QUESTIONS
 from node.base.messages.steps import StepSpec
+from node.base.messages.tasks import has_setup
 from node.base.storage.checksummed import write_object
 from node.base.system.processes import stat_fields
 from node.tasks.agent.monitor import AgentMonitor
@@ -91,7 +92,7 @@ async def watch_step(
     context: TaskContext, task: Task, is_waiting: Callable[[], bool], end: Callable[[str], Awaitable[object]]
 ) -> None:
     """Follow the agent of a running step until it has to be ended. Time in which it waits for a person, the setup
-    script or its second sandbox does not count.
+    or its second sandbox does not count.
 
     Args:
         context: Shared dependencies of the task code.
@@ -108,7 +109,7 @@ async def watch_step(
         while True:
             news, now_s = context.signals.next_output(task.key), trio.current_time()
             has_output, calls = monitor.read(), monitor.account.steps
-            waits = is_waiting() or (bool(task.spec.setup) and not monitor.account.session)
+            waits = is_waiting() or (has_setup(task.spec) and not monitor.account.session)
             elapsed_s, before_s = elapsed_s + (0 if waits else now_s - before_s), now_s
             if has_output or waits:
                 activity.last_s = now_s

@@ -104,6 +104,14 @@ async def test_a_reviewer_runs_code_that_reaches_neither_verdict_nor_network_nor
             assert before == (1 if round_ == "without a cache" else 2)
 
 
+async def test_the_code_that_a_reviewer_runs_has_the_installs_of_the_profile(tmp_path: Path, agent: str):
+    async with open_site(tmp_path, real=True) as site:
+        site.job = replace(site.job, setup="mkdir .venv && echo installed > .venv/dependency")
+        await site.run(reviewer(site, agent, run_code("cat .venv/dependency"), "DO ls -A", verdict("approve")))
+        ran, own, _ = site.models.turns[0].results
+        assert ("installed" in ran, ".venv" in own) == (True, False), (ran, own)
+
+
 async def test_running_code_is_no_stall_and_is_bounded(tmp_path: Path, agent: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMAND_S", 12)
     monkeypatch.setattr("node.tasks.worker.second_sandbox.COMMANDS_MAX", 1)

@@ -131,6 +131,14 @@ async def test_an_agent_is_stalled_only_without_output_child_and_processor_time(
         assert "for ever" in site.models.holding
 
 
+async def test_the_installs_of_a_profile_are_not_the_agents_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.tasks.step.tool_call_budget.LOOK_S", 0.2)
+    async with open_site(tmp_path, real=False) as site:
+        site.job = replace(site.job, setup="sleep 9")
+        ended = await site.run(site.agent("SAY Made it.", choice=Choice("claude"), polite_s=5))
+        assert (ended.outcome, ended.message) == ("ok", "Made it."), ended
+
+
 @pytest.mark.parametrize(("agent", "real"), REAL)
 async def test_real_agents_write_letters_with_their_own_tools(tmp_path: Path, agent: str, real: bool):
     write = {
