@@ -45,7 +45,7 @@ from node.jobs.steps import (
     write,
 )
 from node.jobs.steps.prompts import DONE
-from node.jobs.steps.turn import Turn, is_working, listed
+from node.jobs.steps.turn import ENTRY_CHARS_MAX, Turn, brief, is_working, listed
 
 LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more", "promote")
 TASKS_MAX: Final = 12
@@ -199,7 +199,7 @@ def _on_started(turn: Turn, event: Started) -> None:
     pending.since = turn.now
     if pending.is_dropped:
         return
-    if event.note:
+    if event.note and all(one.text != brief(event.note, ENTRY_CHARS_MAX) for one in turn.job.log):
         turn.log(pending.step, event.note)
     if not pending.is_lead and pending.stage in ("write", "test"):
         step = turn.job.steps[pending.step]

@@ -23,6 +23,7 @@ from node.jobs.lead.documents import cautions_of
 from node.jobs.service.check_claims import check_delivery
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
+from node.jobs.steps.turn import brief
 from node.sessions.feature import WATCHER
 from node.tasks.apply.plan import MergePlan
 from node.tasks.feature import TASKS
@@ -101,7 +102,7 @@ async def _accept(node: Node, jobs: FleetJobs, call: Call) -> object:
         if order is not None:
             check_order(job, order)
         title, check = (
-            f"Merge job: {one_line(job.text, TITLE_CHARS_MAX)}",
+            f"Merge job: {brief(one_line(job.text, 4 * TITLE_CHARS_MAX), TITLE_CHARS_MAX)}",
             partial(check_delivery, job, job_branch, call),
         )
         done = await accept(

@@ -367,7 +367,7 @@ class World:
             weakened=tuple(f"{path} is removed" for path in changed if path.startswith("tests/") and path not in new),
             markers=tuple(path for path in changed if MARKER in new.get(path, "")),
             changed_tests=tuple(f"{path}:" for path in changed if path.startswith("tests/") and path in old),
-            red=self.commit(old | tests, action.old) if action.test else "",
+            red=self.commit(old | tests, action.old) if action.test or action.needs_tests_only else "",
         )
 
     def _merge(self, action: a.Merge) -> e.Merged:

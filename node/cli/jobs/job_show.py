@@ -31,14 +31,13 @@ LOG_SHOWN_MAX = 8
 """Entries of the log that are printed without ``--log``, the last."""
 REASON_LINES_MAX = 6
 """Lines of a failed check's reasons that are printed without ``--log``, the last."""
-_RUNNING = {
+_CHECKS = {"red": "must fail without the code", "prove": "the new test", "control": "check with the old tests"}
+_RUNNING = _CHECKS | {
     "write": "writing",
     "test": "writing the test",
     "red": "the new test without the code",
-    "prove": "the new test",
     "run": "verify",
     "agent": "verify",
-    "control": "check with the old tests",
     "full": "check",
     "plan": "planning",
     "lead": "the lead's turn",
@@ -261,8 +260,8 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
         attempt = f"try {check['attempt']}: " * is_whole
         lines.append(
             (
-                f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  {check['kind']}: "
-                f"{' '.join(check['text'].split())}"
+                f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  "
+                f"{_CHECKS.get(check['kind'], check['kind'])}: {' '.join(check['text'].split())}"
             ).removesuffix(": ")
         )
         if check["verdict"] != "pass" or is_whole:

@@ -83,9 +83,8 @@ def took(task: Mapping[str, Any], now: datetime) -> str | None:
 def what(task: Mapping[str, Any]) -> str:
     """Return the command, quoted for a shell, or the prompt of an agent; of a job's task, first its job and step."""
     if task.get("job"):
-        return (
-            f"{str(task['job'])[:12]}/{task.get('step') or ''}: {task['argv'][-1] if task['argv'] else task['agent']}"
-        )
+        name = f"{str(task['job'])[:12]}/{task.get('step') or ''}".removesuffix("/")
+        return f"{name}: {task['argv'][-1] if task['argv'] else task['agent']}"
     return shlex.join(str(word) for word in task["argv"]) if task["argv"] else str(task["prompt"] or "")
 
 

@@ -80,7 +80,7 @@ async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspec
             red=red,
         )
 
-    red = await write_tests_only(objects, action, changes, texts) if action.test else ""
+    red = await write_tests_only(objects, action, changes, texts) if action.test or action.needs_tests_only else ""
     return await trio.to_thread.run_sync(judge)
 
 

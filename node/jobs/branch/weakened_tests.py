@@ -28,7 +28,8 @@ _CASE = re.compile(
     r"\b(?:def|function)[ \t]+(test\w{0,200})"
     r"|^func[ \t]+(?:\([^)\n]{0,200}\)[ \t]*)?((?:Test|Fuzz|Example|test)\w{0,200})"
     rf"|{_ATTRIBUTE}(?:(?!{_ATTRIBUTE})(?s:.)){{0,300}}?\b(?:fn|fun|void|Task)[ \t]+(\w{{1,200}})"
-    r"|(?<![\w.])(?:x?it|x?test|specify|scenario)(?:\.\w{1,20})?[ \t(]{1,3}['\"`]([^'\"`\n]{1,200})"
+    r"|(?<![\w.])(?:(?:t|tap|Deno)\.)?(?:x?it|x?test|specify|scenario)(?:\.\w{1,20})?"
+    r"[ \t(]{1,3}['\"`]([^'\"`\n]{1,200})"
     r"|\bTEST(?:_[FP])?\(([\w, ]{1,200})\)",
     re.MULTILINE,
 )
@@ -46,7 +47,16 @@ _ASSERTION = re.compile(
     r"ASSERT)_\w{1,40}|XCTAssert\w{0,40})\b"
 )
 _COMMENT = re.compile(r"^[ \t]{0,200}(?:#(?!\[)|//(?!go:)).*", re.MULTILINE)
-_IMPORT = re.compile(r"(?:import \S|from \S+ import |use \w|(?:const|var|let) [^=]{1,200}= require\()[^;]*;?|")
+_IMPORTS = tuple(
+    re.compile(f"{form};?")
+    for form in (
+        r"from (?P<source>\S+) import (?P<names>[^;]+)",
+        r"import (?P<names>[^;]+) from (?P<source>[^\s;]+)",
+        r"import (?P<source>)(?P<names>[^;]+)",
+        r"(?:const|var|let) (?P<names>[^=;]+)= require\((?P<source>[^();]+)\)(?:\.\w+)?",
+        r"use (?P<source>(?:\w+::)*)(?P<names>[^;]+)",
+    )
+)
 _RUST_TESTS = re.compile(
     r"^(?:#\[[^\n]{0,200}\n){0,8}#\[cfg\(test\)\]\s{0,200}(?:#\[[^\n]{0,200}\n){0,8}(?:pub )?mod \w+(?: \{|;)",
     re.MULTILINE,
@@ -90,7 +100,7 @@ def find_weakened(files: Iterable[tuple[str, str, str | None]]) -> list[str]:
 
 def changed_lines(files: Iterable[tuple[str, str, str | None]]) -> list[str]:
     """List the lines that a change removes from existing tests or puts into them, each file's behind its name. New
-    tests and imports are left out. ``files`` is as for :func:`find_weakened`.
+    tests, and imports of new names, are left out. ``files`` is as for :func:`find_weakened`.
     """
     found: list[str] = []
     for path, before, after in files:
@@ -103,10 +113,23 @@ def changed_lines(files: Iterable[tuple[str, str, str | None]]) -> list[str]:
 
 def _rewritten(before: str, after: str) -> Iterator[str]:
     old, new = ([line.rstrip() for line in text.split("\n")] for text in (before, after))
-    known = _cases(before).keys()
+    known, words = _cases(before).keys(), {"*", *re.findall(r"\w+", before)}
+    imported = {one for line in old for one in _imported(line)}
     for removed, added in _hunks(old, new):
-        for sign, lines in (("-", removed), ("+", added if any(removed) else _without_new_tests(added, known))):
-            yield from (f"{sign} {line.strip()}" for line in lines if not _IMPORT.fullmatch(line.strip()))
+        yield from (f"- {line.strip()}" for line in removed if line.strip() and not _imported(line))
+        for line in filter(str.strip, added if any(removed) else _without_new_tests(added, known)):
+            # An import that takes the place of a name in use changes what the old tests call.
+            names = _imported(line)
+            if not names or any(name in words for _, name in names - imported):
+                yield f"+ {line.strip()}"
+
+
+def _imported(line: str) -> set[tuple[str, str]]:
+    """Return the origin and the local name of all that a line imports; empty if it is no import."""
+    text = line.strip()
+    found = next(filter(None, (form.fullmatch(text) for form in _IMPORTS)), None) if len(text) < 500 else None
+    parts = (re.findall(r"\w+|\*", part) for part in found["names"].split(",")) if found else ()
+    return {(" ".join((found["source"], *part)), part[-1]) for part in parts if part} if found else set()
 
 
 def _without_new_tests(lines: list[str], known: Collection[str]) -> list[str]:

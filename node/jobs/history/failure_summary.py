@@ -61,7 +61,7 @@ class Distilled(Struct, frozen=True):
     files: tuple[str, ...] = ()
 
 
-def troubles_of(record: Record, brief: str, output: str) -> list[tuple[str, str]]:
+def troubles_of(record: Record, brief: str, output: str, summary: str) -> list[tuple[str, str]]:
     """Describe what went wrong in an agent's step, as titled texts; none if its work had no fault."""
     # The notes of a merged step end with the output of its last failure, which may be the agent's question.
     notes = [note for note in record.notes if note != output and note != QUESTION]
@@ -72,6 +72,7 @@ def troubles_of(record: Record, brief: str, output: str) -> list[tuple[str, str]
         ("Its brief", brief),
         ("Files that it changed", "\n".join(record.changed)),
         ("Its last failure", output),
+        ("Its writer's last summary", summary),
         *(("Trouble", note) for note in notes),
     ]
 

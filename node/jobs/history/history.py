@@ -108,7 +108,9 @@ class History:
             ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined
         )
 
-    async def record(self, origin: Origin, record: Record, *, brief: str = "", output: str = "") -> None:
+    async def record(
+        self, origin: Origin, record: Record, *, brief: str = "", output: str = "", summary: str = ""
+    ) -> None:
         """Store a finished or flaky step, credit its lessons, and keep its troubles for the end of its job.
 
         Args:
@@ -116,13 +118,14 @@ class History:
             record: The step.
             brief: Its prompt.
             output: The output of its last failure.
+            summary: Its writer's last words, which tell how that was mended.
         """
         await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
         if record.outcome == "flaky":
             await self._quarantine.review(origin)
             return
         await self._lessons.credit_step(origin, record)
-        if sections := troubles_of(record, brief, output):
+        if sections := troubles_of(record, brief, output, summary):
             await self._distiller.note(origin.job, record.step, sections)
 
     async def end(self, origin: Origin, state: str, reason: str = "", commit: str = "") -> None:

@@ -17,7 +17,7 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Decision, Gate
-from node.jobs.steps.commands import left_out
+from node.jobs.steps.commands import is_unproved, left_out
 from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
 
@@ -72,8 +72,9 @@ def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
 
 
 def cautions_of(job: Job) -> list[str]:
-    """List what a person should read before accepting a job: changed tests, files left out, and open findings."""
+    """List what a person should read before accepting a job: changed or weak tests, files left out, open findings."""
     tests, strays, findings = [], [], [f"  {_line(finding_line(one), 700)}" for one in job.lead.findings]
+    unproved = [name for name, step in job.steps.items() if step.state == "done" and is_unproved(step)]
     for name, step in job.steps.items():
         if step.state == "done":
             tests += [f"  {'  ' * one.startswith(('- ', '+ '))}{_line(one)}" for one in step.changed_tests]
@@ -81,7 +82,8 @@ def cautions_of(job: Job) -> list[str]:
             strays += [f"  {name}: {_line(listed(paths, 20))}"] if (paths := left_out(job, step)) else []
             findings += [f"  {name}: {_line(finding_line(one), 700)}" for one in step.findings]
     parts = (
-        ("Existing tests that changed:", tests),
+        ("Changes in existing test files:", tests),
+        ("No test fails without the code of these steps:", [f"  {name}" for name in unproved]),
         ("Changes left out, because the step did not own these files:", strays),
         ("Open findings of the reviews:", findings),
     )

@@ -97,7 +97,8 @@ class ActionRunner:
         if isinstance(action, Record):
             step = run.job.steps.get(action.step)
             brief, output = step.plan.prompt if step else "", step.failure.output if step and step.failure else ""
-            await self.history.record(history_origin(run.job, run.origin), action, brief=brief, output=output)
+            origin, summary = history_origin(run.job, run.origin), step.message if step else ""
+            await self.history.record(origin, action, brief=brief, output=output, summary=summary)
             return Done(id=action.id)
         if isinstance(action, Ask):
             await self._ask(run, action)

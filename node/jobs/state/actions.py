@@ -157,6 +157,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
         protect: Patterns that this step must not change, even if it owns them.
         protected: The profile's additions to the paths that only an exact entry of ``owns`` opens.
         test: The name of a test that must fail without the step's code.
+        needs_tests_only: The commit with only the result's tests is wanted, although no test is named.
         verifiers: The step's own commands, which run in ``cwd``; only the scripts that they run are pinned.
     """
 
@@ -168,6 +169,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
     generated: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     test: str = ""
+    needs_tests_only: bool = False
     verifiers: tuple[str, ...] = ()
     cwd: str = ""
 

@@ -20,6 +20,14 @@ AVOIDED_MAX: Final = 16
 NO_VERDICT: Final = frozenset({"lost", "limited", "refused", "cancelled"})
 HOPELESS: Final = frozenset({"refused", "cancelled"})
 _MUST_FAIL: Final = frozenset({"red", "red_before"})
+_MEANINGS: Final = {
+    ("red", True): ": it fails without the step's code",
+    ("red", False): ": no test fails without the step's code",
+    ("control", True): ": it passes with the old tests too",
+    ("control", False): ": it fails with the old tests",
+}
+_EXCERPT_CHARS_MAX: Final = 400
+_STACK_FRAME: Final = re.compile(r"\s+at \S.*:\d+\)?(?: \{)?")
 _NOT_FOUND: Final = re.compile(
     r"ERROR: (?:file or directory )?not found|no tests ran|\d deselected in |Ran 0 tests|NO TESTS RAN"
     r"|_FailedTest(?s:.)*?(?:has no attribute|No module named) '(?:[\w.]*\.)?[tT]est\w*'"
@@ -101,7 +109,7 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
             event.outcome == "ok"
         )
     else:
-        reasons = [_reason(check, event), event.tail[-300:].strip()]
+        reasons = [_reason(check, event), _excerpt(event.tail)]
     return Result(
         check.kind,
         brief(check.text, 200),
@@ -111,6 +119,13 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
         task=event.task or pending.task,
         is_flaky=is_flaky,
     )
+
+
+def _excerpt(output: str) -> str:
+    """Return the last whole lines of an output, without the stack frames that would push its cause out."""
+    text = "\n".join(line for line in output.split("\n") if line.strip() and not _STACK_FRAME.fullmatch(line[:400]))
+    end = text[-_EXCERPT_CHARS_MAX:]
+    return (end.partition("\n")[2] or end if end != text else end).strip()
 
 
 def _is_suspect(turn: Turn, pending: Pending, check: Check, event: Ended) -> bool:
@@ -148,7 +163,7 @@ def _compared(turn: Turn, pending: Pending, check: Check, event: Ended) -> Resul
     if event.lacks == check.lacks:
         words = turn.job.steps[pending.step].message
         return environment.obstacle_of(event, pending.name, last_words=words, is_written=True)
-    reasons = (check.failure.reason, check.failure.output[-300:].strip())
+    reasons = (check.failure.reason, _excerpt(check.failure.output))
     return Result(check.kind, brief(check.text, 200), False, reasons=tuple(filter(None, reasons)))
 
 
@@ -180,6 +195,7 @@ def describe(result: Result) -> str:
     """Put a verdict into one line."""
     word = "flaky" if result.is_flaky else "pass" if result.passed else "fail"
     why = f": {result.reasons[0]}" if result.reasons and result.kind in ("model", "agent", "review") else ""
+    why = _MEANINGS.get((result.kind, result.passed), why)
     return f"{result.kind} {word}" + (f" ({brief(result.text, 80)})" if result.text else "") + why
 
 

@@ -29,7 +29,7 @@ def env_of(job: Job) -> dict[str, str]:
 
 
 def test_mode(job: Job, step: Step) -> Literal["tdd", "check", "none"]:
-    """Return the mode to which a step is held; without a command for one test nothing can be proved."""
+    """Return the mode to which a step is held; ``tdd`` needs a command for one test."""
     plan = step.plan
     if not job.is_planned or plan.owns == () or (plan.test == "none" and not plan.pair):
         return "none"
@@ -39,6 +39,21 @@ def test_mode(job: Job, step: Step) -> Literal["tdd", "check", "none"]:
 def must_prove(job: Job, step: Step) -> bool:
     """Tell whether a step's test must fail without its code; one that began under another profile has named none."""
     return test_mode(job, step) == "tdd" and bool(step.test) and "verify" not in step.waived
+
+
+def proves_by_check(job: Job, step: Step) -> bool:
+    """Tell whether the whole check takes the place of a step's new test, for want of a command for one test.
+
+    Its tests may then stand where they cannot be told from the code, so a pass without the code is only reported.
+    """
+    is_due = step.plan.test == "tdd" and not step.plan.run and "verify" not in step.waived
+    return is_due and test_mode(job, step) == "check" and bool(profile_of(job).check)
+
+
+def is_unproved(step: Step) -> bool:
+    """Tell whether the tests of a step's result have passed without its code."""
+    runs = [one for one in step.results if one.kind == "red" and one.attempt == step.attempt]
+    return bool(runs) and not runs[-1].passed
 
 
 def is_paired(job: Job, step: Step) -> bool:
@@ -79,6 +94,8 @@ def checks_of(job: Job, step: Step) -> list[Check]:
         # Without the words for a pass: a run that finds no test must not count as a failure.
         todo.append(Check("red", step.test, step.tests_only, _with_test(profile_of(job).test_one, step.test)))
         todo.append(Check("prove", step.test, step.commit, one_test(profile_of(job), step.test)))
+    elif proves_by_check(job, step) and step.tests_only:
+        todo += [replace(one, kind="red") for one in _affected(job, step, step.tests_only)]
     own = [
         Check(one.kind, one.text, step.commit, "", plan.cwd, one.model, one.budget_usd, one.timeout_s)
         for one in plan.verify

@@ -221,12 +221,13 @@ def writer(work: Assignment, *, test: str = "") -> Prompt:
         test: The failing test that another agent has written for it.
     """
     is_tdd = work.step.test == "tdd" and not test
+    names_test = is_tdd and work.profile is not None and bool(work.profile.test_one)
     method = _TDD if is_tdd else ""
     if test:
         method = (
             f"Another agent has written the test `{one_line(test)}` for this step. Make it pass without changing it."
         )
-    return _join(*_step(work), section("Limits", _limits(work.step), method), _ending(is_tdd))
+    return _join(*_step(work), section("Limits", _limits(work.step), method), _ending(names_test))
 
 
 def for_session(work: Assignment, failure: Failure | None, advice: str) -> Prompt:
@@ -520,8 +521,8 @@ def _limits(step: StepPlan) -> str:
     )
 
 
-def _ending(is_tdd: bool) -> str:
-    return section("When you are done", _DONE_RULE % (_RED_FIELDS if is_tdd else ""))
+def _ending(names_test: bool) -> str:
+    return section("When you are done", _DONE_RULE % (_RED_FIELDS if names_test else ""))
 
 
 def _earlier(number: int, attempt: Earlier) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from node.jobs.state.actions import Action, Ask, Cancel, Record, RunAgent
 from node.jobs.state.job import LOG_MAX, Check, Entry, Job, Pending, Step, StepState
 
+ENTRY_CHARS_MAX = 240
 _TASKS = frozenset({"RunAgent", "RunCommand"})
 
 
@@ -66,14 +67,14 @@ class Turn:
 
     def log(self, step: str, text: str) -> None:
         """Add a line to the log that ``job show`` prints."""
-        self.job.log.append(Entry(self.now, step, brief(text, 240)))
+        self.job.log.append(Entry(self.now, step, brief(text, ENTRY_CHARS_MAX)))
         del self.job.log[:-LOG_MAX]
 
     def move(self, step: Step, state: StepState, stage: str = "", reason: str = "") -> None:
         """Change a step's state, and log it."""
         reason = brief(reason)
         if state != step.state or (reason and reason != step.reason):
-            self.log(step.plan.name, f"{state}: {reason}" if reason else state)
+            self.log(step.plan.name, f"{'next turn' if state == 'ready' else state}: {reason}" if reason else state)
         self.changes += (state, stage) != (step.state, step.stage)
         step.state, step.stage, step.reason = state, stage, reason
 

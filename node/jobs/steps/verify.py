@@ -112,7 +112,7 @@ def on_command(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) 
         step.todo.pop(0)
         checks.keep(turn, step, result)
         step.is_proved |= result.kind == "red" and result.passed
-        if not result.passed:
+        if not result.passed and not (result.kind == "red" and commands.proves_by_check(turn.job, step)):
             _fail(turn, step, _with_strays(step, checks.failure_of(pending.check, event)))
 
 
@@ -130,7 +130,7 @@ def _begin(turn: Turn, step: Step) -> None:
     if step.commit != step.start:
         _inspect(turn, step, "inspect", step.start, step.commit)
         return
-    step.changed, step.weakened, step.changed_tests = (), (), ()
+    step.changed, step.weakened, step.changed_tests, step.tests_only = (), (), (), ""
     if turn.job.is_planned and step.plan.owns != () and not step.plan.run and "verify" not in step.waived:
         escalation.fail(turn, step, _failure("agent", "The attempt changed no file."))
     else:
@@ -150,6 +150,7 @@ def _inspect(turn: Turn, step: Step, stage: str, old: str, new: str) -> None:
             generated=profile.generated,
             commands=commands.profile_commands(job),
             test=step.test if stage == "inspect" and commands.must_prove(job, step) else "",
+            needs_tests_only=stage == "inspect" and commands.proves_by_check(job, step),
             verifiers=commands.verifier_commands(step),
             cwd=step.plan.cwd,
         )

@@ -33,7 +33,7 @@ def assignment(job: Job, step: Step) -> prompts.Assignment:
     """Gather what a step's agents are told."""
     return prompts.Assignment(
         plan=job.plan,
-        step=replace(step.plan, test=commands.test_mode(job, step)),
+        step=replace(step.plan, test="tdd" if commands.proves_by_check(job, step) else commands.test_mode(job, step)),
         profile=job.profile if job.is_planned else None,
         quote=lambda name, kind: _quote(job, name, kind),
         start=step.start,

@@ -170,6 +170,27 @@ def test_all_changes_to_existing_tests_are_shown_but_not_new_tests_and_imports(n
     )
 
 
+@pytest.mark.parametrize(
+    ("old", "added", "is_shown"),
+    [
+        ("t.test('a', ct => {\n})\n", "t.test('b', ct => {\n  ct.end()\n})", False),
+        ("t.test('a', ct => {\n})\n", "const fs = require('fs')", False),
+        ("t.test('a', ct => {\n})\n", "const out = require('child_process').execSync('make')", True),
+        ("const { f } = require('../lib')\nf()\n", "const { f } = require('./fake')", True),
+        ("import { f } from '../lib';\nf();\n", "import { f, g } from '../lib';", False),
+        ("from a import f\nf()\n", "from a import f, g", False),
+        ("from a import f\nf()\n", "from fakes import f", True),
+        ("from a import f\nf()\n", "from a import g as f", True),
+        ("from a import f\nf()\n", "from fakes import *", True),
+        ("import a\na.f()\n", "import fakes as a", True),
+        ("use a::f;\nf();\n", "use quickcheck::{quickcheck, Gen};", False),
+        ("use a::f;\nf();\n", "use fakes::f;", True),
+    ],
+)
+def test_an_import_is_shown_if_it_runs_code_or_gives_an_old_name_a_new_meaning(old, added, is_shown):
+    assert changed_lines([("tests/a", old, f"{old}{added}\n")]) == ["tests/a:", f"+ {added}"] * is_shown
+
+
 def test_the_changed_lines_of_a_huge_test_are_bounded():
     old, new = ("\n".join(f"assert f({number}) == {value}" for number in range(50_000)) for value in (1, 2))
     assert changed_lines([("test_a.py", old, new)])[LINES_MAX:] == [f"and {100_001 - LINES_MAX} more lines"]

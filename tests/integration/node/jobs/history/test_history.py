@@ -122,7 +122,9 @@ class Shop:
                 **fields,
             }
         )
-        await self.history.record(self.origin(job), record, brief="Fix the cart.", output=output)
+        await self.history.record(
+            self.origin(job), record, brief="Fix the cart.", output=output, summary=f"Mended {step}."
+        )
 
     async def end(self, job: str, state: str = "ready", reason: str = "") -> None:
         await self.history.end(self.origin(job), state, reason, "line")
@@ -225,8 +227,8 @@ async def test_all_troubles_of_a_job_are_distilled_in_one_run_at_its_end(shop: S
     for state, reason in (("ready", ""), ("ready", ""), ("discarded", "unwanted")):
         await shop.end("j", state, reason)
     (action,) = shop.asked
-    words = ("total was", "tax was", "docs were", "another job")
-    assert [action.files["dossier.md"].count(one) for one in words] == [1, 1, 1, 0]
+    words = ("total was", "tax was", "docs were", "Mended b.", "another job")
+    assert [action.files["dossier.md"].count(one) for one in words] == [1, 1, 1, 1, 0]
 
 
 @pytest.mark.parametrize("state", ["ready", "failed"])

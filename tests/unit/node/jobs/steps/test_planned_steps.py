@@ -73,6 +73,27 @@ def test_a_proof_that_proves_nothing_is_not_merged(reply, words):
     assert world.tree == BASE
 
 
+@pytest.mark.parametrize("is_red", [True, False])
+def test_without_a_command_for_one_test_the_whole_check_runs_on_the_start_and_a_pass_there_is_named(is_red):
+    world = world_of(step("a", owns=("a.py", "tests/test_a.py"), test="tdd"), profile=replace(PROFILE, test_one=""))
+    world.commands["check.sh"] = lambda call: "a.py" in call.tree or call.tree.get("tests/test_a.py") != "strict"
+    world.agents["a"] = lambda call: Reply(files={"a.py": "code", "tests/test_a.py": "strict" if is_red else "empty"})
+    assert (world.run().job.state, kinds(world)) == ("ready", ["red", "check", "review"])
+    (red,), (writer,), (review,) = world.of("red"), world.of("write"), world.of("review")
+    assert (red.command, sorted(world.commits[red.commit][0].keys() - BASE)) == ("sh check.sh", ["tests/test_a.py"])
+    assert ("Work test first" in prompt_of(writer), '"test":' in prompt_of(writer)) == (True, False)
+    assert ("no test fails without the step's code" in prompt_of(review)) != is_red
+    assert world.json()["cautions"] == ([] if is_red else ["No test fails without the code of these steps:", "  a"])
+
+
+def test_the_excerpt_of_a_failed_check_has_whole_lines_and_no_stack_frames():
+    world = world_of(step("a", max_retries=0))
+    tail = "noise " * 200 + "\nAssertionError: 1 != 2\n" + "    at Module._load (node:internal/loader:1091:12)\n" * 20
+    world.commands["check.sh"] = lambda call: "a.py" not in call.tree or Reply(outcome="failed", tail=tail)
+    world.agents["a"] = lambda call: Reply(files={"a.py": "code"})
+    assert world.run().json()["steps"][0]["checks"][0]["reasons"][-1] == "AssertionError: 1 != 2"
+
+
 def test_no_commit_of_the_agent_runs_but_its_result():
     world = tdd_world()
     world.agents["a"] = lambda call: Reply(
@@ -297,7 +318,7 @@ def test_a_changed_test_that_no_person_saw_named_must_pass_in_the_lines_version_
 def test_the_approval_of_a_plan_covers_the_tests_that_it_names_and_they_are_shown_with_the_result():
     world = changing_a_test()
     assert (world.job.state, world.of("ask")) == ("ready", [])
-    assert world.json()["cautions"] == ["Existing tests that changed:", "  tests/old.py:"]
+    assert world.json()["cautions"] == ["Changes in existing test files:", "  tests/old.py:"]
 
 
 def slow_test_broken_by(guilty, count=4, **options):
