@@ -10,20 +10,22 @@ import configparser
 import json
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from urllib.parse import urlsplit
+from urllib.parse import quote, unquote, urlsplit
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import parse_toml, table
-from node.tasks.launcher.mounts import list_folder
+from node.tasks.environment.local_mirrors import show_mirror
+from node.tasks.launcher.mounts import Bind, list_folder
 
 SETTINGS_BYTES_MAX = 4 << 20
 """Bytes read of one of the worker's package settings or certificate files; the rest is ignored."""
 _ADDRESS = re.compile(r"((?:sparse\+)?https?://)(?:[^/]*@)?([\w.:\[\]-]+(?:/[\w./%~+@-]*)?)(?:[?#].*)?", re.ASCII)
+_FILE_ADDRESS = re.compile(r"file:(?://(?:localhost)?)?(/.*)")
 _CERTIFICATES = (
     "SSL_CERT_FILE",
     "REQUESTS_CA_BUNDLE",
@@ -33,6 +35,7 @@ _CERTIFICATES = (
     "CARGO_HTTP_CAINFO",
     "GIT_SSL_CAINFO",
 )
+_PIP_TRUE = ("1", "true", "yes", "on")
 _UV_SWITCHES = ("native-tls", "system-certs")
 _GO = ("GOSUMDB", "GONOSUMDB", "GOPRIVATE", "GONOPROXY", "GOINSECURE")
 _GRADLE_REDIRECT = """def redirect = { all -> all.withType(MavenArtifactRepository).configureEach {
@@ -53,6 +56,10 @@ class Registries:
         certificates: Files of root certificates on this machine.
         python_index: Address of the mirror for uv, or empty.
         maven_mirrors: Elements for Maven's ``settings.xml``.
+        binds: Read-only mounts of the mirrors that are folders.
+        left_out: Sentences about the mirrors that the task does not get.
+        home: The user's home.
+        hidden: Folders that no task may see.
     """
 
     files: dict[str, str] = field(default_factory=dict)
@@ -61,6 +68,42 @@ class Registries:
     certificates: list[str] = field(default_factory=list)
     python_index: str = ""
     maven_mirrors: str = ""
+    binds: list[Bind] = field(default_factory=list)
+    left_out: list[str] = field(default_factory=list)
+    home: str = field(default="/", compare=False)
+    hidden: Collection[str] = ()
+
+    def mirror(self, tool: str, value: object, base: str = "") -> str:
+        """Return the address of a mirror that may be a folder; empty if there is none, or it is left out.
+
+        Args:
+            tool: Name of the package manager, for the user.
+            value: An address or a path.
+            base: Folder in which a relative path starts; without one it is left out.
+        """
+        if not isinstance(value, str) or not (text := value.strip().strip("\"'")):
+            return ""
+        if address := self.address(text):
+            return address
+        if found := _FILE_ADDRESS.fullmatch(text):
+            text = unquote(found[1])
+        elif ":" in text or not (base or text.startswith(("/", "~/"))):
+            # The value is not repeated, since it may hold a login.
+            self.left_out.append(f"a mirror of {tool} was left out: it is no HTTP address and no absolute path. ")
+            return ""
+        folder = self.folder(tool, text, base)
+        return folder and f"file://{quote(os.fsencode(folder))}"
+
+    def folder(self, tool: str, value: object, base: str) -> str:
+        """Return the real path of a mirror that is a folder, and note its mounts; otherwise as :meth:`mirror`."""
+        if not isinstance(value, str) or not value or not value.isprintable():
+            return ""
+        path = os.path.realpath(self.home + value[1:] if value.startswith("~/") else os.path.join(base, value))
+        binds, why = show_mirror(path, self.home, self.hidden)
+        self.binds += binds
+        if why:
+            self.left_out.append(f"{tool}'s mirror {path} was left out: {why}. ")
+        return "" if why else path
 
     def address(self, value: object) -> str:
         """Return a mirror's address without login and query, and note its host; empty if the value is no address."""
@@ -93,15 +136,16 @@ class Registries:
             self.files[path] = head + body
 
 
-def read_registries(own: Mapping[str, str]) -> Registries:
+def read_registries(own: Mapping[str, str], hidden: Collection[str] = ()) -> Registries:
     """Read the user's package settings; one that cannot be parsed counts as absent.
 
     Args:
         own: Variables of the user's shell.
+        hidden: Folders that no task may see.
     """
-    found = Registries()
+    found = Registries(home=own.get("HOME", "/"), hidden=hidden)
     found.env |= {name: path for name in _CERTIFICATES if (path := found.trust(own.get(name)))}
-    for read in (_read_python, _read_node, _read_cargo, _read_go, _read_maven, _read_gradle, _read_bundler):
+    for read in (_read_pip, _read_uv, _read_node, _read_cargo, _read_go, _read_maven, _read_gradle, _read_bundler):
         read(found, own)
     return found
 
@@ -145,45 +189,53 @@ def _pip_settings(own: Mapping[str, str]) -> dict[str, str]:
     return found | {name[4:].lower().replace("_", "-"): value for name, value in own.items() if name.startswith("PIP_")}
 
 
-def _read_python(found: Registries, own: Mapping[str, str]) -> None:
-    pip, uv = (
-        _pip_settings(own),
-        parse_toml(_text(own.get("UV_CONFIG_FILE") or f"{_config_home(own)}/uv/uv.toml") or _text("/etc/uv/uv.toml")),
-    )
-    index, extra = (
-        found.address(pip.get("index-url")),
-        " ".join(filter(None, map(found.address, pip.get("extra-index-url", "").split()))),
-    )
-    trusted = " ".join(host for host in pip.get("trusted-host", "").split() if re.fullmatch(r"[\w.:-]+", host))
+def _read_pip(found: Registries, own: Mapping[str, str]) -> None:
+    pip = _pip_settings(own)
     values = {
-        "index-url": index,
-        "extra-index-url": extra,
-        "trusted-host": trusted,
+        key: " ".join(filter(None, (found.mirror("pip", one) for one in pip.get(key, "").split())))
+        for key in ("index-url", "extra-index-url", "find-links")
+    }
+    values |= {
+        "no-index": "true" * bool(values["find-links"] and pip.get("no-index", "").lower() in _PIP_TRUE),
+        "trusted-host": " ".join(one for one in pip.get("trusted-host", "").split() if re.fullmatch(r"[\w.:-]+", one)),
         "cert": found.trust(pip.get("cert")),
     }
     found.write(".config/pip/pip.conf", (f"{key} = {value}" for key, value in values.items() if value), "[global]\n")
+
+
+def _read_uv(found: Registries, own: Mapping[str, str]) -> None:
+    path = own.get("UV_CONFIG_FILE") or f"{_config_home(own)}/uv/uv.toml"
+    path = path if _text(path) else "/etc/uv/uv.toml"
+    uv, base = parse_toml(_text(path)), os.path.dirname(path)
     listed = [table(one) for one in uv["index"]] if isinstance(uv.get("index"), list) else []
-    stated = (
-        own.get("UV_DEFAULT_INDEX"),
-        own.get("UV_INDEX_URL"),
-        *(one.get("url") for one in listed if one.get("default")),
-        uv.get("index-url"),
-    )
-    found.python_index = next(filter(None, map(found.address, stated)), "")
     lines = [
         f"{key} = true"
         for key in _UV_SWITCHES
         if uv.get(key) is True or own.get(f"UV_{key.upper().replace('-', '_')}") in ("1", "true")
     ]
-    lines += [
-        f'[[index]]\nurl = "{url}"'
-        for one in listed
-        if not (one.get("default") or one.get("explicit")) and (url := found.address(one.get("url")))
-    ]
-    found.write(
-        ".config/uv/uv.toml",
-        [*lines, *[f'[[index]]\nurl = "{found.python_index}"\ndefault = true'] * bool(found.python_index)],
+    stated = own["UV_FIND_LINKS"].split(",") if own.get("UV_FIND_LINKS") else uv.get("find-links")
+    if links := [url for one in (stated if isinstance(stated, list) else ()) if (url := found.mirror("uv", one, base))]:
+        lines.append(f"find-links = {json.dumps(links)}")
+        if uv.get("no-index") is True:
+            lines.append("no-index = true")
+            found.python_index = links[0]
+
+    def add_index(entry: Mapping[str, object], *more: str) -> str:
+        if url := found.mirror("uv", entry.get("url"), base):
+            lines.extend(("[[index]]", f'url = "{url}"', *['format = "flat"'] * (entry.get("format") == "flat"), *more))
+        return url
+
+    for one in listed:
+        if not (one.get("default") or one.get("explicit")):
+            add_index(one)
+    defaults = (
+        {"url": own.get("UV_DEFAULT_INDEX")},
+        {"url": own.get("UV_INDEX_URL")},
+        *(one for one in listed if one.get("default")),
+        {"url": uv.get("index-url")},
     )
+    found.python_index = next(filter(None, (add_index(one, "default = true") for one in defaults)), found.python_index)
+    found.write(".config/uv/uv.toml", lines)
 
 
 def _read_node(found: Registries, own: Mapping[str, str]) -> None:
@@ -220,17 +272,32 @@ def _read_node(found: Registries, own: Mapping[str, str]) -> None:
 
 def _read_cargo(found: Registries, own: Mapping[str, str]) -> None:
     folder = own.get("CARGO_HOME") or f"{own.get('HOME')}/.cargo"
-    settings, lines = parse_toml(_text(folder, "config.toml") or _text(folder, "config")), []
+    settings, base = (
+        parse_toml(_text(folder, "config.toml") or _text(folder, "config")),
+        os.path.dirname(folder.rstrip("/")),
+    )
+    entries: dict[tuple[str, str], dict[str, str]] = {}
     for kind, key in (("source", "registry"), ("registries", "index")):
         for name, entry in table(settings, kind).items():
-            values = {key: found.address(table(entry).get(key)), "replace-with": table(entry).get("replace-with")}
-            if known := [
-                f"{one} = {json.dumps(value)}" for one, value in values.items() if value and isinstance(value, str)
-            ]:
-                lines += [f"[{kind}.{json.dumps(name)}]", *known]
-    # A replacement by a folder of this machine has no address, and so is not taken over.
-    if any(line.startswith(("registry =", "index =")) for line in lines):
-        found.write(".cargo/config.toml", lines)
+            values = {
+                one: found.folder("Cargo", table(entry).get(one), base) for one in ("directory", "local-registry")
+            }
+            values[key] = found.mirror("Cargo", table(entry).get(key))
+            entries[kind, name] = {one: value for one, value in values.items() if value}
+    # Cargo refuses to start if a source has no place, or is replaced with one that it does not know.
+    known = [name for (_, name), values in entries.items() if values]
+    for name, entry in table(settings, "source").items():
+        if name in (*known, "crates-io") and (other := table(entry).get("replace-with")) in known:
+            entries["source", name]["replace-with"] = str(other)
+    found.write(
+        ".cargo/config.toml",
+        (
+            f"[{kind}.{json.dumps(name)}]"
+            + "".join(f"\n{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in values.items())
+            for (kind, name), values in entries.items()
+            if values
+        ),
+    )
     if certificates := found.trust(table(settings, "http").get("cainfo")):
         found.env.setdefault("CARGO_HTTP_CAINFO", certificates)
 
@@ -241,7 +308,7 @@ def _read_go(found: Registries, own: Mapping[str, str]) -> None:
     )
     settings = {**_pairs(stored), **own}
     proxies = (
-        word if word in ("direct", "off") else found.address(word)
+        word if word in ("direct", "off") else found.mirror("Go", word)
         for word in re.split(r"[,|]", settings.get("GOPROXY", ""))
     )
     values = {
@@ -256,9 +323,10 @@ def _read_maven(found: Registries, own: Mapping[str, str]) -> None:
         with suppress(ElementTree.ParseError):
             for mirror in ElementTree.fromstring(_text(path)).iterfind("{*}mirrors/{*}mirror"):
                 name, replaced, url = (
-                    escape((mirror.findtext(f"{{*}}{key}") or "").strip()) for key in ("id", "mirrorOf", "url")
+                    (mirror.findtext(f"{{*}}{key}") or "").strip() for key in ("id", "mirrorOf", "url")
                 )
-                if mirror.find("{*}blocked") is None and (url := found.address(url)):
+                name, replaced, url = escape(name), escape(replaced), url.replace("${user.home}", found.home)
+                if mirror.find("{*}blocked") is None and (url := found.mirror("Maven", url)):
                     found.maven_mirrors += (
                         f"<mirror><id>{name}</id><mirrorOf>{replaced}</mirrorOf><url>{url}</url></mirror>"
                     )
@@ -297,7 +365,9 @@ def _read_bundler(found: Registries, own: Mapping[str, str]) -> None:
     mirrors = {
         key: url
         for key, value in settings.items()
-        if re.fullmatch(r"BUNDLE_MIRROR__[\w:/.-]+", key) and (url := found.address(value))
+        if re.fullmatch(r"BUNDLE_MIRROR__[\w:/.-]+", key)
+        and not key.endswith("FALLBACK_TIMEOUT")
+        and (url := found.mirror("Bundler", value))
     }
     found.write(".bundle/config", (f'{key}: "{url}"' for key, url in mirrors.items()), "---\n")
 

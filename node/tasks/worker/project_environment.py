@@ -95,7 +95,7 @@ class ProjectEnvironment:
         installs: Those of the task for which this machine has the tools.
         keep: Folders that are cached after the setup.
         key: Everything of this machine that decides what the setup installs.
-        skipped: Sentences for the task's user about the other installs.
+        skipped: Sentences for the task's user about the other installs, and about mirrors that were left out.
         versions: Sentences about a Python or Node that is not the pinned or usual one.
     """
 
@@ -316,19 +316,19 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
     uses_uv = any(INSTALLERS["uv"] in _installers_of(one) for one in installs) or "uv" in programs_in(
         read(SETUP_PATH)[:SETUP_BYTES_MAX]
     )
+    hidden = hidden_folders(context)
     tools, registries = (
         find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name),
-        read_registries(shell.variables()),
+        read_registries(shell.variables(), hidden),
     )
     certificates = [
         bind
         for path in registries.certificates
         for bind in (*links_to(path), Bind(os.path.realpath(path), optional=True))
     ]
-    hidden = hidden_folders(context)
     project.binds = [
         bind
-        for bind in (*tools.binds, *certificates)
+        for bind in (*tools.binds, *certificates, *registries.binds)
         if bind.link or not refused_path(os.path.realpath(bind.source), hidden)
     ]
     project.binds.append(Bind(str(folder / WRAPPERS)))
@@ -342,6 +342,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         (folder / WRAPPERS / name).chmod(0o755)
     project.path = ":".join((str(folder / WRAPPERS), *tools.path))
     project.env, project.files, project.versions = {**tools.env, **registries.env}, registries.files, tools.notes
+    project.skipped += dict.fromkeys(registries.left_out)
     if not shell.answers():
         project.versions.append(
             f"the login shell on {context.directory.me.name} did not answer, so the task has only the tools on the "

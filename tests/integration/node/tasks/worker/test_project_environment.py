@@ -73,6 +73,19 @@ async def test_pip_installs_from_the_workers_mirror_once_and_again_after_an_incl
     assert registry.logins == []
 
 
+async def test_pip_installs_from_a_folder_of_links_which_the_task_cannot_write(tmp_path: Path, registry: Registry):
+    settings = "[global]\nno-index = true\nfind-links = ~/wheels ~/gone\n"
+    own = worker_environment(tmp_path, {".config/pip/pip.conf": settings, "wheels/a": "", "store/private": "CANARY"})
+    user, name = tmp_path / "user", "dep-1.0.0-py3-none-any.whl"
+    (user / "store" / name).write_bytes(registry.files[f"/{name}"])
+    (user / "wheels" / name).symlink_to(f"../store/{name}")
+    folder, words = make(tmp_path / "shop", {"requirements.txt": "dep\n"}), f"dep; touch {user}/wheels/b; ls {user}/*"
+    async with pair(tmp_path, own) as two:
+        over, output = await two.run(folder, "sh", "-c", words, auto_setup=FORCED)
+    assert ("\ndep 1.0.0\n" in output, "Read-only" in output, "private" in output) == (True, True, False), output
+    assert f"pip's mirror {user}/gone" in over.detail
+
+
 @needs_npm
 @pytest.mark.parametrize("sandbox", ["auto", "off"])
 async def test_npm_installs_in_a_sub_folder_and_repeats_the_projects_own_build(

@@ -88,3 +88,58 @@ def test_a_file_of_certificates_is_shown_unless_it_holds_a_key(tmp_path: Path):
         {**own, "SSL_CERT_FILE": f"{tmp_path}/roots.pem", "NODE_EXTRA_CA_CERTS": f"{tmp_path}/client.pem"}
     )
     assert (found.env["SSL_CERT_FILE"], f"{tmp_path}/client.pem" in repr(found)) == (f"{tmp_path}/roots.pem", False)
+
+
+def cargo_source(key: str, folder: object) -> str:
+    return f'[source.crates-io]\nreplace-with = "ours"\n[source.ours]\n{key} = "{folder}"\n'
+
+
+@pytest.mark.parametrize("key", ["directory", "local-registry"])
+def test_each_tools_mirror_may_be_a_folder(tmp_path: Path, key: str):
+    names = ("crates", "simple", "wheels", "flat", "uv", "go", "m 2")
+    url = {name: (tmp_path / name).as_uri() for name in names}
+    settings = {
+        ".cargo/config.toml": cargo_source(key, "crates") + '[source.git]\ngit = "x"\nreplace-with = "ours"\n',
+        ".config/pip/pip.conf": f"[global]\nindex-url = {url['simple']}\nfind-links = ~/wheels\nno-index = yes\n",
+        ".config/uv/uv.toml": 'find-links = ["../../uv"]\n[[index]]\nurl = "../../flat"\nformat = "flat"\n',
+        ".config/go/env": f"GOPROXY={url['go']},off\n",
+        ".m2/settings.xml": "<s><mirrors><mirror><url>file:${user.home}/m%202</url></mirror></mirrors></s>",
+    }
+    found = read_registries(home_with(tmp_path, settings | {f"{name}/a": "" for name in names}))
+    assert ({bind.source for bind in found.binds}, found.left_out) == ({str(tmp_path / name) for name in names}, [])
+    assert tomllib.loads(found.files[".cargo/config.toml"]) == tomllib.loads(cargo_source(key, tmp_path / "crates"))
+    assert found.files[".config/pip/pip.conf"].startswith(
+        f"[global]\nindex-url = {url['simple']}\nfind-links = {url['wheels']}\nno-index = true\n"
+    )
+    assert tomllib.loads(found.files[".config/uv/uv.toml"]) == {
+        "find-links": [url["uv"]],
+        "index": [{"url": url["flat"], "format": "flat"}],
+    }
+    assert (found.env["GOPROXY"], url["m 2"] in found.maven_mirrors) == (f"{url['go']},off", True)
+
+
+@pytest.mark.parametrize(
+    ("folder", "why"),
+    [(".", "home"), ("..", "home"), ("logins", "credentials"), ("keys", "no task"), ("gone", "no folder")],
+)
+def test_a_folder_that_no_task_may_see_is_left_out_and_named(tmp_path: Path, folder: str, why: str):
+    files = {".cargo/config.toml": cargo_source("directory", folder), "logins/.netrc": "", "keys/a": ""}
+    found = read_registries(home_with(tmp_path, files), [str(tmp_path / "keys")])
+    (note,) = found.left_out
+    assert (found.binds, ".cargo/config.toml" in found.files, "Cargo" in note, why in note) == ([], False, True, True)
+
+
+def test_an_address_that_is_left_out_is_said_without_its_login(tmp_path: Path):
+    own = home_with(tmp_path, {".cargo/config.toml": cargo_source("registry", f"ssh://{LOGIN}git.lan/index")})
+    found = read_registries(own)
+    assert (len(found.left_out), "CANARY" in repr(found)) == (1, False)
+
+
+def test_of_the_links_in_a_mirror_only_those_to_packages_are_followed(tmp_path: Path):
+    targets = {"crate": "store/dep-1", "dep.whl": "store/dep.whl", "notes": "notes", "key.whl": "notes/key"}
+    files = dict.fromkeys(("store/dep-1/.cargo-checksum.json", "store/dep.whl", "notes/key", "crates/a"), "")
+    own = home_with(tmp_path, files | {".cargo/config.toml": cargo_source("directory", "crates")})
+    for name, target in targets.items():
+        (tmp_path / "crates" / name).symlink_to(f"../{target}")
+    shown = {bind.source for bind in read_registries(own).binds if not bind.link}
+    assert shown == {str(tmp_path / name) for name in ("crates", "store/dep-1", "store/dep.whl")}
