@@ -16,6 +16,7 @@ from node.jobs.plan.agent_reports import parse_done_untrusted, parse_verdict_unt
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile_keys import parse_profile_untrusted
+from node.jobs.steps.commands import objection_to_test
 from node.jobs.steps.prompts import DONE, VERDICT, bullets
 
 _LAST_WORDS = "Then give your final message again in full, since only your last message is kept."
@@ -37,7 +38,7 @@ def objections_to(step: StepSpec, files: Mapping[str, bytes]) -> str:
     }
     # Only the writers of a planned job have a budget of calls or must only read; a task file ignores a bad report.
     if step.tool_calls or step.read_only:
-        parsers[DONE] = parse_done_untrusted
+        parsers[DONE] = partial(_check_done, step)
     owed = {
         DONE: bool(step.tool_calls) and not step.read_only,
         VERDICT: stage != "agent",  # A verifier may answer PASS or FAIL instead.
@@ -55,3 +56,9 @@ def objections_to(step: StepSpec, files: Mapping[str, bytes]) -> str:
                 problems = error.problems if isinstance(error, PlanError) else (error.message,)
                 found.append(f"$HOME/{name} cannot be used. Write it again without these faults:\n{bullets(problems)}")
     return "\n\n".join(("HiveMesh checked your report.", *found, _LAST_WORDS)) if found else ""
+
+
+def _check_done(step: StepSpec, data: bytes) -> None:
+    report = parse_done_untrusted(data)
+    if step.names_test and not report.blocked and (problem := objection_to_test(report.test)):
+        raise Usage(problem)

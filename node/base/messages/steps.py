@@ -56,6 +56,7 @@ class StepSpec:
         shares_setup: Its tree is the user's own, so what its setup makes may serve other trees.
         without_cache: The setup runs anew, and the cached one is dropped.
         setup_may_fail: The agent starts even if the setup fails.
+        names_test: The agent's report must name its new test.
         has_carry: The worker told that it adds files of its own to trees.
     """
 
@@ -78,6 +79,7 @@ class StepSpec:
     without_cache: bool = field(default=False, metadata=LATER)
     setup_may_fail: bool = field(default=False, metadata=LATER)
     has_carry: bool = field(default=False, metadata=LATER)
+    names_test: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -199,7 +199,7 @@ def _print_head(job: Any, console: Console) -> None:
             f"{job['project']}, the work tree{f' on {branch}' if (branch := base['branch']) else ''} as it was at the "
             "start"
         )
-        + ("; the branch has moved since" if base.get("moved") else ""),
+        + ("; the branch has moved since" if base.get("moved") and job["state"] != "accepted" else ""),
         "started": local_time(job["created"]),
         "lead": job.get("reply"),
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",

@@ -84,6 +84,7 @@ class RunAgent(_Action, frozen=True, kw_only=True):
         offer: Made first; an agent is started only if no session takes it.
         without_cache: The setup runs anew, and its result replaces the cached one.
         setup_may_fail: The agent starts even if the setup fails, since the step's own changes may have broken it.
+        names_test: Its report must name its new test.
         may_run_code: A read-only agent can have commands run in a second sandbox.
     """
 
@@ -108,6 +109,7 @@ class RunAgent(_Action, frozen=True, kw_only=True):
     offer: Offer | None = None
     without_cache: bool = False
     setup_may_fail: bool = False
+    names_test: bool = False
     may_run_code: bool = False
 
 

@@ -61,9 +61,13 @@ def is_paired(job: Job, step: Step) -> bool:
     return step.plan.pair and test_mode(job, step) == "tdd"
 
 
-def is_test_name(text: str) -> bool:
-    """Tell whether an agent's text can be the name of a test, and is no option and no piece of shell."""
-    return _TEST_NAME.fullmatch(text) is not None
+def objection_to_test(name: str) -> str:
+    """Say why an agent's text cannot be the name of a test, such as an option or a piece of shell; empty if it can."""
+    if not name:
+        return 'The key "test" is missing. It names the one new test that fails without your code.'
+    return '"test" must name one test, without quotes or other signs that a shell reads.' * (
+        _TEST_NAME.fullmatch(name) is None
+    )
 
 
 def profile_commands(job: Job) -> tuple[str, ...]:

@@ -298,7 +298,7 @@ def report_again(name: str, problems: Sequence[str] = ()) -> Prompt:
         )
     return (
         f"$HOME/{name} was refused.\n\n{quoted('its check', bullets(problems))}\n\n"
-        "Write the whole file again with all of this corrected, and change nothing else.",
+        "The file is gone. Write all of it again with all of this corrected, and change nothing else.",
     )
 
 

@@ -171,6 +171,7 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             offer=_offer(job, step) if plan.role and stage == "write" else None,
             without_cache=step.without_cache,
             setup_may_fail=step.commit != step.start or job.base_lacks == SETUP,
+            names_test=_needs_test(job, step, stage) and not step.test,
         )
     )
 
@@ -253,11 +254,13 @@ def _fail(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
     escalation.fail(turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark))
 
 
+def _needs_test(job: Job, step: Step, stage: str) -> bool:
+    return commands.test_mode(job, step) == "tdd" and (stage == "test" or not commands.is_paired(job, step))
+
+
 def _read_report(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
     job = turn.job
-    needs_test = commands.test_mode(job, step) == "tdd" and (
-        pending.stage == "test" or not commands.is_paired(job, step)
-    )
+    needs_test = _needs_test(job, step, pending.stage)
     report, problems = None, []
     if prompts.DONE in event.letters:
         try:
@@ -296,8 +299,8 @@ def _take_test(step: Step, report: DoneReport) -> list[str]:
     """Keep the test that a report names; return the objections to it."""
     if not report.test and step.test:
         return []
-    if not commands.is_test_name(report.test):
-        return ['"test" must name one test, without quotes or other signs that a shell reads.']
+    if problem := commands.objection_to_test(report.test):
+        return [problem]
     step.test = report.test
     return []
 

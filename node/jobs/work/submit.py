@@ -158,6 +158,7 @@ class StepSubmitter:
                 polite_s=min(action.polite_s or 0, 1 << 22),
                 stall_s=stall_s,
                 setup_may_fail=action.setup_may_fail,
+                names_test=action.names_test,
             )
         else:
             step = replace(step, is_unproved=action.is_unproved, drops_changes=action.is_check)

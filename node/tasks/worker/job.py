@@ -49,8 +49,8 @@ _READER_ENV = {"GIT_CONFIG_PARAMETERS": "'safe.bareRepository=explicit' 'core.fs
 programs.
 """
 _SETUP_MAY_HAVE_FAILED = (
-    f"Look for the file $TMPDIR/{FAILED_SETUP} first. If it exists, installing this checkout's dependencies failed, "
-    "and it has the output. The checks begin with the same setup, so mend the cause."
+    f"If a dependency is missing, read $TMPDIR/{FAILED_SETUP}: it exists only if installing this checkout's "
+    "dependencies failed. The checks begin with the same setup, so mend the cause."
 )
 
 

@@ -13,6 +13,7 @@ brief = "Use {{report.message}}."
 how = { needs = ["merged"], replaces = "old", covers = ["R9"] }
 """
 PLAN = b"decided = []\nout_of_scope = []\n" + CHANGE
+TDD = {"tool_calls": 40, "names_test": True}
 LEAD = ("decisions.json", "plan.toml")
 
 
@@ -38,6 +39,10 @@ LEAD = ("decisions.json", "plan.toml")
         ("spec", ("document.md",), {}, {}, "not written $HOME/document.md"),
         ("profile", ("profile.toml",), {}, {}, ""),
         ("profile", ("profile.toml",), {"profile.toml": b"check ="}, {}, "not valid TOML"),
+        ("write", ("done.json",), {"done.json": b'{"summary": "s", "tests": "t"}'}, TDD, '"test" is missing'),
+        ("write", ("done.json",), {"done.json": b'{"summary": "s", "test": "t; true"}'}, TDD, "must name one test"),
+        ("write", ("done.json",), {"done.json": b'{"summary": "s", "test": "t"}'}, TDD, ""),
+        ("write", ("done.json",), {"done.json": b'{"blocked": "size", "text": "two parts"}'}, TDD, ""),
     ],
 )
 def test_an_agent_hears_only_certain_objections(stage, letters, files, terms, words):

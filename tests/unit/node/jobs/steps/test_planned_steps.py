@@ -54,6 +54,7 @@ def test_a_test_fails_at_red_and_passes_at_the_end_then_check_then_another_agent
         False,
     )
     assert (review.unlike.agent, review.read_only) == ("claude", True)
+    assert (world.of("write")[0].names_test, review.names_test) == (True, False)
     assert world.of("train") == world.of("full") == []
 
 
