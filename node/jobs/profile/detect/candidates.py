@@ -30,6 +30,9 @@ _LANGUAGES = {
     "go": r"\bgo test",
 }
 _PYTHON_TEST = re.compile(r"(.*/)?(test[^/]*|[^/]*_test)\.py")
+_SOURCE_FILE = re.compile(r"\w[\w.-]*\.([cm]?[jt]s|[jt]sx|py|go|rs|rb)", re.ASCII)
+_NO_SOURCE = re.compile(r"(^|[._-])(tests?|spec)[._-]|\.conf(ig)?\.|^(setup|conftest|\w+file)\.")
+"""Names of tests, and of the settings of tools."""
 
 
 class Check(NamedTuple):
@@ -232,8 +235,16 @@ def _from_compilers(files: Files) -> tuple[list[Check], list[OneTest]]:
 def _paths(projects: list[tuple[str, Files]]) -> Profile:
     names = [(f"{folder}/" * bool(folder), name) for folder, files in projects for name in files.names]
     source = ("src/", "lib/", "app/", "cmd/", "pkg/", "internal/", "crates/", "packages/")
+    folders = [(top, f"{name}**") for name in source for top, other in names if other == name]
+    # Where no folder is known, the files alone would pass for all of the source.
+    tops = {top for top, _ in folders}
+    files = [
+        (top, name)
+        for top, name in names
+        if top in tops and _SOURCE_FILE.fullmatch(name) and not _NO_SOURCE.search(name)
+    ]
     return Profile(
-        source=tuple(f"{top}{name}**" for name in source for top, other in names if other == name)[:ITEMS_MAX],
+        source=tuple(top + name for top, name in (*folders, *files))[:ITEMS_MAX],
         generated=tuple(top + name for name in LOCKS for top, other in names if other == name)[:ITEMS_MAX],
     )
 
@@ -277,6 +288,18 @@ def find_candidates_untrusted(files: Files) -> Candidates:
         tuple(one_tests[:CHECKS_MAX]),
         _paths(projects),
         _linters(files, [check for rank, check in in_ci if rank == LINT]),
+    )
+
+
+def one_tests_for(check: str, candidates: Candidates) -> tuple[OneTest, ...]:
+    """List the ways to run one test that a person's yes to a check covers: those for its languages and folders that
+    copy no options from the repository's scripts.
+    """
+    return tuple(
+        one
+        for one in candidates.one_tests
+        if Check(one.command, "").covers <= Check(check, "").covers
+        and not re.search(r"mocha|--test-name-pattern", one.command)
     )
 
 

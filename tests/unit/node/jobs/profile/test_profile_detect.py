@@ -176,3 +176,8 @@ def test_a_project_below_the_top_folder_is_read_without_making_a_profile_stale(t
         "cd api && go vet ./...",
     ]
     assert (found.paths.source, found.paths.generated, files.digests()) == (("api/src/**",), ("api/go.sum",), {})
+
+
+def test_source_files_in_the_top_folder_count_but_not_tests_and_the_settings_of_tools():
+    names = ("lib/", "config.js", "config.d.ts", "eslint.config.js", ".eslintrc.js", "test.js", "a.spec.ts", "setup.py")
+    assert find_candidates_untrusted(Files({}, names)).paths.source == ("lib/**", "config.js", "config.d.ts")
