@@ -19,6 +19,7 @@ from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Event, Failed
 from node.jobs.steps.commands import one_test
 from node.jobs.work.ports import Machine
+from node.tasks.worker.setup_script import NOT_KEPT
 
 PROOF_S = 1_800
 """Running time of a command that is proved; a slower one has failed."""
@@ -29,6 +30,7 @@ TAIL_CHARS = 2_000
 CANCEL_S = 3.0
 """Time in which the task of an abandoned proof is told to end; else it runs to its own end."""
 _NO_TESTS = re.compile(r"(?m)^Ran 0 tests in ")
+_NOT_KEPT = re.compile(rf"{re.escape(NOT_KEPT)}((?:\.config/|\.local/(?:share/)?)?[\w.-]{{1,100}})(/[\w./-]{{1,200}})?")
 
 Perform = Callable[[RunAgent | RunCommand | Cancel, str], Awaitable[Event]]
 """Carries out an action with a profile's ``setup``."""
@@ -52,8 +54,21 @@ def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
         seconds=max((one.took_ms for _, one in green or red), default=0) / 1000,
         tail="\n".join(filter(None, (telling.tail.rstrip(), reason)))[-TAIL_CHARS:],
         lacks=telling.lacks,
-        diagnosis=telling.diagnosis,
+        diagnosis=telling.diagnosis or _home_warning(telling.tail),
     )
+
+
+def _home_warning(output: str) -> str:
+    """Say that a setup wrote a file into its home which a step's agent will not have; empty if it did not."""
+    if (found := _NOT_KEPT.search(output)) is None:
+        return ""
+    mend = (
+        f"on each machine: hivemesh config add tasks.keep '~/{found[1]}'"
+        if found[2]
+        else "write it into the tree, or into a folder of tasks.keep"
+    )
+    path = found[1] + (found[2] or "")
+    return f"The setup writes ~/{path}, which agents and later tasks do not get; if they need it, {mend}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,8 @@ _REPORTED: Final = "reported"
 """The cause of a fault of which only a writer's words tell."""
 _REMEDY: Final = (
     "Repair the machine, or correct the repository's profile, which the job takes at once:\n"
-    '  hivemesh job profile edit setup "COMMAND"'
+    '  hivemesh job profile edit setup "COMMAND"\n'
+    "Of what a setup writes into the home, agents get only the folders in the machine's setting tasks.keep."
 )
 
 

@@ -32,6 +32,7 @@ from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, co
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
     add_to_home_file,
+    has_own_setup,
     load_environment,
     project_folder,
     project_path,
@@ -335,6 +336,8 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         settings.disk_bytes_max // 4,
         setup.again or project.installs,
         may_fail=_setup_may_fail(task),
+        # A check shares its home with its setup, so it may pass where a step's agent cannot work.
+        watches_home=task.spec.step is not None and bool(setup.entry) and has_own_setup(task),
     )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

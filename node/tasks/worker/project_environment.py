@@ -268,11 +268,15 @@ def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
     )
 
 
+def has_own_setup(task: Task) -> bool:
+    """Check whether a task's setup is a script or a user's command, and not only installs of the table."""
+    spec = task.spec
+    return bool(spec.setup or (spec.auto_setup and any(one.tool not in INSTALLERS for one in spec.auto_setup.installs)))
+
+
 def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> ProjectEnvironment:
     folder, spec, settings = context.folder_of(task.key), task.spec, context.settings
-    is_own = bool(
-        spec.setup or (spec.auto_setup and any(one.tool not in INSTALLERS for one in spec.auto_setup.installs))
-    )
+    is_own = has_own_setup(task)
     project, mirrors = (
         ProjectEnvironment(keep=[name for name in settings.keep if is_own or name.startswith("~/")]),
         "",

@@ -66,6 +66,18 @@ install() {
 [ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
 """  # noqa: E501
+NOT_KEPT = "hivemesh: agents and later tasks do not get this file of the setup, since tasks.keep lacks its folder: ~/"
+"""Start of a line in a setup's output; a path in the home follows."""
+_HOME_CACHES = (".cache", ".npm", ".local/state", ".config/go/telemetry", ".cargo/.*", "go/pkg/sumdb", "Library/Caches")
+"""Patterns of what tools write into the home by the way, and do not miss later."""
+_LIST_HOME = r"""
+in_home() { (cd && find . \( %s \) -prune -o -type l -print -o -type f -exec cksum {} +) 2>/dev/null | LC_ALL=C sort; }
+in_home >"$TMPDIR/at-home"
+"""
+_TELL_HOME = rf"""
+in_home | LC_ALL=C comm -13 "$TMPDIR/at-home" - | sed -n '1s|^[^/]*/|{NOT_KEPT}|p' >&2
+rm -f "$TMPDIR/at-home"
+"""
 FAILED_SETUP = "setup-failed.log"
 """File in a task's TMPDIR with the output of a setup that failed and did not stop the task."""
 _MAY_FAIL = f"""
@@ -119,7 +131,13 @@ def programs_in(content: bytes) -> list[str]:
 
 
 def setup_command(
-    keep: Iterable[str], out: str, bytes_max: int, installs: Sequence[Install] = (), *, may_fail: bool = False
+    keep: Iterable[str],
+    out: str,
+    bytes_max: int,
+    installs: Sequence[Install] = (),
+    *,
+    may_fail: bool = False,
+    watches_home: bool = False,
 ) -> tuple[bytes, ...]:
     """Return the command that runs a setup; it must start at the top of the tree.
 
@@ -130,11 +148,16 @@ def setup_command(
         bytes_max: Largest total size that is cached.
         installs: Commands in place of the setup script; their output goes to stderr.
         may_fail: It ends with 0 even if the setup fails, and then leaves :data:`FAILED_SETUP`.
+        watches_home: It prints :data:`NOT_KEPT` if the setup writes into the home outside of the folders to cache.
     """
     calls = "\n".join(
         shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs
     )
-    script = _START + (_RUN_INSTALLS % calls if installs else _RUN_SCRIPT) + _SAVE
+    run = _RUN_INSTALLS % calls if installs else _RUN_SCRIPT
+    if watches_home:
+        passed = (*_HOME_CACHES, *(name[2:] for name in keep if name.startswith("~/")))
+        run = _LIST_HOME % " -o ".join(f"-path {shlex.quote(f'./{name}')}" for name in passed) + run + _TELL_HOME
+    script = _START + run + _SAVE
     here = [name for name in keep if not name.startswith("~/")]
     tests = [word for name in here for word in ("-o", *(("-path", f"./{name}") if "/" in name else ("-name", name)))][
         1:
