@@ -13,6 +13,7 @@ from node.cli.jobs.job_text import (
     ENDED,
     caution_lines,
     fold,
+    is_detecting,
     lacks_profile,
     next_steps,
     notable,
@@ -45,7 +46,8 @@ def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
     Args:
         console: The console.
         named: The job's id, or its start.
-        past_profile: Also wait while the job's repository has no profile.
+        past_profile: Also wait while the job's repository has no profile. On a terminal, a detection is always
+            waited for.
 
     Raises:
         KeyboardInterrupt: After a note on how to go on; the job continues.
@@ -62,7 +64,8 @@ def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
                         progress.take(event)
                     progress.take({"kind": "job", "job": conversation.result})
                 job: Any = conversation.result
-                if job["state"] in ENDED or job["needs_person"] or (not past_profile and lacks_profile(job)):
+                stays = past_profile or (is_detecting(job) and sys.stderr.isatty())
+                if job["state"] in ENDED or job["needs_person"] or (not stays and lacks_profile(job)):
                     return job
                 time.sleep(PROFILE_LOOK_S)
             except (NodeGone, NotRunning):

@@ -56,6 +56,11 @@ def lacks_profile(job: Any) -> bool:
     )
 
 
+def is_detecting(job: Any) -> bool:
+    """Return whether a job waits for a profile that is still being looked for."""
+    return lacks_profile(job) and (job["reason"] or "").startswith("finding out how")
+
+
 def money(usd: float | None) -> str | None:
     """Format a cost; None if it is unknown."""
     return None if usd is None else f"${usd:.2f}"
@@ -133,7 +138,7 @@ def next_steps(job: Any, console: Console) -> list[str]:
     named, allowed = short(job), {action["do"] for action in job["actions"] if not action["refused"]}
     has_work = any(step.get("commit") for step in job["steps"])
     # Where no check was found, the job's reason has the command that names one.
-    awaits_proposal = lacks_profile(job) and "profile edit" not in (job["reason"] or "")
+    awaits_proposal = lacks_profile(job) and "profile edit" not in (job["reason"] or "") and not is_detecting(job)
     ways = [
         ("approve" in allowed, "go on", f"job approve {named}"),
         (
@@ -152,6 +157,7 @@ def next_steps(job: Any, console: Console) -> list[str]:
         (job.get("deliver") == "pr" and has_work, "its pull requests", f"job pr list {named}"),
         ("accept" in allowed and has_work and job.get("deliver") != "pr", "commit it", f"job accept {named}"),
         (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
+        (is_detecting(job), "there is no proposal yet; it will come to", "inbox"),
         (awaits_proposal, "see the proposal", "job profile show"),
         (awaits_proposal, "use it, and so start the job", "job profile use"),
         (lacks_profile(job), "follow the job", f"wait {named}"),
