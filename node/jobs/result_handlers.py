@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -105,18 +106,20 @@ async def _accept(node: Node, jobs: FleetJobs, call: Call) -> object:
             f"Merge job: {brief(one_line(job.text, 4 * TITLE_CHARS_MAX), TITLE_CHARS_MAX)}",
             partial(check_delivery, job, job_branch, call),
         )
-        done = await accept(
-            job_branch,
-            job.line,
-            title,
-            into=into or "",
-            tip=(tip or "").lower(),
-            yes_executes=call.flag("yes_executes"),
-            check=check,
-        )
-        if order is not None:
-            with trio.CancelScope(shield=True):
-                await jobs.order(job.id, order)
+        # Only the work of a job with a goal has passed the profile's check.
+        async with jobs.here.ports.profiles.accepting(Path(job_branch.base.top)) if job.is_planned else nullcontext():
+            done = await accept(
+                job_branch,
+                job.line,
+                title,
+                into=into or "",
+                tip=(tip or "").lower(),
+                yes_executes=call.flag("yes_executes"),
+                check=check,
+            )
+            if order is not None:
+                with trio.CancelScope(shield=True):
+                    await jobs.order(job.id, order)
     return {
         "job": job.id,
         "state": "accepted",

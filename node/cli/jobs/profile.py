@@ -21,6 +21,9 @@ _NEXT = {
     "proposed": "to use it: hivemesh job profile use",
     "stale": "to review it: hivemesh job profile detect; to keep it: hivemesh job profile use",
 }
+_AFTER_SETUP = (
+    'to try again: hivemesh job profile detect; to use another setup: hivemesh job profile edit setup "COMMAND"'
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -81,7 +84,7 @@ def proof_text(checked: _Found | None) -> str:
 
 
 def _print_tail(console: Console, checked: _Found, indent: int, count: int = TAIL_LINES) -> None:
-    for line in checked["tail"].splitlines()[-count:]:
+    for line in [line for line in checked["tail"].splitlines() if line.strip()][-count:]:
         console.line(f"{' ' * indent}| {shown(line.expandtabs(4))}")
     if checked["diagnosis"]:
         console.text(f"{' ' * indent}{shown(checked['diagnosis'])}", indent=indent)
@@ -99,14 +102,16 @@ def _print_keys(console: Console, found: _Found, *, is_review: bool) -> None:
         for command in found["installs"] if row["key"] == "setup" else ():
             console.text(f"{'':<15}now: {shown(command)}", indent=15)
         if row["checked"] and row["checked"]["failed_on"]:
-            _print_tail(console, row["checked"], 15, 3)
+            _print_tail(console, row["checked"], 15)
+        elif row["checked"] and row["checked"]["diagnosis"]:
+            console.text(f"{'':<15}{shown(row['checked']['diagnosis'])}", indent=15)
     for one in found["left_out"]:
         console.text(f"left out     {shown(one['command'])}: {shown(one['why'])}", indent=13)
     for command in found["unproved"]:
         console.text(f"would run    {shown(command)}", indent=13)
     for one in found["tried"] if found["state"] != "ready" or console.verbose else ():
         console.text(f"tried        {shown(one['command'])}", indent=13)
-        _print_tail(console, one["checked"], 15, 3)
+        _print_tail(console, one["checked"], 15, TAIL_LINES if one is found["tried"][0] else 3)
 
 
 def _print(console: Console, found: _Found, *, keys: str = "") -> int:
@@ -117,7 +122,9 @@ def _print(console: Console, found: _Found, *, keys: str = "") -> int:
     if keys:
         _print_keys(console, found, is_review=keys == "changed" and found["state"] == "proposed")
     console.flush()
-    if found["state"] in _NEXT:
+    if found["state"] == "none" and any(one["checked"].get("setup_failed") for one in found["tried"]):
+        console.note(_AFTER_SETUP)
+    elif found["state"] in _NEXT:
         console.note(_NEXT[found["state"]])
     return 0
 
@@ -176,12 +183,17 @@ def _print_edited(console: Console, found: Any, arguments: argparse.Namespace) -
                 + (f"; {proof_text(found['checked'])}" if found["checked"] else "")
             )
         )
+        if found["checked"] and found["checked"]["diagnosis"]:
+            console.text(shown(found["checked"]["diagnosis"]))
         if not found["checked"] and not arguments.anyway and found["key"] == "test_one" and value:
             console.note("it was not run, because the name of no test is known")
         if found["key"] == "check" and any(row["key"] == "setup" and row["used"] == "auto" for row in found["keys"]):
             console.text("setup = auto: each task first installs the project's dependencies")
         if jobs := ", ".join(job[:12] for job in found["jobs"]):
             console.text(f"these unfinished jobs take it from their next task on: {jobs}")
+        if found["state"] == "detecting":
+            console.flush()
+            console.note(f"a detection goes on in the background ({shown(found['why'])}): hivemesh job profile show")
     else:
         _print_tail(console, found["checked"], 0)
         console.flush()

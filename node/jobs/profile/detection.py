@@ -107,6 +107,7 @@ class Detection:
     def why_none(self) -> str:
         """Say why no version was found, with what the machines lacked."""
         first = "no check passes" if self.tried else "no CI file or manifest names a check"
+        first = "no check could run" if self._has_setup_failed() else first
         diagnoses = list(dict.fromkeys(one.diagnosis for one in self.tried.values() if one.diagnosis))[:2]
         return ". ".join(("; ".join(filter(None, (first, self.trouble))), *diagnoses))
 
@@ -150,7 +151,7 @@ class Detection:
             self.prover.commands_of(self.setup),
             self.left_out,
         )
-        return await self._with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
+        return await self.with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
 
     def _is_agreed(self, command: str) -> bool:
         old = self.used.profile
@@ -293,7 +294,8 @@ class Detection:
             objection, self.trouble = "", f"an agent named a check that failed{said}"
         return Profile(), "", None
 
-    async def _with_one_test(self, version: Version, own_way: list[OneTest]) -> Version:
+    async def with_one_test(self, version: Version, own_way: list[OneTest]) -> Version:
+        """Add the first way to run one test that passes where the version's check does."""
         if "test_one" in self.used.edited:
             return version
         old = self.used.profile

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -22,16 +22,18 @@ from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs.plan.profile import AUTO, ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
 from node.jobs.plan.profile_keys import key_of as key_named
-from node.jobs.profile.detect.candidates import find_candidates_untrusted, sample_for
-from node.jobs.profile.detect.files import read_files
+from node.jobs.profile.detect.candidates import Candidates, find_candidates_untrusted, one_tests_for, sample_for
+from node.jobs.profile.detect.files import Files, read_files
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import (
     SET_CHECK,
+    SET_SETUP,
     Checked,
     Record,
     Version,
     card_text,
+    changed_files,
     changed_keys,
     record_json,
     runs_script,
@@ -42,6 +44,8 @@ from node.jobs.profile.record import (
 from node.jobs.profile.store import ProfileStore, key_of
 
 _REJECTED = "the proposal was rejected"
+OUTPUT_LINES = 12
+"""Lines of a failed setup's output in the inbox, the last."""
 
 _log = logging.getLogger(__name__)
 
@@ -221,6 +225,9 @@ class Profiles:
                 "the repository's profile waits for your review: hivemesh job profile show, "
                 "then hivemesh job profile use"
             )
+        if state == "none" and key is not None and self._store.read(key).failed_setup:
+            hint = "" if "profile edit setup" in why else f"; to use another setup: {SET_SETUP}"
+            return f"the repository has no profile: {why}{hint}"
         return (
             f"the repository has no profile: {why}; name its check: {SET_CHECK}"
             if state == "none"
@@ -389,15 +396,43 @@ class Profiles:
                 return Record(record.project, record.top, replace(used, profile=profile, manifests=files.digests()))
             return _settled(replace(record, used=used, proposal=proposal))
 
-        record, live = await self._change(repository, change), self._of(key_of(repository))
+        candidates = await trio.to_thread.run_sync(find_candidates_untrusted, files)
+        live = self._of(key_of(repository))
+        was_detected = bool(live.progress or self.record(repository).proposal)
+        record = await self._change(repository, change)
         if key == "check" and not of_proposal:
             live.stop()
+            ways = one_tests_for(record.used.profile.check, candidates)
+            if was_detected and checked and ways and not record.used.profile.test_one:
+                self._start(live, partial(self._find_one_test, repository, files, candidates._replace(one_tests=ways)))
+                live.tell("looking for a way to run one test")
         elif key == "setup" and not of_proposal and not record.is_in_use and (live.waiting or live.progress):
             live.stop()
             self.detect(repository)
         elif key == "setup" and not of_proposal and record.is_in_use and checked and not live.progress:
             # The check may pass on further machines now.
             self._start(live, partial(self._prove_everywhere, repository))
+
+    @asynccontextmanager
+    async def accepting(self, top: Path) -> AsyncIterator[None]:
+        """Surround the merge of a job whose work has passed the check, so that its changes of manifests do not make
+        the profile stale. A new setup script still does, since nobody has agreed to it.
+        """
+        before = (await trio.to_thread.run_sync(read_files, top)).digests()
+        yield
+
+        def follow(after: Mapping[str, str], record: Record) -> Record:
+            known = record.used.manifests
+            stale = {SETUP_PATH, *changed_files(record.used, before)}
+            manifests = {path: one for path, one in after.items() if path not in stale}
+            manifests |= {path: one for path, one in known.items() if path in stale}
+            return replace(record, used=replace(record.used, manifests=manifests))
+
+        # The merge is done, so nothing here may fail it.
+        with trio.CancelScope(shield=True), suppress(MeshError):
+            if self.record(repository := await self.find(top)).is_in_use:
+                after = (await trio.to_thread.run_sync(read_files, top)).digests()
+                await self._change(repository, partial(follow, after))
 
     async def set_row(self, repository: Repository, role: str, row: ModelRow | None) -> None:
         """Store or remove a repository's row of models."""
@@ -441,17 +476,17 @@ class Profiles:
                 Question(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project)
             )
         elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != _REJECTED:
-            text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh job profile show\n  {SET_CHECK}"
-            await self._decisions.ask_person(
-                Question(
-                    name,
-                    "problem",
-                    f"A job in {record.project} needs a check",
-                    text,
-                    settle,
-                    ("detect", "reject"),
-                    record.project,
+            what, text, mend = f"A job in {record.project} needs a check", f"{record.trouble}.", SET_CHECK
+            if failed := record.failed_setup:
+                lines = [f"| {line}" for line in failed.tail.splitlines() if line.strip()][-OUTPUT_LINES:]
+                what, text, mend = (
+                    f"The setup of a job in {record.project} fails",
+                    "\n".join([text, "", *lines]),
+                    SET_SETUP,
                 )
+            text += f"\n\nIn {record.top}:\n  hivemesh job profile show\n  {mend}"
+            await self._decisions.ask_person(
+                Question(name, "problem", what, text, settle, ("detect", "reject"), record.project)
             )
         else:
             self._decisions.withdraw(name)
@@ -515,6 +550,21 @@ class Profiles:
             return replace(record, used=found, proposal=None) if found and agreed else _settled(record)
 
         await self._change(repository, finish)
+
+    async def _find_one_test(self, repository: Repository, files: Files, candidates: Candidates) -> None:
+        """Do the last part of a detection whose place a person's check has taken."""
+        used = self.record(repository).used
+
+        def finish(found: Version, record: Record) -> Record:
+            if record.used.profile != used.profile or not found.profile.test_one:
+                return record
+            proved = with_proof(record.used, "test_one", found.checked.get("test_one"), 0)
+            return replace(record, used=replace(proved, profile=found.profile))
+
+        with suppress(Refused):
+            async with self._around.open_prover("profile-detect", repository) as prover:
+                detection = Detection(prover, files, candidates, used, (), ModelRow(), lambda _: None)
+                await self._change(repository, partial(finish, await detection.with_one_test(used, [])))
 
     async def _prove_everywhere(self, repository: Repository) -> None:
         """Prove a check that was agreed to on the machines without a sandbox too."""

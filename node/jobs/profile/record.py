@@ -14,8 +14,10 @@ from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
 from node.jobs.plan.profile import AUTO, NONE, Profile
 from node.jobs.plan.profile_keys import KEYS, value_of, value_text, with_value
+from node.jobs.state.events import SETUP
 
 SET_CHECK = 'hivemesh job profile edit check "COMMAND" --yes'
+SET_SETUP = 'hivemesh job profile edit setup "COMMAND" --yes'
 
 
 class Checked(Struct, frozen=True, omit_defaults=True):
@@ -27,7 +29,8 @@ class Checked(Struct, frozen=True, omit_defaults=True):
         ok_on: Where tasks may go: a platform on whose machines it never failed, else the ids of those on which it
             passed.
         tail: End of the output of a failure, else of a pass.
-        lacks: What the environment of a failure lacked, and ``diagnosis`` the sentence about it.
+        lacks: What the environment of a failure lacked, and ``diagnosis`` the sentence about it, or about a file
+            of the setup that agents will lack.
         setup: ``auto`` if a first check that a person named passed with the automatic setup, which it then keeps.
     """
 
@@ -95,6 +98,11 @@ class Record(Struct, frozen=True, omit_defaults=True):
     def is_proposed(self) -> bool:
         """True if something waits for a person's yes."""
         return self.proposal is not None or bool(self.unproved)
+
+    @property
+    def failed_setup(self) -> Checked | None:
+        """The result of the last detection's setup, if that failed."""
+        return next((one for one in self.tried.values() if one.lacks == SETUP), None)
 
     @property
     def digest(self) -> str:
@@ -215,6 +223,8 @@ def card_text(record: Record) -> str:
         record.tried
     )
     left_out = ["", "Left out:", *(f"  {command}: {why}" for command, why in proposal.left_out.items())]
+    checked = proposal.checked.get("check")
+    lines += ["", f"{checked.diagnosis}."] if checked and checked.diagnosis else []
     more = " Each task first installs what its own files call for." * (
         proposal.profile.setup == AUTO and not runs_script(proposal)
     )
@@ -240,6 +250,7 @@ def checked_json(checked: Checked | None) -> dict[str, Any] | None:
         "seconds": checked.seconds,
         "tail": checked.tail,
         "diagnosis": checked.diagnosis or None,
+        "setup_failed": checked.lacks == SETUP,
     }
 
 

@@ -81,7 +81,7 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
         return hint
     if b"error while loading shared libraries" in tail and context.sandbox != "none":
         return "if that library is in a home folder, show it there: hivemesh config add tasks.sandbox_read FOLDER "
-    if _NO_MODULE.search(tail) and not has_setup(task.spec) and has_manifest(context, task):
+    if _NO_MODULE.search(tail) and not has_setup(task.spec) and not _is_trial(task) and has_manifest(context, task):
         way = "`hivemesh job profile edit setup auto`" if task.spec.step else "--auto-setup"
         return f"the project's dependencies were not installed; {way} installs them first. "
     if (
@@ -99,6 +99,11 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
             "tasks.carry there can put a file with one into the tree. "
         )
     return ""
+
+
+def _is_trial(task: Task) -> bool:
+    """Check whether the detection of a profile runs a task; it leaves the automatic setup out only if that failed."""
+    return task.spec.step is not None and task.spec.step.is_unproved
 
 
 async def hidden_note(context: TaskContext, task: Task, programs: Iterable[str]) -> str:
@@ -132,7 +137,7 @@ def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
             return ""
     if found is None or shutil.which(name, path=path):
         return ""
-    has_option = task.spec.auto_setup is None and task.spec.tree is not None and not folder
+    has_option = task.spec.auto_setup is None and task.spec.tree is not None and not folder and not _is_trial(task)
     is_shown_by_it = name in KNOWN or os.fsencode(name) in task.spec.argv[:1]
     option = ("run `hivemesh job profile edit setup auto`" if task.spec.step else "add --auto-setup") * (
         has_option and is_shown_by_it

@@ -117,6 +117,8 @@ def test_one_yes_gives_the_environment_and_a_dependency_that_a_step_adds_is_ther
     shown = fleet.wait(job)
     assert (shown["state"], len(fleet.prompts(WRITER)), fleet.prompts(SCOUT)) == ("ready", 2, []), shown
     assert fleet.prompts(WRITER, "Do use.")[0].results[0].strip() == "second"
+    fleet.home.run("job", "accept", job, "--yes-executes", cwd=top)
+    assert profile(fleet, "show", top)["state"] == "ready"
 
 
 def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its_setup_script(fleet):
@@ -192,3 +194,23 @@ def test_a_step_cannot_plant_something_in_the_cache(fleet):
     )
     shown = fleet.run(plan, "--yes", cwd=top)
     assert [one["state"] for one in shown["steps"]] == ["done"] * 4, shown
+
+
+def test_the_proof_of_a_setup_names_what_it_writes_into_the_home_and_agents_would_lack(fleet):
+    top = repository(fleet, "homely", {})
+    setup = "mkdir -p ~/.cache/a ~/.tool && echo a > ~/.cache/a/b && echo b > ~/.tool/settings"
+    told = fleet.home.run("job", "profile", "edit", "setup", setup, "--yes", cwd=top)
+    assert "hivemesh config add tasks.keep '~/.tool'" in " ".join(told.out.split())
+    fleet.home.run("config", "add", "tasks.keep", "~/.tool", "--yes")
+    try:
+        assert profile(fleet, "edit", top, key="setup", value=setup)["checked"]["diagnosis"] is None
+    finally:
+        fleet.home.run("config", "unset", "tasks.keep")
+
+
+def test_after_the_automatic_setup_failed_nothing_advises_it(fleet):
+    files = {"pyproject.toml": PROJECT.replace("first", "absent"), "uv.lock": "", "test.sh": "uv run true\n"}
+    told = fleet.home.run("job", "profile", "detect", cwd=repository(fleet, "circular", files))
+    assert ("edit setup" in told.err, "edit check" in told.err) == (True, False), told
+    tasks = json.dumps(fleet.home.ask("task", "list", "--all"))
+    assert ("hidden by the sandbox" in tasks, "edit setup auto" in tasks) == (True, False)

@@ -151,7 +151,7 @@ async def test_a_setup_that_fails_starts_no_agent_and_its_diagnosis_is_told():
     found, actions = with_installs(lambda _, setup: failure if setup == "auto" else {"outcome": "failed"})
     assert await found.run(lambda: 1) is None
     assert not any(isinstance(action, RunAgent) for action, _ in actions)
-    assert found.why_none() == "no check passes. The setup failed on laptop; no network"
+    assert found.why_none() == "no check could run. The setup failed on laptop; no network"
 
 
 async def test_a_check_that_needs_no_installs_or_an_unnamed_pytest_gets_that_setup():

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.errors import Refused
 from node.base.git.repository import Repository
+from node.base.messages.auto_setup import Install
+from node.cli.jobs.job_text import is_detecting, next_steps
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
-from node.jobs.profile.record import Version
+from node.jobs.profile.proof import Prover
+from node.jobs.profile.record import Checked, Version
 from node.jobs.profile.store import ProfileStore
+from node.jobs.state.events import SETUP, Ended
+from node.jobs.work.ports import Machine
 
 
 class Around:
@@ -96,3 +104,86 @@ async def test_a_profile_from_before_the_first_commit_stays(tmp_path, nursery):
     await profiles.edit(await profiles.find(tmp_path), "check", "make", None)
     around.repository_id = bytes(16)
     assert await profiles.current(tmp_path, {}) == Profile("make")
+
+
+def with_machine(around: Around, perform) -> None:
+    """Make it a Rust project, and give the node a machine that answers each command with this function."""
+
+    @asynccontextmanager
+    async def open_prover(name, repository):
+        machine = Machine("id", "laptop", "linux-x86_64", 2, (), True, has_auto_setup=True)
+        yield Prover("p", "c", [machine], perform, [Install("cargo", "", "cargo fetch")])
+
+    (around.top / "Cargo.toml").write_text("")
+    around.open_prover = open_prover
+
+
+def hints(reason: str) -> tuple[bool, str]:
+    job = dict.fromkeys(("actions", "steps", "inbox", "gate"), ())
+    job |= {"job": "j", "state": "waiting", "planned": True, "reason": reason}
+    return is_detecting(job), "\n".join(next_steps(job, SimpleNamespace(advice=str)))
+
+
+async def test_a_job_is_told_of_a_proposal_only_when_there_is_one(tmp_path, nursery):
+    profiles, around = opened(tmp_path, nursery)
+
+    async def perform(action, setup):
+        await may_end.wait()
+        return Ended(id=action.id, outcome="ok")
+
+    may_end = trio.Event()
+    with_machine(around, perform)
+    nursery.start_soon(profiles.wait, tmp_path, {})
+    await trio.testing.wait_all_tasks_blocked()
+    is_looking, text = hints(profiles.why(tmp_path))
+    assert (is_looking, "profile use" in text, "inbox" in text) == (True, False, True)
+    may_end.set()
+    await around.asked.wait()
+    await profiles.follow(await profiles.find(tmp_path), ignore)
+    is_looking, text = hints(profiles.why(tmp_path))
+    assert (is_looking, "profile use" in text) == (False, True)
+
+
+async def test_after_a_failed_setup_all_advice_is_about_the_setup(tmp_path, nursery):
+    profiles, around = opened(tmp_path, nursery)
+
+    async def perform(action, setup):
+        return Ended(id=action.id, outcome="failed", tail="no route to the index", lacks=SETUP * (setup == "auto"))
+
+    with_machine(around, perform)
+    nursery.start_soon(profiles.wait, tmp_path, {})
+    await around.asked.wait()
+    await profiles.follow(await profiles.find(tmp_path), ignore)
+    (item,) = around.items.values()
+    for text in (repr(item), profiles.why(tmp_path)):
+        assert ("edit setup" in text, "edit check" in text, "a check" in text) == (True, False, False), text
+    assert "no route to the index" in repr(item)
+
+
+@pytest.mark.parametrize(("check", "test_one"), [("cargo test --all-features", "cargo test {test}"), ("make", "")])
+async def test_a_check_that_ends_a_detection_still_gets_its_way_to_run_one_test(tmp_path, nursery, check, test_one):
+    profiles, around = opened(tmp_path, nursery)
+
+    async def perform(action, setup):
+        if getattr(action, "step", "") == "check":
+            await trio.sleep_forever()
+        return Ended(id=action.id, outcome="ok")
+
+    with_machine(around, perform)
+    profiles.detect(repository := await profiles.find(tmp_path))
+    await profiles.edit(repository, "check", check, Checked(on=("laptop",)))
+    await profiles.follow(repository, ignore)
+    found = await profiles.current(tmp_path, {})
+    assert (found.check, found.test_one, around.items) == (check, test_one, {})
+
+
+async def test_only_the_manifests_that_an_accepted_job_changed_leave_the_profile_ready(tmp_path, nursery):
+    profiles, _ = opened(tmp_path, nursery)
+    await profiles.edit(repository := await profiles.find(tmp_path), "check", "make", None)
+    async with profiles.accepting(tmp_path):
+        (tmp_path / "Cargo.toml").write_text("by the job")
+    assert (await profiles.show(repository))["state"] == "ready"
+    (tmp_path / "Cargo.toml").write_text("by the person")
+    async with profiles.accepting(tmp_path):
+        (tmp_path / "Cargo.toml").write_text("by both")
+    assert (await profiles.show(repository))["state"] == "stale"
