@@ -191,12 +191,7 @@ def profile_of(keys: Mapping[str, object]) -> Iterator[Entry]:
         try:
             key = key_of(origin)
         except Usage:
-            yield Entry(
-                origin,
-                why_not="put its command into .hivemesh/setup in the repository"
-                if origin == "setup"
-                else _NO_COUNTERPART,
-            )
+            yield Entry(origin, why_not=_NO_COUNTERPART)
             continue
         if key == "test_passed" and re.search(r"\\\w|(?<!\\)[][()|*+?]", str(keys[origin])):
             yield Entry(origin, why_not="a regular expression; here it is plain text")

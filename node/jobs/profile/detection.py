@@ -17,7 +17,7 @@ from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted,
 from node.jobs.profile.detect.candidates import Candidates, Check, OneTest, sample_for
 from node.jobs.profile.detect.ci import all_of
 from node.jobs.profile.detect.files import Files
-from node.jobs.profile.detect.linters import tools_of
+from node.jobs.profile.detect.linters import pinned_versions, tools_of
 from node.jobs.profile.proof import Prover, failures_text
 from node.jobs.profile.record import Checked, Version, with_proof
 from node.jobs.state.actions import RunAgent
@@ -235,18 +235,31 @@ class Detection:
         linters = [one for one in self._linters() if not tools_of(one.command) <= tools_of(check.command)]
         results: dict[Check, Checked] = {}
 
-        async def prove(linter: Check) -> None:
-            results[linter] = await self._run(linter.command)
+        async def prove(at: int) -> None:
+            result = await self._run(linters[at].command)
+            if not result.on and (command := self._with_install(linters[at].command, result.lacks)):
+                linters[at], result = linters[at]._replace(command=command), await self._run(command)
+            results[linters[at]] = result
 
         async with trio.open_nursery() as nursery:
-            for linter in linters:
-                nursery.start_soon(prove, linter)
+            for at in range(len(linters)):
+                nursery.start_soon(prove, at)
         passed = [one for one in linters if set(results[one].on) & set(checked.on)]
         found = await self._joined([check, *passed], None) or (check, checked)
         for one in linters:
             if one not in passed or found[0] == check:
                 self.left_out[one.command] = _why_failed(results[one])
         return found
+
+    def _with_install(self, command: str, lacks: str) -> str:
+        """Make a linter that only pre-commit has install itself, in that version; empty if it is no such linter."""
+        program, tools = command.split()[0], {one.tool for one in self.prover.installs if not one.folder}
+        version = pinned_versions(self.files).get(program)
+        if not version or lacks != f"the program {program}" or self.setup != AUTO or self.prover.has_script:
+            return ""
+        if "uv" in tools:
+            return f"uv tool run -q --from {program}=={version} {command}"
+        return f".venv/bin/pip install -q {program}=={version} && {command}" * ("pip" in tools)
 
     async def _ask_agent(self) -> tuple[Profile, str, tuple[Check, Checked] | None]:
         objection, usual = "", self.setup

@@ -438,7 +438,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
     assert imported("--yes", cwd=node.user) == {folder.name: "skipped"}
     assert (
         imported("--yes").items()
-        >= {"check": "off", "env": "off", "source": "added", "models.reviewer": "added", "setup": "skipped"}.items()
+        >= {"check": "off", "env": "off", "source": "added", "models.reviewer": "added", "setup": "off"}.items()
     )
     assert (
         profile().items()
@@ -450,9 +450,11 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         columns=80,
     ) as terminal:
         terminal.until("Take this profile over?", NEAR_S)
-        terminal.say("y\ny\ny\ny\n")
+        terminal.say("y\n" * 5)
         assert terminal.end(NEAR_S) == 0
     assert set(imported("--unapproved", "--dry-run").values()) == {"present", "skipped"}
+    assert profile()["setup"] == "make deps"
+    user.run("profile edit setup --unset")
     assert (user.ask("profile status")["state"], profile()["check"]) == ("ready", "test -f a.txt")
     assert [row["model"] for row in node.ask("models", cwd=user.top) if row["from"] == "profile"] == ["codex:gpt-6-sol"]
     user.run("profile edit env.MODE fast")

@@ -58,6 +58,16 @@ def find_linters(files: Files, manager: str, ci: str) -> Iterator[tuple[str, str
         yield "go vet ./...", "go.mod"
 
 
+def pinned_versions(files: Files) -> dict[str, str]:
+    """Return the versions of the linters that pre-commit installs by itself, by their programs."""
+    found = {}
+    for part in text_of(files.contents.get(".pre-commit-config.yaml", b"")).split("repo:")[:_ITEMS_MAX]:
+        if version := re.search(r"""\brev: *['"]?(?:[0-9a-f]{40}['"]? *# *frozen: *)?v?(\d+(?:\.\d+)+)\b""", part):
+            hooks = (hook for hook in re.findall(r"\bid: *([\w-]+)", part) if hook in _OF_HOOKS)
+            found |= {_OF_HOOKS[hook].split()[0]: version[1] for hook in hooks}
+    return found
+
+
 def _of_python(texts: dict[str, str], names: tuple[str, ...], ci: str) -> Iterator[tuple[str, str]]:
     tool = table(parse_toml(texts.get("pyproject.toml", "")), "tool")
     for source, line in _tox_commands(texts, table(tool, "tox")):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from node.base.messages.auto_setup import Install
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.profile.detect.candidates import find_candidates_untrusted
@@ -144,6 +146,17 @@ async def test_the_setup_and_the_linters_that_pass_are_proposed_with_the_check_a
     card = card_text(Record(proposal=version))
     assert f"setup: auto\n  now: {PIP}" in card
     assert "mypy .: it fails on the files as they are (Found 1 error)" in card
+
+
+@pytest.mark.parametrize("rev", ["v0.15.20", '"0.15.20"', f"{'a1' * 20}  # frozen: v0.15.20"])
+async def test_a_linter_that_only_pre_commit_has_is_installed_in_its_version(rev):
+    hooks = f"repos:\n- repo: x\n  rev: 1.0\n- repo: y\n  rev: {rev}\n  hooks:\n  - id: ruff-check\n"
+    files = Files({"pyproject.toml": b"[tool.pytest]\n", ".pre-commit-config.yaml": hooks.encode()}, PYTHON.names)
+    failure = {"outcome": "failed", "lacks": "the program ruff"}
+    found, _ = with_installs(lambda action, _: action.command.startswith("ruff") and failure, files)
+    version = await found.run(lambda: 1)
+    assert version.profile.check == "python3 -m pytest -q && .venv/bin/pip install -q ruff==0.15.20 && ruff check ."
+    assert version.left_out == {}
 
 
 async def test_a_setup_that_fails_starts_no_agent_and_its_diagnosis_is_told():
