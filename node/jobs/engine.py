@@ -288,10 +288,10 @@ def _state_of(job: Job) -> tuple[JobState, str]:
     if job.held and any(one.state in ("ready", "running") and not one.tasks for one in steps):
         return "held", job.held
     awaited = [one for one in job.pending.values() if not one.is_dropped]
-    if any(one.kind != "Ask" for one in awaited) or any(one.not_before for one in steps):
+    if (awaited and is_working(job)) or any(one.not_before for one in steps):
         return "running", ""
-    if awaited:
-        return ("running", "") if is_working(job) else ("waiting", awaited[0].title)
+    if asked := next((one for one in awaited if one.kind == "Ask"), None):
+        return "waiting", asked.title
     return _state_at_rest(job)
 
 

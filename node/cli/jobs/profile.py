@@ -152,6 +152,8 @@ def _use(arguments: argparse.Namespace, console: Console) -> int:
             raise Refused("nothing was run", reason="declined")
     found = _call(console, "use", digest=before["digest"])
     _print(console, found, keys="all")
+    if found["in_use"] and not before["in_use"] and not console.as_json:
+        console.note("jobs that waited for it start now: hivemesh job list")
     return 0 if found["in_use"] else 1
 
 

@@ -21,10 +21,12 @@ NO_VERDICT: Final = frozenset({"lost", "limited", "refused", "cancelled"})
 HOPELESS: Final = frozenset({"refused", "cancelled"})
 _MUST_FAIL: Final = frozenset({"red", "red_before"})
 _MEANINGS: Final = {
-    ("red", True): ": it fails without the step's code",
-    ("red", False): ": no test fails without the step's code",
-    ("control", True): ": it passes with the old tests too",
-    ("control", False): ": it fails with the old tests",
+    ("red", True): "the test fails without the step's code, as it should",
+    ("red", False): "no test fails without the step's code",
+    ("prove", True): "the new test passes",
+    ("prove", False): "the new test fails",
+    ("control", True): "the check passes with the old tests too",
+    ("control", False): "the check fails with the old tests",
 }
 _EXCERPT_CHARS_MAX: Final = 400
 _STACK_FRAME: Final = re.compile(r"\s+at \S.*:\d+\)?(?: \{)?")
@@ -195,8 +197,8 @@ def describe(result: Result) -> str:
     """Put a verdict into one line."""
     word = "flaky" if result.is_flaky else "pass" if result.passed else "fail"
     why = f": {result.reasons[0]}" if result.reasons and result.kind in ("model", "agent", "review") else ""
-    why = _MEANINGS.get((result.kind, result.passed), why)
-    return f"{result.kind} {word}" + (f" ({brief(result.text, 80)})" if result.text else "") + why
+    meaning = _MEANINGS.get((result.kind, result.passed)) if not result.is_flaky else None
+    return (meaning or f"{result.kind} {word}") + (f" ({brief(result.text, 80)})" if result.text else "") + why
 
 
 def label(check: Check) -> str:

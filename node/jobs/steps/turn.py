@@ -89,8 +89,10 @@ def awaited(job: Job, step: str, stages: Collection[str] | None = None) -> list[
 
 
 def is_working(job: Job) -> bool:
-    """Tell whether a result is awaited that comes without a person."""
-    return any(one.kind != "Ask" for one in job.pending.values())
+    """Tell whether a result is awaited with which the job goes on without a person."""
+    # The check of the base only lets steps start, and those wait for the approval anyway.
+    awaits_approval = any(one.action for one in job.lead.gates)
+    return any(one.kind != "Ask" and not (awaits_approval and one.stage == "base") for one in job.pending.values())
 
 
 def brief(text: str, chars_max: int = 400) -> str:

@@ -114,6 +114,16 @@ def test_the_base_is_checked_beside_the_planner_and_no_writer_starts_where_the_c
     assert {one.command for one in world.of("check")} == {"sh other.sh"}
 
 
+def test_a_plan_needs_its_person_at_once_although_the_base_is_still_being_checked():
+    world = goal()
+    world.run(but=lambda action: action in world.open("base"))
+    shown = world.json()
+    assert (len(world.open("base")), shown["state"], shown["needs_person"]) == (1, "waiting", True)
+    assert "approve the plan" in shown["reason"]
+    assert (world.answer("approve").job.state, world.of("write")) == ("running", [])
+    assert world.run().job.state == "ready"
+
+
 @pytest.mark.parametrize(("word", "state"), [("accept", "ready"), ("cancel", "cancelled"), ("retry", "waiting")])
 def test_a_person_may_let_a_job_repair_its_own_setup(word, state):
     world = goal(approves=True)
