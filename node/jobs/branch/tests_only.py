@@ -1,12 +1,13 @@
-"""The commit on which a step's new test must fail: the step's start, with the tests of its result and nothing else."""
+"""The commit on which a step's new test must fail: the step's start, with the tests and dependencies of its result."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
-from node.jobs.branch.weakened_tests import is_test, rust_tests
+from node.jobs.branch.weakened_tests import PROSE, is_test, rust_tests
+from node.jobs.plan.dependencies import lists_dependencies
 from node.jobs.state.actions import Inspect
 
 _RUST_MODULE = re.compile(
@@ -15,7 +16,7 @@ _RUST_MODULE = re.compile(
 
 
 async def write_tests_only(
-    objects: Objects, action: Inspect, changes: Iterable[Change], texts: Mapping[str, str]
+    objects: Objects, action: Inspect, changes: Sequence[Change], texts: Mapping[str, str]
 ) -> str:
     """Write that commit; equal arguments give the same one.
 
@@ -27,8 +28,12 @@ async def write_tests_only(
     """
     named = action.test.partition("::")[0].removeprefix("./")
     files: dict[str, Entry | None] = {}
+    # A test that only lacks a new dependency proves nothing, unless that dependency is all that the step changes.
+    has_code = any(
+        not (is_test(one.path) or lists_dependencies(one.path) or one.path.endswith(PROSE)) for one in changes
+    )
     for path, before, after in changes:
-        if is_test(path) or path == named:
+        if is_test(path) or path == named or (has_code and lists_dependencies(path)):
             files[path] = after
         elif path.endswith(".rs") and after is not None and after.mode != LINK and after.id in texts:
             text = _with_rust_tests(texts.get(before.id, "") if before else "", texts[after.id])

@@ -22,7 +22,7 @@ _FOLDERS = frozenset(("test", "tests", "spec", "__tests__", "__snapshots__", "__
 _NAME = re.compile(
     r"test[-_].*|tests?\.\w+|.*[-_.](tests?|spec)\.\w+|.*(Tests?|Spec|IT)\.(java|kt|scala|groovy|cs|php|swift)|.*\.bats"
 )
-_PROSE = (".md", ".rst", ".adoc")
+PROSE = (".md", ".rst", ".adoc")
 _ATTRIBUTE = r"(?:#\[(?:\w{1,40}::)?test\b|@(?:Parameterized)?Test\b|\[(?:Fact|Theory|Test|TestMethod)\b)"
 _CASE = re.compile(
     r"\b(?:def|function)[ \t]+(test\w{0,200})"
@@ -66,7 +66,7 @@ _RUST_TESTS = re.compile(
 def is_test(path: str) -> bool:
     """Return whether a file is a test, or data or a helper of tests, by its path."""
     *folders, name = path.split("/")
-    return not name.endswith(_PROSE) and (
+    return not name.endswith(PROSE) and (
         bool(_NAME.fullmatch(name)) or any(folder.lower() in _FOLDERS for folder in folders)
     )
 

@@ -260,8 +260,10 @@ def _sizes(plan: Plan, profile: Profile) -> Iterator[Problem]:
                 ("steps", at), f"{quoted(step.name)} needs 'owns', the files that it may change; [] for a report"
             )
         elif len(step.owns or ()) <= PATTERNS_MAX and judge_size(step, profile) == "L":
-            count = len(source_entries(step, profile))
-            size = f"{count} source files" if count > FILES_MAX else "files of several modules"
+            source = source_entries(step, profile)
+            size = f"{len(source)} source files"
+            if len(source) <= FILES_MAX:
+                size = f"files of several modules ({', '.join(map(quoted, source))})"
             yield Problem(
                 ("steps", at, "owns"),
                 f"{quoted(step.name)} owns {size}; split it into tasks of up to {FILES_MAX} files in one module",

@@ -17,6 +17,7 @@ _COMPANION = re.compile(
     r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|"
     r"Tests?)\.\w+$|\.(?:md|rst|lock)$"
     r"|(?:^|/)(?:package-lock\.json|pnpm-lock\.yaml|go\.sum)$"
+    r"|(?:^|/)(?:releasenotes|changelog(?:\.d)?|\.changeset|newsfragments)/"
 )
 _CONTAINERS = frozenset(
     {"src", "lib", "app", "apps", "crates", "packages", "pkg", "internal", "cmd", "services", "modules"}

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from node.jobs.plan.dependencies import lists_dependencies
 from node.jobs.state.actions import Record, RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, SETUP, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
@@ -86,7 +87,7 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
     is_suspect = _is_suspect(turn, pending, check, event)
     if is_suspect and _look_further(turn, pending, replace(check, avoid=avoid), event):
         return None
-    if is_suspect and (pending.stage == "base" or (check.kind in _MUST_FAIL and event.lacks == SETUP)):
+    if is_suspect and (pending.stage == "base" or _is_setup_broken(turn, pending, check, event)):
         return environment.obstacle_of(event, pending.name, is_written=True)
     if check.lacks and not event.lacks:
         turn.job.avoid = tuple(dict.fromkeys((*turn.job.avoid, *check.avoid[-1:])))[-AVOIDED_MAX:]
@@ -135,6 +136,13 @@ def _is_suspect(turn: Turn, pending: Pending, check: Check, event: Ended) -> boo
     if event.outcome != "failed" or event.lacks in ("", turn.job.base_lacks):
         return False
     return check.kind not in _MUST_FAIL or not environment.is_added_by(turn.job.steps[pending.step], event.lacks)
+
+
+def _is_setup_broken(turn: Turn, pending: Pending, check: Check, event: Ended) -> bool:
+    """Tell whether a check that must fail did so only by its setup. A step's own manifest may need the step's code."""
+    if check.kind not in _MUST_FAIL or event.lacks != SETUP:
+        return False
+    return check.kind != "red" or not any(map(lists_dependencies, turn.job.steps[pending.step].changed))
 
 
 def _look_further(turn: Turn, pending: Pending, check: Check, event: Ended) -> bool:

@@ -83,6 +83,8 @@ def _of_python(texts: dict[str, str], names: tuple[str, ...], ci: str) -> Iterat
         or ("pyproject.toml" in texts and "ruff-action" in ci)
     ):
         yield "ruff check .", "pyproject.toml"
+    if "ruff format --check" in texts.get("pyproject.toml", ""):  # In a task of poe, hatch or pdm.
+        yield "ruff format --check .", "pyproject.toml"
     settings = (
         texts.get("mypy.ini", "") + texts.get(".mypy.ini", "") + texts.get("setup.cfg", "").partition("[mypy]")[2]
     )

@@ -142,6 +142,16 @@ async def test_the_commit_for_a_new_test_is_the_start_with_the_tests_of_the_resu
     assert ((await job.inspect({"a.py": "new"}, test="t")).red, (await job.inspect(files)).red) == (job.end, "")
 
 
+async def test_that_commit_has_the_dependencies_that_the_step_adds_unless_they_are_its_whole_change(tmp_path):
+    manifests = ["api/requirements-dev.txt", "pyproject.toml", "uv.lock"]
+    top = make_repository(tmp_path / "repo", dict.fromkeys((*manifests, "a.py"), ""))
+    job = await JobLine.start(top, tmp_path)
+    files = dict.fromkeys((*manifests, "test_a.py", "CHANGELOG.md"), "new")
+    for more, taken in (({"a.py": "new"}, manifests), ({}, [])):
+        found = await job.inspect(files | more, test="test_a.py")
+        assert git(top, "diff", "--name-only", job.end, found.red).split() == sorted([*taken, "test_a.py"])
+
+
 async def test_a_merge_can_leave_out_the_files_that_a_step_does_not_own(tmp_path):
     job = await JobLine.start(make_repository(tmp_path / "repo", {"README": "old", "gone": "x"}), tmp_path)
     merged = await job.merge({"src/a": "x", "README": "new", "gone": None, "new": "x"}, only=("src",))

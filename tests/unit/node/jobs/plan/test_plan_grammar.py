@@ -315,6 +315,7 @@ def test_a_change_may_name_the_steps_of_its_job():
     ("owns", "stated", "judged"),
     [
         ("auth/limit.py tests/test_limit.py README.md uv.lock", "", "S"),
+        ("auth/limit.py releasenotes/notes/limit.yaml changelog.d/12.feature", "", "S"),
         ("", "", "S"),
         ("auth/limit.py", "M", "M"),
         ("auth/a.py auth/deep/b.py pyproject.toml", "S", "M"),

@@ -141,6 +141,7 @@ def package(**scripts: str) -> dict[str, str]:
             ["cargo clippy --all-targets", "cargo fmt --all --check"],
         ),
         ({"Cargo.toml": "", "go.mod": ""}, ["go vet ./..."]),
+        ({"pyproject.toml": '[tool.poe.tasks]\nlint = "ruff format --check ."\n'}, ["ruff format --check ."]),
         ({"tox.ini": "[testenv:x]\ndeps =\n  flake8\ncommands =\n  mypy {posargs:src}\n  black {x}\n"}, ["mypy src"]),
         ({"pyproject.toml": '[tool.tox.env.typing]\ncommands = [["mypy"], ["pytest"]]\n'}, ["mypy"]),
         ({".pre-commit-config.yaml": "- id: ruff\n- id: ruff-format\n"}, ["ruff check .", "ruff format --check ."]),

@@ -114,6 +114,13 @@ def test_the_base_is_checked_beside_the_planner_and_no_writer_starts_where_the_c
     assert {one.command for one in world.of("check")} == {"sh other.sh"}
 
 
+def test_a_manifest_that_cannot_be_installed_without_its_steps_code_stops_nothing():
+    world = world_of(step("a", owns=("a.py", "tests/test_a.py", "pyproject.toml"), test="tdd"))
+    world.agents["a"] = lambda call: Reply(red={"tests/test_a.py": "x"}, files={"a.py": "x", "pyproject.toml": "x"})
+    world.commands["one.sh"] = lambda call: "a.py" in call.tree or NO_SETUP
+    assert (world.run().job.state, attempts(world)) == ("ready", [1])
+
+
 def test_a_plan_needs_its_person_at_once_although_the_base_is_still_being_checked():
     world = goal()
     world.run(but=lambda action: action in world.open("base"))
