@@ -8,6 +8,7 @@ while the command starts. Each connection has a thread, and their number is limi
 from __future__ import annotations
 
 import os
+import re
 import socket
 import threading
 from collections.abc import Mapping, Sequence
@@ -41,6 +42,8 @@ ADDRESSES_MAX = 8
 NOTED_BYTES_MAX = 1_024
 """Bytes of refused hosts that are noted for one task; further ones are not."""
 PIECE_BYTES = 1 << 16
+_INTERIM = re.compile(rb"HTTP/1\.1 10[023]")
+_OF_CONNECTION = re.compile(rb"(?im)^(?:connection|keep-alive):.*\n")
 
 
 def run_egress_proxy(
@@ -128,8 +131,7 @@ def _read_api_request(peer: socket.socket, head: bytes, rest: bytes) -> tuple[by
     return _read_head(peer)
 
 
-def _read_head(peer: socket.socket) -> tuple[bytes, bytes]:
-    data = b""
+def _read_head(peer: socket.socket, data: bytes = b"") -> tuple[bytes, bytes]:
     while b"\r\n\r\n" not in data and len(data) <= HEAD_BYTES_MAX:
         piece = peer.recv(PIECE_BYTES)
         if not piece:
@@ -166,16 +168,31 @@ def _pass_on(peer: socket.socket, head: bytes, rest: bytes, allowed: frozenset[s
         else:
             peer.sendall(b"HTTP/1.1 200 Connection established\r\n\r\n")
             there.sendall(rest)
-        _join(peer, there)
+        _join(peer, there, is_plain=bool(wanted.head))
 
 
-def _join(peer: socket.socket, there: socket.socket) -> None:
+def _join(peer: socket.socket, there: socket.socket, *, is_plain: bool = False) -> None:
     for side in (peer, there):
         side.settimeout(IDLE_S_MAX)
-    back = threading.Thread(target=_pump, args=(there, peer), daemon=True)
+    back = threading.Thread(target=_pass_answer if is_plain else _pump, args=(there, peer), daemon=True)
     back.start()
     _pump(peer, there)
     back.join()
+
+
+def _pass_answer(there: socket.socket, peer: socket.socket) -> None:
+    """Pass on the answer to a plain request, and say in it that the connection ends. Some servers close it without a
+    word, and the client would lose its next request.
+    """
+    with suppress(OSError):
+        head, rest = _read_head(there)
+        while _INTERIM.match(head):
+            peer.sendall(head)
+            head, rest = _read_head(there, rest)
+        if head.startswith(b"HTTP/1.") and head.endswith(b"\r\n\r\n") and head[9:12] != b"101":
+            head = _OF_CONNECTION.sub(b"", head)[:-2] + b"Connection: close\r\n\r\n"
+        peer.sendall(head + rest)
+    _pump(there, peer)
 
 
 def _note_refusal(wanted: Destination) -> None:

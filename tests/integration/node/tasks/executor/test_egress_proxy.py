@@ -43,7 +43,7 @@ def own_network(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def server() -> Iterator[int]:
-    """A server that returns the data it received."""
+    """A server that returns the data it received, or only what follows the word ANSWER."""
     listener = socket.create_server(("127.0.0.1", 0))
     OWN.add(listener.getsockname()[1])
 
@@ -55,7 +55,7 @@ def server() -> Iterator[int]:
                 return
             with peer:
                 got = peer.recv(1 << 16)
-                peer.sendall(b"GOT " + got)
+                peer.sendall(got.partition(b"ANSWER ")[2] or b"GOT " + got)
 
     threading.Thread(target=answer, daemon=True).start()
     yield listener.getsockname()[1]
@@ -88,6 +88,15 @@ def test_a_plain_request_is_forwarded(server: int):
         ("127.0.0.1",), (), f"GET http://127.0.0.1:{server}/x HTTP/1.1\r\nProxy-Secret: 1\r\nHost: h\r\n\r\n".encode()
     )
     assert received == b"GOT GET /x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"
+
+
+@pytest.mark.parametrize("interim", [b"", b"HTTP/1.1 100 Continue\r\n\r\n"])
+@pytest.mark.parametrize("header", [b"", b"connection: keep-alive\r\nKeep-Alive: timeout=5\r\n"])
+def test_the_answer_to_a_plain_request_says_that_the_connection_ends(server: int, interim: bytes, header: bytes):
+    """Else npm sends its next request on it, and fails with "socket hang up"."""
+    request, start = f"PUT http://127.0.0.1:{server}/ HTTP/1.1\r\n\r\n".encode(), interim + b"HTTP/1.1 200 OK\r\n"
+    received = ask(("127.0.0.1",), (), request + b"ANSWER " + start + header + b"Content-Length: 2\r\n\r\nok")
+    assert received == start + b"Content-Length: 2\r\nConnection: close\r\n\r\nok"
 
 
 @pytest.mark.parametrize(
