@@ -123,7 +123,7 @@ async def test_a_failed_setup_stops_a_task_unless_its_agent_may_mend_it(tmp_path
             assert "exit 3` failed on laptop" in ended.diagnosis
         ended = await site.run(site.agent("DO cat $TMPDIR/setup-failed.log", setup_may_fail=True))
         assert (ended.outcome, ended.lacks) == ("ok", "")
-        assert "$TMPDIR/setup-failed.log first" in site.models.turns[-1].text
+        assert "If a dependency is missing, read $TMPDIR/setup-failed.log" in site.models.turns[-1].text
         assert "no such package" in site.models.turns[-1].results[0]
 
 
