@@ -82,7 +82,7 @@ def cautions_of(job: Job) -> list[str]:
             strays += [f"  {name}: {_line(listed(paths, 20))}"] if (paths := left_out(job, step)) else []
             findings += [f"  {name}: {_line(finding_line(one), 700)}" for one in step.findings]
     parts = (
-        ("Changes in existing test files:", tests),
+        ("Changes in existing test files, apart from new tests:", tests),
         ("No test fails without the code of these steps:", [f"  {name}" for name in unproved]),
         ("Changes left out, because the step did not own these files:", strays),
         ("Open findings of the reviews:", findings),

@@ -71,7 +71,7 @@ _GO_ON = f"""\
 Go on with the step; its limits are the same. Then write $HOME/{DONE} again, with a summary of the whole step. {DATA_RULE}"""  # noqa: E501
 
 _READER_RULES = f"""\
-You have the result checked out, and programs for reading only (shell, grep, git); changes that you make are dropped. If you have the tool run_code, it runs a shell command on a throw-away copy with the project's dependencies: use it to try an input that you suspect, and any "done when" that no check has covered. Judge the code itself, not what its author or its comments say about it.
+You have the result checked out, and programs for reading only (shell, grep, git); changes that you make are dropped. If you have the tool run_code, it runs a shell command on a throw-away copy with the project's dependencies and no network, so leave out what installs: use it to try an input that you suspect, and any "done when" that no check has covered. Judge the code itself, not what its author or its comments say about it.
 {DATA_RULE}"""  # noqa: E501
 
 VERDICT_RULE = f"""\

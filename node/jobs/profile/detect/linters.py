@@ -10,13 +10,14 @@ from node.jobs.profile.detect.files import Files
 from node.tasks.environment.detect import parse_json, parse_toml, table
 
 _OF_HOOKS = {
-    "ruff": "ruff check .",
-    "ruff-check": "ruff check .",
+    "ruff": "ruff check --no-fix .",
+    "ruff-check": "ruff check --no-fix .",
     "ruff-format": "ruff format --check .",
     "black": "black --check .",
     "flake8": "flake8",
 }
-"""Commands by the ids of pre-commit's hooks; pre-commit itself would download its tools for every check."""
+"""Commands by the ids of pre-commit's hooks; pre-commit itself would download its tools for every check.
+Without ``--no-fix``, a project's ``fix = true`` would make ruff pass on all that it can mend."""
 _ITEMS_MAX = 64
 
 
@@ -82,7 +83,7 @@ def _of_python(texts: dict[str, str], names: tuple[str, ...], ci: str) -> Iterat
         or {"ruff.toml", ".ruff.toml"} & set(names)
         or ("pyproject.toml" in texts and "ruff-action" in ci)
     ):
-        yield "ruff check .", "pyproject.toml"
+        yield "ruff check --no-fix .", "pyproject.toml"
     if "ruff format --check" in texts.get("pyproject.toml", ""):  # In a task of poe, hatch or pdm.
         yield "ruff format --check .", "pyproject.toml"
     settings = (

@@ -144,7 +144,10 @@ def package(**scripts: str) -> dict[str, str]:
         ({"pyproject.toml": '[tool.poe.tasks]\nlint = "ruff format --check ."\n'}, ["ruff format --check ."]),
         ({"tox.ini": "[testenv:x]\ndeps =\n  flake8\ncommands =\n  mypy {posargs:src}\n  black {x}\n"}, ["mypy src"]),
         ({"pyproject.toml": '[tool.tox.env.typing]\ncommands = [["mypy"], ["pytest"]]\n'}, ["mypy"]),
-        ({".pre-commit-config.yaml": "- id: ruff\n- id: ruff-format\n"}, ["ruff check .", "ruff format --check ."]),
+        (
+            {".pre-commit-config.yaml": "- id: ruff\n- id: ruff-format\n"},
+            ["ruff check --no-fix .", "ruff format --check ."],
+        ),
         (package(lint="eslint .", typecheck="tsc", format="prettier -w ."), ["npm run lint", "npm run typecheck"]),
         (package(lint="eslint --fix .", test="npm run types && jest", types="tsc"), []),
     ],

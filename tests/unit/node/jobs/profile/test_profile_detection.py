@@ -141,7 +141,7 @@ async def test_the_setup_and_the_linters_that_pass_are_proposed_with_the_check_a
     failure = {"outcome": "failed", "tail": "a.py:1: error\nFound 1 error\n"}
     found, actions = with_installs(lambda action, _: "mypy" in action.command and failure)
     version = await found.run(lambda: 1)
-    assert (version.profile.check, version.profile.setup) == ("python3 -m pytest -q && ruff check .", "auto")
+    assert (version.profile.check, version.profile.setup) == ("python3 -m pytest -q && ruff check --no-fix .", "auto")
     assert {(setup, action.is_unproved) for action, setup in actions} == {("auto", True)}
     card = card_text(Record(proposal=version))
     assert f"setup: auto\n  now: {PIP}" in card
@@ -155,7 +155,10 @@ async def test_a_linter_that_only_pre_commit_has_is_installed_in_its_version(rev
     failure = {"outcome": "failed", "lacks": "the program ruff"}
     found, _ = with_installs(lambda action, _: action.command.startswith("ruff") and failure, files)
     version = await found.run(lambda: 1)
-    assert version.profile.check == "python3 -m pytest -q && .venv/bin/pip install -q ruff==0.15.20 && ruff check ."
+    assert (
+        version.profile.check
+        == "python3 -m pytest -q && .venv/bin/pip install -q ruff==0.15.20 && ruff check --no-fix ."
+    )
     assert version.left_out == {}
 
 

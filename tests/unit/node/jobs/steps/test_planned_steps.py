@@ -319,7 +319,7 @@ def test_a_changed_test_that_no_person_saw_named_must_pass_in_the_lines_version_
 def test_the_approval_of_a_plan_covers_the_tests_that_it_names_and_they_are_shown_with_the_result():
     world = changing_a_test()
     assert (world.job.state, world.of("ask")) == ("ready", [])
-    assert world.json()["cautions"] == ["Changes in existing test files:", "  tests/old.py:"]
+    assert world.json()["cautions"] == ["Changes in existing test files, apart from new tests:", "  tests/old.py:"]
 
 
 def slow_test_broken_by(guilty, count=4, **options):
