@@ -177,7 +177,9 @@ class Detection:
         return await self.prover.prove("check", profile, is_agreed=is_agreed or self._is_agreed(command))
 
     async def _prove(self, command: str, *, is_agreed: bool = False) -> Checked:
-        if not (checked := await self._run(command, is_agreed=is_agreed)).on:
+        checked = await self._run(command, is_agreed=is_agreed)
+        # How the command itself failed tells more than that a later setup for it did.
+        if not checked.on and not (checked.lacks == SETUP and command in self.tried):
             self.tried[command] = checked
         return checked
 
@@ -304,7 +306,10 @@ class Detection:
             is_new = profile.check not in self.tried or self.setup != usual
             if is_new and (checked := await self._prove(profile.check)).on:
                 return profile, sample, (Check(profile.check, "an agent"), checked)
-            objection, self.trouble = "", f"an agent named a check that failed{said}"
+            self.trouble = f"an agent named a check that failed{said}"
+            objection = (
+                f"Your setup `{self.setup}` failed:\n{checked.tail}" if is_new and checked.lacks == SETUP else ""
+            )
         return Profile(), "", None
 
     async def with_one_test(self, version: Version, own_way: list[OneTest]) -> Version:

@@ -61,7 +61,7 @@ def find_linters(files: Files, manager: str, ci: str) -> Iterator[tuple[str, str
 
 def pinned_versions(files: Files) -> dict[str, str]:
     """Return the versions of the linters that pre-commit installs by itself, by their programs."""
-    found = {}
+    found: dict[str, str] = {}
     for part in text_of(files.contents.get(".pre-commit-config.yaml", b"")).split("repo:")[:_ITEMS_MAX]:
         if version := re.search(r"""\brev: *['"]?(?:[0-9a-f]{40}['"]? *# *frozen: *)?v?(\d+(?:\.\d+)+)\b""", part):
             hooks = (hook for hook in re.findall(r"\bid: *([\w-]+)", part) if hook in _OF_HOOKS)

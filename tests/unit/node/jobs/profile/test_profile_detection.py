@@ -178,6 +178,21 @@ async def test_a_check_that_needs_no_installs_or_an_unnamed_pytest_gets_that_set
     assert (await found.run(lambda: 1)).profile.setup == f"{PIP} && .venv/bin/pip install pytest"
 
 
+async def test_an_agents_setup_that_fails_does_not_hide_why_the_check_failed():
+    def answer(action, setup):
+        if isinstance(action, RunAgent):
+            return {"outcome": "ok", "letters": {"profile.toml": b'check = "python3 -m pytest -q"\nsetup = "make pin"'}}
+        if setup == "make pin":
+            return {"outcome": "failed", "lacks": "setup", "tail": "no such version"}
+        return {"outcome": "failed", "tail": "1 failed, 20 passed"}
+
+    found, actions = with_installs(answer)
+    assert await found.run(lambda: 1) is None
+    told = [action for action, _ in actions if isinstance(action, RunAgent)][-1].files["failed.txt"]
+    assert ("no such version" in told, "20 passed" in told) == (True, True)
+    assert found.why_none().startswith("no check passes")
+
+
 async def test_an_agent_can_name_a_setup_and_its_last_words_are_told_if_it_finds_nothing():
     def answer(action, setup):
         if isinstance(action, RunAgent):
