@@ -175,7 +175,7 @@ def test_a_stopped_task_keeps_its_work_and_undo_takes_the_applied_one(fleet: Fle
     script = "echo kept > made.txt; echo begun; exec sleep 600"
     task = laptop.ask("run", "mini", "--detach", "--", "sh", "-c", script, cwd=shop)["task"]
     until("it has begun", lambda: "begun" in laptop.run("logs", f"mini:{task[:4]}").out)
-    assert laptop.ask("show", task[:4])["state"] == "running"
+    until("its state has come too", lambda: laptop.ask("show", task[:4])["state"] == "running")
     assert "asks for nothing" in laptop.fault("allow", task[:12], code=2)["message"]
     [stopped] = laptop.ask("stop", task[:12])
     assert (stopped["kind"], stopped["id"], stopped["back"]) == ("task", task, f"hivemesh task retry {task[:12]}")
