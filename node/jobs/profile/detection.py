@@ -178,7 +178,7 @@ class Detection:
 
     async def _prove(self, command: str, *, is_agreed: bool = False) -> Checked:
         checked = await self._run(command, is_agreed=is_agreed)
-        # How the command itself failed tells more than that a later setup for it did.
+        # Keep the command's own failure, which is more useful than that of a later setup.
         if not checked.on and not (checked.lacks == SETUP and command in self.tried):
             self.tried[command] = checked
         return checked
