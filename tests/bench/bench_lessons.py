@@ -1,14 +1,14 @@
 """Benchmark of lessons: replays one person's sessions in order, and counts the repeated errors whose cure was told.
 
-``python -m tests.bench.bench_lessons TRANSCRIPTS ERRORS WORK [--model COMMAND]``
+``python -m tests.bench.bench_lessons TRANSCRIPTS ERRORS WORK [--model COMMAND] [--person COMMAND]``
 
 TRANSCRIPTS is a folder with the sessions of one project (``*.jsonl``), of Claude Code or Codex. Nothing in them is run.
-ERRORS has labels that were made without HiveMesh: ``{"errors": {NAME: {"calls": [ID, ...]}}}``. COMMAND gets a prompt
-on its standard input and prints a model's answer, which is kept in the folder WORK.
+ERRORS has labels that were made without HiveMesh: ``{"errors": {NAME: {"calls": [ID, ...]}}}``. Each COMMAND reads
+its standard input, and its answers are kept in the folder WORK. The model gets a prompt. The person gets a proposal as
+the inbox shows it, and prints ``accept`` or ``reject``, which holds from the next session on.
 
-Each proposal is added to ``WORK/lessons.json``. Label it there: ``accepted`` from its text and evidence alone, as in
-the inbox; ``useful`` and the errors that it ``cures`` from all sessions. Then run again: accepted proposals get their
-yes before the next session, and the others stay unanswered. Repeat that until none is unlabelled.
+Each proposal is added to ``WORK/lessons.json``. Label it there from all sessions, and run again: ``useful`` if it is
+true and useful, ``actionable`` if it says what to do and when, and the errors that it ``cures``.
 
 A repeat is an error's first call in a session, from its third session on. Recorded agents cannot react to a lesson, so
 this measures what they would have been told, and no lesson is retired.
@@ -21,11 +21,12 @@ import hashlib
 import json
 import re
 import tempfile
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import trio
 
@@ -38,8 +39,10 @@ from hive.shell.pattern import tool_name
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from node.base.agents.transcript import ToolResult
+from node.base.config.settings import setting_of
 from node.inbox.sources.questions import Question
 from node.learning.distil.distiller import SessionDistiller
+from node.learning.distil.feature import SETTLE_S
 from node.learning.distil.proposals import LessonProposals
 from node.learning.observe.observer import Observer
 from node.learning.prompts.teacher import Teacher
@@ -49,6 +52,7 @@ from node.sessions.watcher import Watcher
 from tests.fakes.records import FakeMesh
 
 PROJECT = "project"
+LESSONS_AT_START = cast("int", setting_of("hive.max_prompt_units").default)
 Json = dict[str, Any]
 
 
@@ -64,6 +68,18 @@ def calls_of(path: Path) -> Iterator[tuple[int, str, ToolResult]]:
     for row in each_row(agent_of(path), str(path)):
         lines |= {one.call_id: one.subject if tool_name(one.tool) == "Bash" else one.tool for one in row.calls}
         yield from ((row.at_ms or 0, lines.pop(one.call_id), one) for one in row.results if one.call_id in lines)
+
+
+def lines_of(path: Path) -> Iterator[tuple[int, bytes]]:
+    """Yield the lines of a transcript, each with its time or else 0."""
+    for line in path.read_bytes().splitlines(keepends=True):
+        stamp = json.loads(line).get("timestamp")
+        yield int(datetime.fromisoformat(stamp).timestamp() * 1000) if stamp else 0, line
+
+
+async def run(command: str, text: str) -> bytes:
+    """Return what a command prints for a text."""
+    return (await trio.run_process(["sh", "-c", command], stdin=text.encode(), capture_stdout=True)).stdout
 
 
 class Replay:
@@ -82,7 +98,7 @@ class Replay:
         self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
         watcher = Watcher(sessions, [folder / "claude"], [folder / "codex"], 24, redact, lambda: self.now)
         self.observer = Observer(self.curator, watcher, lambda: self.now)
-        self.teacher = Teacher(self.curator, node.directory, lambda: 5, tuple)
+        self.teacher = Teacher(self.curator, node.directory, lambda: LESSONS_AT_START, tuple)
         self.distiller = SessionDistiller(
             self.curator, sessions.path, f"{folder}/d.json", self.ask, lambda: bool(options.model)
         )
@@ -93,8 +109,7 @@ class Replay:
         kept = trio.Path(self.options.work, f"{hashlib.sha256(prompt.encode()).hexdigest()[:16]}.txt")
         self.counts.update({"model runs": 1, "characters sent": len(prompt)})
         if not await kept.exists():
-            ran = await trio.run_process(["sh", "-c", self.options.model], stdin=prompt.encode(), capture_stdout=True)
-            await kept.write_bytes(ran.stdout)
+            await kept.write_bytes(await run(self.options.model, prompt))
         return await kept.read_text()
 
     async def ask_person(self, question: Question) -> str:
@@ -111,12 +126,13 @@ class Replay:
         while self.asked:
             question: Any = self.asked.pop(0)
             text, _, evidence = question.text.partition("\n")
-            label = self.labels.setdefault(
-                text, {"accepted": None, "useful": None, "cures": [], "evidence": evidence.strip()}
-            )
+            blank = {"accepted": None, "useful": None, "actionable": None, "cures": [], "evidence": evidence.strip()}
+            label = self.labels.setdefault(text, blank)
+            if label["accepted"] is None and self.options.person:
+                label["accepted"] = b"accept" in await run(self.options.person, question.text)
             self.counts.update({"proposed": 1, "useful": bool(label["useful"]), "unlabelled": label["useful"] is None})
-            if label["accepted"]:
-                await question.settle("accept", "")
+            if label["accepted"] is not None:
+                await question.settle("accept" if label["accepted"] else "reject", "")
 
     async def score(self, path: Path) -> None:
         """Note for each error of a session when its cure would have been told, by the lessons at its start."""
@@ -137,11 +153,12 @@ class Replay:
                     self.results[name].append(min(times, default="never"))
                 calls.discard(result.call_id)  # A resumed session has copies of calls.
             told = dict.fromkeys(told, "before")
-        self.counts["useful lines at starts"] += sum(bool(self.labels[accepted[key]]["useful"]) for key in first)
+        for label in ("useful", "actionable"):
+            self.counts[f"{label} lines at starts"] += sum(bool(self.labels[accepted[key]][label]) for key in first)
         self.counts.update({"sessions": 1, "lines at starts": len(first), "lines at calls": len(at_calls)})
 
-    async def learn(self, path: Path, number: int) -> None:
-        """Give the node a session that has ended; all its work trees count as one project."""
+    async def feed(self, path: Path, number: int, lines: deque[tuple[int, bytes]]) -> None:
+        """Give the node the lines that a session has written until now; all its work trees count as one project."""
         name = f"{number:08}-0000-4000-8000-000000000000.jsonl"
         inner = (
             f"codex/sessions/rollout-2026-01-01T00-00-00-{name}"
@@ -150,18 +167,20 @@ class Replay:
         )
         copy = trio.Path(self.folder, inner)
         await copy.parent.mkdir(parents=True, exist_ok=True)
-        data = await trio.Path(path).read_bytes()
-        await copy.write_bytes(re.sub(rb'"cwd": ?"[^"]*"', f'"cwd":"/{PROJECT}"'.encode(), data))
-        await self.observer.learn()
-        await self.distiller.distil()
+        data = bytearray()
+        while lines and lines[0][0] <= self.now.wall_ms:
+            data += lines.popleft()[1]
+        async with await copy.open("ab") as file:
+            await file.write(re.sub(rb'"cwd": ?"[^"]*"', f'"cwd":"/{PROJECT}"'.encode(), data))
 
 
 async def replay(options: argparse.Namespace, paths: list[Path], folder: Path) -> Replay:
-    """Score each session at its first call, and learn from it after its last."""
+    """Score each session at its start, by what the node has read until then; at its end, the node reads again."""
     events = []
     for number, path in enumerate(paths):
-        if times := [at_ms for at_ms, _, _ in calls_of(path) if at_ms]:
-            events += [(min(times), False, number), (max(times), True, number)]
+        if times := [at_ms for at_ms, _ in lines_of(path) if at_ms]:
+            events += [(min(times), False, number), (max(times) + SETTLE_S * 1000, True, number)]
+    running: dict[int, deque[tuple[int, bytes]]] = {}
     with (
         closing(Database(folder / "sessions.db", schema.SCHEMA, durable=False)) as sessions,
         closing(Database(folder / "hive.db", hive_store.SCHEMA, durable=False)) as hive,
@@ -169,9 +188,16 @@ async def replay(options: argparse.Namespace, paths: list[Path], folder: Path) -
         node = Replay(options, folder, sessions, hive)
         for at_ms, has_ended, number in sorted(events):
             node.now = Now(at_ms, node.now.steady_s + 100_000)
+            for other, lines in running.items():
+                await node.feed(paths[other], other, lines)
+            await node.observer.learn()
+            await node.distiller.distil(SETTLE_S * 1000)
             await node.answer()
-            await (node.learn(paths[number], number) if has_ended else node.score(paths[number]))
-        await node.answer()
+            if has_ended:
+                del running[number]
+            else:
+                await node.score(paths[number])
+                running[number] = deque(lines_of(paths[number]))
         return node
 
 
@@ -180,7 +206,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     for name in ("transcripts", "errors", "work"):
         parser.add_argument(name, type=Path)
-    parser.add_argument("--model", metavar="COMMAND")
+    for name in ("--model", "--person"):
+        parser.add_argument(name, metavar="COMMAND")
     options = parser.parse_args()
     options.work.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
