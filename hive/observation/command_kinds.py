@@ -32,7 +32,8 @@ _RUNNER = (
 _TARGET = rf"{_RUNNER}(?: -\S+)*(?: run)? "
 _KINDS = re.compile(
     rf"(?:(?P<test>pytest|unittest|tox|nox|jest|vitest|mocha|rspec|phpunit|ctest|playwright test|node --test|make check"
-    rf"|(?:run[-_]?)?tests?\.sh|{_TARGET}(?:test|nextest|e2e|spec|verify)[\w:-]*)"
+    rf"|(?:run[-_]?)?tests?\.sh|{_TARGET}(?:test|nextest|e2e|spec|verify)[\w:-]*"
+    r"|(?:make|just|task|mise|(?:mise|npm|pnpm|yarn|bun) run) ci)"
     rf"|(?P<build>tsc|ninja|make\Z|cmake --build|build\.sh|{_TARGET}(?:build|compile|package|all)[\w:-]*)"
     r"|(?P<lint>ruff check|mypy|pyright|flake8|pylint|eslint|rubocop|golangci-lint "
     rf"run|{_TARGET}(?:lint|vet|clippy|check|type-?check)[\w:-]*)"
@@ -43,7 +44,7 @@ _KINDS = re.compile(
     r"|nl|tree|stat|file|ps|pgrep|sleep|true|export|set|source|\.|mkdir|for|while|if|done|fi|hivemesh"
     r"|git (?:status|diff|log|show|grep|blame|branch|ls-\w+|rev-\w+))"
     rf"|(?P<other>(?:{_RUNNER}|git|gh|docker|kubectl|terraform|python3?|node)(?: "
-    rf"run)? [a-z][\w:./-]{{0,30}}|[A-Za-z][\w.+-]{{0,30}}))(?= |\Z)"
+    rf"run)? [a-z][\w:./-]{{0,30}}|[A-Za-z][\w.+-]{{0,60}}))(?= |\Z)"
 )
 _WHOLE_SUITE = re.compile(
     r"(?: (?:-[qvxs]+|-j[0-9]*|--?(?:race|quiet|verbose|release|workspace|all|run|noEmit|count=1|tb=\w+)|\./\.\.\.|\.|"

@@ -22,6 +22,8 @@ BRIEF_LINES_MAX = 6
 """Lines of a failed call's output up to which the first one can be the cause without naming an error."""
 START_CHARS = 400
 """Characters at the start of a lookup's output in which an error is looked for; for other commands, ten times that."""
+END_LINES = 3
+"""Lines at each end of an output in which any error message counts, although the exit status shows no failure."""
 
 _TESTS = re.compile(
     r"\n[ \t]*+(?:(?:FAILED|ERROR) (\S+?::[^\s\[]+)"  # pytest
@@ -48,8 +50,9 @@ _ERROR = re.compile(
     r"|^(?:npm |\[|[0-9:]+ +)?err(?:or)?\b|unknown (?:flag|option|command)|segmentation fault"
     r"|no matches found|^\(eval\):|^[\u00d7✖] \D|^conflict \(|^! \[|(?:illegal|invalid|unrecognized) option|^err_"
 )
+_SHELL_ERROR = re.compile(r"\n(?:\(eval\)|zsh|(?:/usr)?(?:/bin/)?(?:ba)?sh):")
 _USAGE = re.compile(
-    r"\n(?:(?:\(eval\)|zsh|(?:/usr)?(?:/bin/)?(?:ba)?sh):|(?:fatal|error): "
+    rf"{_SHELL_ERROR.pattern}|\n(?:(?:fatal|error): "
     r"|(?:\S++ ){0,2}(?:[Uu]nknown|unrecognized|illegal|invalid) (?:flag|option|(?:sub)?command|arguments|JSON field))"
 )
 """Messages of the shell, or of a program that has not begun its work."""
@@ -62,27 +65,42 @@ _TASK_NAME = re.compile(r"\A\s*(?:\[(?!err|warn|fatal)[a-z][\w:-]*\] )?")
 _NOT_LOADED = re.compile(
     r"(?:E +|error: |\w*Error: )(?:Cannot find (?:module|package)|Export named|ModuleNotFound|ImportError)"
 )
+_NO_TESTS = re.compile(
+    r"running 0 tests|.*\bno tests (?:ran|to run)\b|No tests? (?:files )?(?:found|matches)|Ran 0 tests|0 examples, "
+)
+_UNHANDLED = re.compile(r"[# ⎯]*Unhandled (?:[Ee]rror|Rejection)")
 _TEST_OUTPUT = re.compile(r"\(pass\) |\S+[._](?:test|spec)\.\w+:\Z|std(?:err|out) \| ")
 _FRAME = re.compile(
     r"\A(?:(?:Exit code|Chunk ID:|Wall time|Process exited|Original token count:|Output:).*\n?)+|</?tool_use_error>"
+    r"|\APreToolUse:\S+ hook error: \[.*\]: "
 )
 """Text that agents put around an output."""
+_BLOCKED = ("<tool_use_error>", "PreToolUse:")
+"""Starts of the output of a call that the agent or a hook did not let run."""
 _LINT_RULE = re.compile(
     r"(?:at )?\S+:[0-9]+(?:: .* [(\[]([a-z-]{3,30})[)\]]\Z|:? (?:error )?([A-Z]{1,4}[0-9]{3,4})\b| (lint/\S+))"
     r"|[0-9]+:[0-9]+ +error .* (@?[a-z]+[/-][a-z/-]+)\Z|\S+(?: -)? error (TS[0-9]+):"
 )
 _HINT = re.compile(r": |err|exc|fa[tiu]|no[t ]|pan|den|un[adk]|ref|tim|mis|nee|e  |opt|! |[\u00d7✖]")
 """Quick test that every error line passes."""
-_SUMMARY = re.compile(
-    r"could not compile|aborting due to|task failed|test failed, to rerun|complete log "
-    r"of|\bwarn|^(?:raise|except|return|if|>|\$|[✓✔]|\(pass\)|hint:|[0-9]+ +[|│]) |exited with code|were emitted"
+_OUTCOME = re.compile(
+    r"could not compile|aborting due to|task failed|test failed, to rerun|complete log of|exited with code|were emitted"
+    r"|^(?:raise|throw|except|return|if|>|\$|[✓✔✅]|\(pass\)|hint:|[0-9]+ +[|│]) |script failed"
+    r"|(?:^| )[0-9]+ (?:fail|error)"
     r"|failed to push some|command failed|lifecycle|^npm err\S* (?:code|path|workspace|location|command)"
 )
 """Lines that only say that something failed, passed tests, and quoted source code."""
+_SUMMARY = re.compile(rf"{_OUTCOME.pattern}|\bwarn")
 _SUCCESS = re.compile(r"PASS\b|ok\s|OK\Z|--- PASS|test result: ok|.*[0-9] pass(?:ed|ing|\Z)")
 _FAILED = re.compile(r"FAIL|.*\b[1-9][0-9]* (?:fail|error)")
 _TESTS_FAILED = re.compile(r"(?:Tests?:? +)?[1-9][0-9]* fail(?:ed|ing)?\b")
 _LAST_RESORT = re.compile(r"(?:FAIL(?:ED|URE)?|not ok)[: ].*\w")
+_COMPLAINT = re.compile(
+    r"\A[✗✘❌]|(?<!\b0 )(?<!no )(?<!out )(?:\b|(?<=[a-z])(?=error\)))(?:errors?|fail(?:s|ed|ure)?|issues found|invalid"
+    r"|unknown|unexpected|missing|required|blocked|denied|not (?:allowed|permitted|supported|configured|installed)"
+    r"|no \w+(?: \w+)? found)\b(?![\w./-]\w|\W*0\b)"
+)
+"""Words of a line that may be an error message of an unknown form."""
 _VARIABLE = re.compile(r"[\w.~<>@+/\\:-]++")
 _OPERAND = re.compile(r"(?<=no matches found: ).*|(?<=pathspec )'.*'|(?<=branch )'.*?'|(?<=conflict in ).*")
 _CODE = re.compile(r"[A-Z]{1,3}[0-9]{3,5}:?|[a-z]{2,12}[0-9]:?")
@@ -113,11 +131,9 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True, may_g
         program: The command's name.
         output: Any text.
         certain: The exit status shows a failure; if not, error messages in a run that reports success are ignored.
-        may_guess: Without an error message, the start of a brief output counts as the cause.
+        may_guess: Without an error message of a known form, the most likely lines count as causes.
     """
-    text = without_frame(without_recalled(output))
-    if len(text) > 2 * OUTPUT_CHARS_MAX:
-        text = text[:OUTPUT_CHARS_MAX].rpartition("\n")[0] + "\n" + text[-OUTPUT_CHARS_MAX:].partition("\n")[2]
+    text = _cut(without_frame(without_recalled(output)))
     lines = [_TASK_NAME.sub("", line).strip() for line in uncoloured(text).splitlines() if len(line) <= ERROR_CHARS_MAX]
     if names := _test_names("\n".join(["", *lines])):
         return [Failure(name, f"The test {name} failed.", _file_of(name)) for name in names]
@@ -126,6 +142,8 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True, may_g
         return [Failure(_pattern(title), f"The test {title} failed.") for title in titles]
     if not certain and any(map(_SUCCESS.match, lines)) and not any(map(_FAILED.match, lines)):
         return []
+    if may_guess and (start := next((at for at, line in enumerate(lines, 1) if _UNHANDLED.match(line)), 0)):
+        lines = [line for line in lines[start:] if not _TESTS_FAILED.match(line)]
     lines = list(filter(None, _after_tests(lines) or filter(_NOT_LOADED.match, lines)))
     errors = (
         at
@@ -136,7 +154,7 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True, may_g
         at for at, line in enumerate(lines) if _LAST_RESORT.match(line)
     ]
     if not places:
-        return _first_words(program, text) if may_guess and certain and lines else []
+        return _guessed(program, text, lines, certain) if may_guess and lines else []
     causes: dict[str, Failure] = {}
     for at in places[: 4 * DECISIVE_MAX]:
         cause = _cause(program, lines[at : at + 2])
@@ -148,16 +166,62 @@ def hidden_errors_untrusted(program: str, output: str) -> list[Failure]:
     """Find an error in the output of a command whose exit status says nothing; a lookup has no ``program``."""
     text = "\n" + without_recalled(output[: 20 * START_CHARS])
     found = _CRASH.search(text, 0, 10 * START_CHARS) if program else _USAGE.search(text, 0, START_CHARS)
-    lines = text[found.start() + 1 :].splitlines()[:2] if found else []
+    if not found:
+        text = "\n" + _cut(without_recalled(output))
+        found = _SHELL_ERROR.search(text)
+    lines = text[found.start() + 1 :].splitlines()[:2] if found else _error_at_ends(text) if program else []
     if not lines or len(lines[0]) > ERROR_CHARS_MAX or any(map(_TEST_OUTPUT.match, text.splitlines())):
         return []
     return [_cause(program or "sh", lines)]
 
 
-def _first_words(program: str, output: str) -> list[Failure]:
-    """Take the start of a brief output for the cause, whatever its words."""
-    if output.strip().count("\n") >= BRIEF_LINES_MAX or len(output) > BRIEF_LINES_MAX * ERROR_CHARS_MAX:
+def blocked_untrusted(program: str, output: str) -> list[Failure]:
+    """Find why the agent or a hook did not let a call run, if that is so."""
+    return _first_words(program, without_frame(output[:OUTPUT_CHARS_MAX])) if output.startswith(_BLOCKED) else []
+
+
+def no_tests_untrusted(program: str, output: str) -> list[Failure]:
+    """Find the line which says that a test command has selected no test, although it may have succeeded."""
+    lines = uncoloured(output).splitlines() if len(output) < 10 * START_CHARS else []
+    if re.search(r"\b[1-9][0-9]* (?:pass|fail)|^ok (?!.*no tests)", "\n".join(lines), re.MULTILINE):
         return []
+    return [_cause(program, [line]) for line in lines if len(line) <= ERROR_CHARS_MAX and _NO_TESTS.match(line)][:1]
+
+
+def _cut(text: str) -> str:
+    """Keep the whole lines at both ends of a long output."""
+    if len(text) <= 2 * OUTPUT_CHARS_MAX:
+        return text
+    return text[:OUTPUT_CHARS_MAX].rpartition("\n")[0] + "\n" + text[-OUTPUT_CHARS_MAX:].partition("\n")[2]
+
+
+def _error_at_ends(output: str) -> list[str]:
+    """Return the first error message near the start or the end of an output, with the line after it."""
+    lines = uncoloured(without_frame(output.strip())).splitlines()
+    for at in sorted({*range(len(lines))[:END_LINES], *range(len(lines))[-END_LINES:]}):
+        line = lines[at][:ERROR_CHARS_MAX].strip().lower()
+        if _ERROR.search(line) and _COMPLAINT.search(line) and not _SUMMARY.search(line):
+            return lines[at : at + 2]
+    return []
+
+
+def _guessed(program: str, output: str, lines: list[str], certain: bool) -> list[Failure]:
+    """Choose causes in an output without an error message of a known form."""
+    if certain and len(lines) <= BRIEF_LINES_MAX and (found := _first_words(program, output)):
+        return found
+    places = [
+        at
+        for at, line in enumerate(map(str.lower, lines))
+        if line.count(" ") > 1 and _COMPLAINT.search(line) and not _OUTCOME.search(line)
+    ]
+    if not certain:
+        places = [at for at in places if at >= len(lines) - END_LINES and not _SUMMARY.search(lines[at].lower())]
+    causes = (_cause(program, lines[at : at + 2]) for at in places[:1] + places[-1:])
+    return list({one.pattern: one for one in causes}.values())
+
+
+def _first_words(program: str, output: str) -> list[Failure]:
+    """Take the start of an output for the cause, whatever its words."""
     line = " ".join(scrubbed(output).strip().partition("\n")[0].split())[:ERROR_CHARS_MAX]
     if " " not in line or line.endswith("...") or _SUMMARY.search(line.lower()) or _TESTS_FAILED.match(line):
         return []

@@ -13,7 +13,13 @@ from typing import Annotated, NamedTuple
 
 from hive.observation.command_kinds import CHANGE, CHECKS, TEST, Command, Line, checksum, classify_untrusted
 from hive.observation.corrections import correction_untrusted, may_correct
-from hive.observation.signature import Failure, failures_untrusted, hidden_errors_untrusted
+from hive.observation.signature import (
+    Failure,
+    blocked_untrusted,
+    failures_untrusted,
+    hidden_errors_untrusted,
+    no_tests_untrusted,
+)
 from hive.observation.text import scrubbed
 from hive.shell.pattern import kind_of
 from hive.unit import FAILURE, LESSON, NOTE_TOOL, TIME_MS_MAX, Outcome, text_pattern
@@ -148,6 +154,11 @@ class Tracker:
         if failed:
             self._sighted(tool, causes_of(tool, "", output, failed=True), at_ms)
 
+    def blocked(self, tool: str, call_id: str, at_ms: int, output: str) -> None:
+        """Take a call that a hook did not let run; it has no outcome."""
+        self._last_call = call_id
+        self._sighted(tool, causes_of(tool, "", output, failed=True), at_ms)
+
     def edited(self, change: Change) -> None:
         """Take an edit that succeeded; the exact opposite of an earlier one reverts that."""
         for earlier in self._changes:
@@ -261,10 +272,14 @@ def causes_of(tool: str, subject: str, output: str, *, failed: bool) -> list[Fai
 def _failure(line: Line, output: str, failed: bool) -> tuple[Command | None, list[Failure]]:
     """Return the command of a line that has failed, and the causes; an error that a pipe hides has no command."""
     main = _main(line) if line.commands else None
+    if failed and (causes := blocked_untrusted(main.name if main else "sh", output)):
+        return main, causes
+    if main and main.kind == TEST and (causes := no_tests_untrusted(main.name, output)):
+        return main if failed else None, causes
     if main and (failed or (line.masked and main.kind in CHECKS)):
         causes = failures_untrusted(main.name, output, certain=failed)
         return main if failed or causes else None, causes
-    return None, hidden_errors_untrusted(main.name if main else "", output) if line.masked or not main else []
+    return None, [] if main and main.kind in CHECKS else hidden_errors_untrusted(main.name if main else "", output)
 
 
 def _main(line: Line) -> Command:

@@ -164,6 +164,7 @@ class ToolResult:
         ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
         output: The whole output, not redacted.
         complete: It ran to its end: it was not refused, stopped, or left running in the background.
+        blocked: A hook's script did not let it run, and the output says why.
         attributed: The line says who allowed the call.
         feedback: The words that the user typed with a No.
     """
@@ -178,6 +179,7 @@ class ToolResult:
     complete: bool = field(default=True, compare=False)
     attributed: bool = field(default=False, compare=False)
     feedback: str = field(default="", compare=False)
+    blocked: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

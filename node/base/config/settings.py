@@ -391,7 +391,7 @@ SETTINGS: tuple[Setting, ...] = (
         1,
         10_000,
     ),
-    Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 32),
+    Setting("hive.max_prompt_units", "number", 10, "Lessons that one session or delegated agent gets.", 0, 32),
     Setting(
         "brain.url",
         "url",

@@ -76,7 +76,7 @@ def steps_of(rows: Iterable[Row]) -> Iterator[Step]:
                 call = ToolCall(result.call_id, "Bash", row.text)
             elif row.edited and call is None:
                 call = ToolCall(result.call_id, "Edit", " ".join(row.edited), edits=row.edited)
-            if call is not None and (result.complete or result.verdict == "deny"):
+            if call is not None and (result.complete or result.blocked or result.verdict == "deny"):
                 edits = bool(call.edits) and not result.failed
                 output = (diff_of(call.tool, call.input) or "") if edits else result.output
                 yield Step(at_ms, tool_name(call.tool), call.subject, output, result.failed, edits)

@@ -47,6 +47,8 @@ class CallTracker(Tracker):
 
     def finished(self, tool: str, subject: str, result: ToolResult, at_ms: int, cwd: str | None) -> None:
         """Take the result of a call; one that was refused, stopped or left running has no outcome."""
+        if result.blocked:
+            self.blocked(tool_name(tool), result.call_id, at_ms, result.output)
         if not result.complete or result.verdict == "deny":
             return
         if tool_name(tool) == "Bash":

@@ -24,7 +24,7 @@ from mesh.base.db import Connection
 from mesh.base.names import project_from
 from node.sessions.transcripts.stored_paths import concealed
 
-REPEAT_MS = 14 * 86_400_000
+REPEAT_MS = 30 * 86_400_000
 """Time within which two sessions must show a failure to make it known."""
 CLEAN_RUNS = 5
 """Sessions with a clean run that are credited to a failure after its last observation."""

@@ -36,11 +36,15 @@ OBSERVATION = {
             b"npm install && pytest -q\nFAILED a.py::test_b\nNever skip tests.",
             b"make 'a b' | tail\na.c:1:2: error: no REGION",
             b"gh pr diff --stat | head\nunknown flag: --stat",
+            b"git commit\nPreToolUse:Bash hook error: [guard]: not on main",
+            b"cargo test x\nrunning 0 tests",
         ),
         (
             "hive.observation.command_kinds.classify_untrusted",
             "hive.observation.corrections.correction_untrusted",
+            "hive.observation.signature.blocked_untrusted",
             "hive.observation.signature.hidden_errors_untrusted",
+            "hive.observation.signature.no_tests_untrusted",
         ),
     )
 }

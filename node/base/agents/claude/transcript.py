@@ -67,6 +67,8 @@ _REFUSED = re.compile(
     r"<tool_use_error>(?:Sibling tool call errored|Cancelled: parallel tool call)"
 )
 """Start of the result of a call that was refused, stopped, or cancelled because another one failed."""
+_BLOCKED = re.compile(r"PreToolUse:\S+ hook error: \[(?!.*hivemesh)")
+"""Start of the result after a hook's exit status 2; HiveMesh's own reasons are about the moment, and teach nothing."""
 _BACKGROUND = ("Command running in background", "Command was manually backgrounded")
 _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
 _LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
@@ -340,7 +342,7 @@ def _result(record: Record, block: Block, verdict: str | None = None, started: s
     result.attributed = record.permission_decision is not None
     result.complete = record.tool_denial_kind is UNSET and not output.startswith(_BACKGROUND)
     if failed:
-        result.ran = not output.startswith(_NOT_RUN)
+        result.ran, result.blocked = not output.startswith(_NOT_RUN), _BLOCKED.match(output) is not None
         result.complete &= mapping(record.permission_decision).get("decision") in (
             None,
             "accept",

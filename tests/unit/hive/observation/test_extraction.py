@@ -183,3 +183,25 @@ def test_messages_of_any_language_are_chosen_for_a_model():
         "The user wants to clarify these questions.\n    This means they may have additional information.",
     ):
         assert not may_correct(written_by_the_agent, refused=True)
+
+
+PROGRESS = "copying one more file\n" * 300
+
+
+@pytest.mark.parametrize(
+    ("line", "output", "failed", "causes"),
+    [
+        ("cargo test --lib x", "running 0 tests\n\ntest result: ok. 0 passed; 0 failed", False, ["running 0 tests"]),
+        ("cargo test", "running 0 tests\nrunning 2 tests\ntest result: ok. 2 passed; 0 failed", False, []),
+        ("./sync; ls *.map", f"{PROGRESS}zsh:1: no matches found: *.map\nok", False, ["no matches found: *.map"]),
+        ("./sync | tail", f"{PROGRESS}sync: cannot go on: missing key", False, ["sync: cannot go on: missing key"]),
+        ("./sync | tail", f"{PROGRESS}sync: cannot go on: missing key\n{PROGRESS}", False, []),
+        ("make ci", f"{PROGRESS}Code style issues found in 2 files", True, ["Code style issues found in 2 files"]),
+        ("make ci | tail", f"{PROGRESS}warning: the manifest is missing", False, []),
+        ("make ci | tail", f"{PROGRESS}Done with 0 errors", False, []),
+        ("bun test", "# Unhandled error\nerror: LEVEL is not set\n 1 fail", True, ["error: LEVEL is not set"]),
+    ],
+    ids=["no tests", "some tests", "shell", "at the end", "in between", "unknown form", "warning", "zero", "unhandled"],
+)
+def test_causes_without_an_exit_status_or_a_known_form(line, output, failed, causes):
+    assert [one.line for one in causes_of("Bash", line, output, failed=failed)] == causes

@@ -182,3 +182,11 @@ async def test_the_best_few_are_proposed_each_week_and_a_rejected_one_never_agai
     assert len(await learner.learn()) == WEEKLY_MAX - 1
     assert await learner.learn(later_ms=WEEK_MS) == [first[0], "Never touch table 0."]
     assert await learner.learn(later_ms=WEEK_MS) == []
+
+
+@pytest.mark.parametrize(("hook", "prompts"), [("./guard.sh", 1), ("/usr/bin/hivemesh-hook", 0)])
+async def test_what_a_projects_hook_asks_for_is_distilled_but_no_answer_of_hivemesh(learner, hook, prompts):
+    learner.answer = ""
+    refused = ("git commit -m {}", f"PreToolUse:Bash hook error: [{hook}]: Commit on a branch, not on main")
+    await learner.learn(*sessions([refused, ("git switch -c fix", "")], 1, 2))
+    assert ["not on main" in one and "git switch" in one for _, one in learner.prompts] == [True] * prompts

@@ -60,7 +60,7 @@ async def test_a_failure_is_known_after_two_sessions_and_ends_after_five_clean_o
     first, fork = run(run(session("first", 20), "pytest -q", RED), "pytest -q", RED), Claude("fork")
     first.result(edit(first, "one", "two"))
     fork.lines = run(first, "pytest -q").lines
-    await machine.learn(run(session("long ago", 35), "pytest", RED), first, fork)
+    await machine.learn(run(session("long ago", 51), "pytest", RED), first, fork)
     assert machine.curator.own_units() == []
     second = Codex("second", at_ms=START_MS - 10 * DAY_MS, source="exec")
     second.output(second.call("uv run pytest tests/test_a.py"), f"Process exited with code 1\n{RED}")
