@@ -206,7 +206,8 @@ class SessionDistiller:
                 lessons = []
             for text, case in ((text, cases[at]) for text, indexes in lessons for at in indexes):
                 origin = f"{KNOWN[agent].title} wrote it from excerpts that include the output of tools."
-                await self._suggest(text, case, f"{origin}\n{case.excerpts[0].evidence()}")
+                shown = next((one for one in case.excerpts if one.shows(*trigger_of(text))), case.excerpts[0])
+                await self._suggest(text, case, f"{origin}\n{shown.evidence()}")
         asked = {case.name: (case.seen[0].at_ms, max(1, len(case.seen) - 1)) for case in batch}
         await self._file.change(lambda state: replace(state, asked=state.asked | asked))
 
