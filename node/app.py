@@ -82,7 +82,7 @@ from node.terminals.feature import GIT_STATE, HOST, KEY_GUARD, NEW_TERMINAL, PAN
 from node.terminals.move.feature import MOVE
 from node.terminals.reach.feature import REACH
 from node.terminals.screen.feature import SCREEN
-from node.web.feature import MACHINE_VIEWS, WEB, WORK_VIEWS, remove_api_files
+from node.web.feature import MACHINE_VIEWS, READY, WEB, WORK_VIEWS, remove_api_files
 from node.web.metrics.feature import METRICS
 from node.web.phone_access.feature import PHONES
 
@@ -100,7 +100,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     PROMOTION, PIPES, SSH_ROUTES, DOCTOR,
     PORT_MAPPING, PROTECTIONS, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
-    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, PHONES,
+    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip
 """In the order of opening: each stands after those that it gets."""

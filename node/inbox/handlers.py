@@ -16,7 +16,7 @@ from mesh.base.ports import Channels, Member, Sealer
 from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
 from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, SCREEN, THERE, SessionRequest
-from node.base.messages.tasks import REASON_BYTES_MAX, WaitingBody
+from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, WaitingBody
 from node.base.operations.call import Call
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.on_demand import whom_to_ask
@@ -167,6 +167,7 @@ class InboxHandlers:
             "questions": more.questions or None,
             "options": list(more.options) or None,
         }
+        row["dangerous"] = bool(more.why) or GATE_ASKS in item.body.what
         row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
         if item.body.of_session is not None and machine is not None:
             row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)

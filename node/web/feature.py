@@ -36,6 +36,7 @@ from node.web.machine_views import MachineViews
 from node.web.metrics.feature import METRICS
 from node.web.operations import Operations
 from node.web.ports import Changes, WebParts
+from node.web.ready import ReadyHandlers
 from node.web.server import WebServer
 from node.web.tokens import Ticket, TokenStore, new_secret
 from node.web.work_views import WorkViews
@@ -207,5 +208,13 @@ WORK_VIEWS: Feature[WorkViews] = Feature(
         Operation("output.wait", "wait_output", agents="allowed"),
         Operation("diff.text", "task_diff", agents="allowed"),
         Operation("session.diff", "session_diff", agents="allowed"),
+    ),
+)
+READY: Feature[ReadyHandlers] = Feature(
+    "the HTTP interface",
+    lambda node, _: ReadyHandlers(node),
+    operations=(
+        Operation("ready", "listed", agents="refused", command="the list of what is ready"),
+        Operation("ready.dismiss", "dismiss", agents="refused", command="dismissing a result"),
     ),
 )

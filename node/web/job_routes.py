@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from node.web.route import Request, Route
+from node.web.start_arguments import with_agreements, with_folder
 
 _ORDERS = {
     "approve": ("Approve the plan that has this digest.", ("digest",)),
@@ -33,6 +34,10 @@ async def _order(verb: str, request: Request) -> object:
     return await request.call("job.order", {**request.args, "verb": verb})
 
 
+async def _start(request: Request) -> object:
+    return await request.call("job.start", await with_folder(request, with_agreements(request.args)))
+
+
 async def _listed(request: Request) -> object:
     return (await request.call("job.list", request.args))["jobs"]
 
@@ -49,6 +54,16 @@ def job_routes() -> list[Route]:
             "The jobs of all own machines that answer, newest first.",
             {"all": bool, "state": str},
             reply="Job[]",
+        ),
+        post(
+            "/api/jobs",
+            "always",
+            _start,
+            "Start a job from a goal.",
+            {"text": str, "project": str, "budget_usd": float, "agreed": list},
+            ("text", "project"),
+            "Job",
+            201,
         ),
         get(
             one,

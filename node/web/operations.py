@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -14,6 +14,15 @@ from node.base.operations.server import Admit, OperationHandler
 from node.base.supervisor import explain
 
 _log = logging.getLogger(__name__)
+
+
+class _Call(Call):
+    """A call whose data, if it has any, comes from further requests."""
+
+    receive: Callable[[], Awaitable[bytes]] | None = None
+
+    async def data(self) -> bytes:
+        return await (self.receive or super().data)()
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,14 +58,20 @@ class Operations:
             )
 
     async def run(
-        self, operation: str, args: Mapping[str, object], pids: tuple[int, ...], on_event: OnEvent | None = None
+        self,
+        operation: str,
+        args: Mapping[str, object],
+        pids: tuple[int, ...],
+        on_event: OnEvent | None = None,
+        receive: Callable[[], Awaitable[bytes]] | None = None,
     ) -> Any:
         """Run an operation for the processes of a connection; without any, as for a person.
 
         Raises:
             MeshError: The operation was refused or failed.
         """
-        call = Call(operation, args, pid=pids[0] if pids else 0, on_event=on_event)
+        call = _Call(operation, args, pid=pids[0] if pids else 0, on_event=on_event)
+        call.receive = receive
         try:
             call.agent = self.check(operation, args, pids)
             return await self.handlers[operation](call)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import codecs
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -21,6 +22,8 @@ from node.web.job_routes import job_routes
 from node.web.mail_routes import mail_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream
+from node.web.start_arguments import with_agreements, with_folder
+from node.web.terminal_routes import terminal_routes
 
 OUTPUT_BYTES_MAX = 256 << 10
 """Bytes of output in one reply; the client asks again from ``next``."""
@@ -29,8 +32,8 @@ PIECES_MAX = 2_000
 WAIT_S_MAX = 25
 """Longest wait for a task's output; a longer one is shortened."""
 DAYS_MAX = 3_660
-_AGREEMENTS = {"needs_yes": "may_share", "untracked": "may_send", "setup": "may_set_up"}
-"""By the reason of a task's refusal, the argument that confirms just that."""
+EARLIER_PARTS_MAX = 1_000
+"""Parts of a conversation in one reply; the client asks again with an earlier ``until_ms``."""
 
 Handler = Callable[[Request], Awaitable[object]]
 
@@ -90,26 +93,14 @@ async def _say_to_session(request: Request) -> object:
 
 
 async def _start_task(request: Request) -> object:
-    args = dict(request.args)
+    args = with_agreements(request.args)
     if ("prompt" in args) == ("argv" in args):
         raise Usage("a task needs either prompt, for an agent, or argv, for a command")
     if "argv" in args and (extra := sorted(args.keys() & {"agent", "model", "effort", "budget_usd"})):
         raise Usage(f"{extra[0]} applies only to a task with a prompt")
-    if not set(agreed := args.pop("agreed", ())) <= _AGREEMENTS.keys():
-        raise Usage(f"agreed takes the reasons {', '.join(_AGREEMENTS)}")
-    args |= {_AGREEMENTS[reason]: True for reason in agreed}
     if "budget_usd" in args:
         args["budget_usd"] = str(args["budget_usd"])
-    if (named := args.pop("project", None)) is not None:
-        projects = [row for row in await request.call("projects") if named in (row["key"], row["project"])]
-        if len(projects) != 1:
-            raise Usage(
-                "several folders have this project; name one by its key"
-                if projects
-                else "there is no such project here",
-                hint="see /api/projects",
-            )
-        args |= {"cwd": projects[0]["folder"], "tree": True}
+    args = await with_folder(request, args | {"tree": True} if "project" in args else args)
     notes: list[str] = []
 
     def note(event: Mapping[str, Any]) -> None:
@@ -119,6 +110,25 @@ async def _start_task(request: Request) -> object:
     return with_task_actions(
         await request.call("run" if "argv" in args else "delegate", {**args, "detach": True}, note)
     ) | {"notes": notes}
+
+
+async def _apply(request: Request) -> object:
+    """Apply or undo a result. A question is a reply, since the yes must name the changes that it was asked about."""
+    plan: dict[str, Any] = {}
+    try:
+        return await request.call("apply", request.args, plan.update) | {"asks": None}
+    except Refused as refused:
+        if refused.reason not in ("needs_yes", "runs_later") or not plan:
+            raise
+        return {"asks": refused.reason, "message": refused.message, "tree": plan["tree"]}
+
+
+async def _conversation(request: Request) -> object:
+    parts: deque[object] = deque(maxlen=EARLIER_PARTS_MAX + 1)
+    found = await request.call(
+        "session.conversation", request.args, lambda event: parts.extend(filter(None, [event.get("part")]))
+    )
+    return {"parts": list(parts)[-EARLIER_PARTS_MAX:], "more": len(parts) > EARLIER_PARTS_MAX, "cut": found["cut"]}
 
 
 @dataclass(slots=True)
@@ -285,6 +295,13 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             reply="Object[]",
         ),
         get(
+            "/api/sessions/{session}/conversation",
+            "read",
+            _conversation,
+            "The last parts of a conversation up to a time.",
+            {"until_ms": int},
+        ),
+        get(
             "/api/sessions/{session}/diff",
             "read",
             _passed("session.diff"),
@@ -331,6 +348,16 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "Task",
             201,
         ),
+        post(
+            "/api/tasks/{task}/apply",
+            "always",
+            _apply,
+            "Apply a task's changes to the work tree that was sent, undo them, or put them on a branch.",
+            {"undo": bool, "branch": str, "seen": str, "yes_executes": bool},
+        ),
+        post("/api/tasks/{task}/dismiss", "always", _passed("ready.dismiss"), "Take a result off the ready list."),
+        get("/api/ready", "read", _passed("ready"), "Jobs to accept and results to apply.", reply="Object[]"),
+        *terminal_routes(),
         *job_routes(),
         *mail_routes(),
         get("/api/inbox", "read", _inbox, "The requests that wait for a person.", reply="InboxItem[]"),

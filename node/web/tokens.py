@@ -29,14 +29,14 @@ from node.base.system.files import read_plain
 from node.base.wakeup import Wakeup
 
 RIGHTS: Mapping[str, frozenset[str]] = {
-    "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach"}),
+    "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach", "terminal"}),
     "script": frozenset({"read", "metrics", "work"}),
     "read": frozenset({"read", "metrics"}),
     "device": frozenset({"read", "answer"}),
     "watch": frozenset({"watch"}),
 }
 """Rights by the kind of token."""
-PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach"})
+PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal"})
 """Rights that speak for the user; they are not in effect on a connection that others can read."""
 TOKENS_MAX = 128
 """Tokens of one kind; a further page replaces the oldest, and a further one of another kind is refused."""

@@ -43,9 +43,7 @@ run = "echo '<b>no luck</b>'; false"
 
 @contextmanager
 def open_served_fleet(folder: Path) -> Iterator[Fleet]:
-    with open_job_fleet(folder, settings="hive.distil = false") as fleet:
-        fleet.home.end()
-        fleet.home.up("--api", "127.0.0.1:0")
+    with open_job_fleet(folder, settings="hive.distil = false", api=True) as fleet:
         yield fleet
 
 

@@ -81,6 +81,11 @@ class StepSpec:
     has_carry: bool = field(default=False, metadata=LATER)
     names_test: bool = field(default=False, metadata=LATER)
 
+    @property
+    def label(self) -> str:
+        """The task's name in lists, since its prompt begins like that of every other step."""
+        return ": ".join(filter(None, (self.title or "a job", self.step)))
+
 
 @dataclass(frozen=True, slots=True)
 class HomeFile:

@@ -66,6 +66,8 @@ RECORDS_MAX = 16
 """Answers to requests of one task that are recorded; older ones are dropped."""
 RECORD_BYTES_MAX = 240
 """Bytes of a command, and of an answer, in the record of an answer; the rest is cut off."""
+GATE_ASKS = "; the task reports: "
+"""Stands before the gate's reason in the line that describes an approval request."""
 WHAT_BYTES_MAX = 300
 """Bytes of the line that describes an approval request; the rest is cut off."""
 

@@ -22,7 +22,7 @@ def without_notes(prompt: str) -> str:
 
 
 def title_of(prompt: str) -> str:
-    """Return a prompt as a title, not redacted."""
+    """Return the person's own words of a prompt, not redacted."""
     return _PASTED.sub("", without_notes(prompt))
 
 

@@ -17,7 +17,7 @@ from mesh.base.crypto import digest
 from mesh.base.printable import escaped_exactly, truncate
 from node.base.agents.transcript import encodable
 from node.base.messages.inbox import PERMISSION, QUESTION
-from node.base.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
+from node.base.messages.tasks import GATE_ASKS, SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
 from node.hooks.protocol import TEXT_CHARS_MAX
 from node.hooks.report import text_of
 from node.inbox.items.call_text import ASKING_TOOL, PLAIN_FIELDS, with_answers
@@ -160,9 +160,7 @@ def question_body(
         session=None,
         task=task.key.task,
         requester=task.key.requester,
-        what=truncate(f"{what}; the task reports: {question.why}", WHAT_BYTES_MAX)
-        if question.why and fits
-        else clipped[0],
+        what=truncate(f"{what}{GATE_ASKS}{question.why}", WHAT_BYTES_MAX) if question.why and fits else clipped[0],
         command=clipped[1],
         complete=clipped == (what, question.command),
         digest=question.digest,

@@ -26,7 +26,7 @@ def session_of(task: Task, asked: WaitingBody | None) -> SessionState:
         cwd=None,
         branch=None,
         model=one_line(agent_request.model, 64) or None,
-        title=one_line(agent_request.prompt, 120),
+        title=one_line(task.spec.step.label if task.spec.step else agent_request.prompt, 120),
         status="needs_you" if asked else "working",
         since_ms=since_ms,
         waiting_for=one_line(asked.command, 240) if asked else None,

@@ -37,6 +37,8 @@ from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 
 NOTE = "applied"
+DISMISSED = "dismissed"
+"""File in a task's folder which says that its result no longer waits to be applied."""
 NOTE_BYTES_MAX = 64 * 1024
 """Size of the record of an applied result."""
 
@@ -318,6 +320,7 @@ class Results:
         except GitFailed as failed:
             why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
             raise Refused(f"the branch cannot be created: {why}", reason="branch", hint="choose another name") from None
+        await self.dismiss(task)
         return task.result.tip
 
     async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
@@ -359,6 +362,21 @@ class Results:
         """
         note = self._note(task) if task.result and task.result.tip else None
         return note.top if note is not None and note.state == "applied" else None
+
+    def waits(self, task: Task) -> bool:
+        """Return whether a task that a person sent from here has changes about which they have not decided yet."""
+        is_persons = task.key.side == REQUESTED and task.origin and not task.agent_depth and task.spec.step is None
+        if not (is_persons and task.state == "done" and task.result and task.result.tip and task.result.files_changed):
+            return False
+        with self._context.opened(task) as at:
+            return at >= 0 and not read_file(at, DISMISSED, 1) and self.applied_in(task) is None
+
+    async def dismiss(self, task: Task) -> None:
+        """Record that a result no longer waits; it can still be applied."""
+        if self.waits(task):
+            with _on_disk():
+                path = self._context.folder_of(task.key) / DISMISSED
+                await trio.to_thread.run_sync(lambda: replace_file(path, b"\n", durable=True))
 
     def _note(self, task: Task) -> ApplyRecord | None:
         with self._context.opened(task) as at:

@@ -304,6 +304,8 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "job": task.spec.step.job if task.spec.step else None,
         "step": task.spec.step.step or None if task.spec.step else None,
     }
+    if task.spec.step is not None:
+        shown["title"] = task.spec.step.label
     if (terminal := task.spec.terminal) is not None:
         state = task.terminal or TerminalState(terminal.name)
         shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": terminal.prompt or None}

@@ -61,6 +61,7 @@ function update(node, child, before) {
     const value = child.props[name];
     if (name === "key" || name === "created" || value === old[name]) continue;
     if (name.startsWith("on")) node[name] = value || null;
+    else if (name === "style") Object.assign(node.style, value);
     else if (name === "value" || name === "checked") {
       if (node[name] !== value) node[name] = value ?? "";
     } else if (value == null || value === false) node.removeAttribute(name);

@@ -41,5 +41,5 @@ export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "re
 
 export function taskTitle(task) {
   const argv = task.argv ?? [];
-  return task.prompt || task.title || (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
+  return (task.job && task.title) || task.prompt || task.title || (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
 }

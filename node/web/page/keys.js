@@ -1,32 +1,53 @@
 // The keyboard. Rows (data-row) take the real focus, and a key presses the control that names it (data-key).
 
 import { h } from "./dom.js";
+import { redrawNow } from "./state.js";
 import { button } from "./widgets.js";
 
+/** Keys with their meaning, and what must have the focus or be in the open pane for them to work; the others work everywhere. */
 const HELP = [
-  ["1 … 8", "sessions, inbox, tasks, machines, spend, hive, jobs, mail"],
-  ["j k", "next and previous row, request or line"],
-  ["Enter", "open the row; on a line of a diff, write a note"],
+  ["y", "allow the chosen request", '.request:focus-within [data-answer="y"]'],
+  ["N", "deny it", '.request:focus-within [data-answer="N"]'],
+  ["Enter", "write a note on the line of the diff", ".code[data-row]"],
+  ["i", "write to the agent, or type into the terminal", '[data-key="i"]'],
+  ["Ctrl Enter", "send what you wrote", "form textarea"],
+  ["Ctrl ]", "leave the terminal", ".terminal"],
+  ["c", "conversation, output or steps", '[data-key="c"]'],
+  ["e", "terminal", '[data-key="e"]'],
+  ["d", "diff", '[data-key="d"]'],
+  ["p", "plan", '[data-key="p"]'],
+  ["a", "apply the result", '[data-key="a"]'],
+  ["u", "undo that", '[data-key="u"]'],
+  ["j k", "next and previous row, request or line", "[data-row]"],
+  ["Enter", "open the row", "a[data-row]"],
+  ["n", "new session, task or job", '[data-key="n"]'],
+  ["/", "search", '[data-key="/"]'],
   ["Esc", "leave the field, or close the detail"],
-  ["y", "allow the chosen request"],
-  ["N", "deny it"],
-  ["i", "write to the agent"],
-  ["Ctrl Enter", "send what you wrote"],
-  ["d", "diff of the open session, task or job"],
-  ["n", "new task"],
-  ["/", "search"],
+  ["1 … 8", "sessions, inbox, tasks, machines, spend, hive, jobs, mail"],
   ["t", "dark or light"],
   ["?", "this help"],
 ];
+let here = [];
 const all = (selector, root = document) => [...root.querySelectorAll(selector)].filter((element) => element.getClientRects().length);
 const dialog = () => document.querySelector("dialog");
 
-export const showHelp = () => dialog().showModal();
+export function showHelp() {
+  const pane = document.activeElement.closest(".pane") ?? all(".detail, .pane").findLast((one) => !one.matches(".overview")) ?? document;
+  here = HELP.filter(([, , needs]) => needs && all(needs, pane).length);
+  redrawNow();
+  dialog().showModal();
+}
+
+const keyList = (entries) =>
+  h("dl.keys", entries.map(([keys, text]) => h("div", h("dt", keys.split(" ").map((key) => (key === "…" ? key : h("kbd", key)))), h("dd", text))));
 
 export const help = () =>
   h("dialog", { "aria-labelledby": "help" },
     h("h2", { id: "help" }, "Keyboard"),
-    h("dl.keys", HELP.map(([keys, text]) => h("div", h("dt", keys.split(" ").map((key) => (key === "…" ? key : h("kbd", key)))), h("dd", text)))),
+    here.length > 0 && [h("h3.dim", "Here"), keyList(here)],
+    h("h3.dim", "Everywhere"),
+    keyList(HELP.filter(([, , needs]) => !needs)),
+    h("details", h("summary", "In other places"), keyList(HELP.filter((entry) => entry[2] && !here.includes(entry)))),
     button("Close", () => dialog().close()));
 
 function step(by) {

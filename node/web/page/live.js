@@ -10,6 +10,7 @@ const SILENCE_MS = 25_000;
 const RETRY_MS_MAX = 5000;
 const HIDDEN_MS = 5000;
 const POLL_MS = 10_000;
+const READY_PAUSE_MS = 500;
 let running = null;
 
 /** Apply a change to a list. Rows that did not change stay the same objects. */
@@ -20,7 +21,37 @@ export function merged(list, { reset, put, drop, order }) {
   return order ? order.map((key) => rows.get(key)).filter(Boolean) : [...rows.values()];
 }
 
+let reading = null;
+
+/** Fetch the jobs and results that wait. Other machines are asked for theirs, so one request runs at a time. */
+export async function readReady() {
+  if (reading) return void (reading.again = true);
+  reading = {};
+  state.ready = await get(path("ready")).catch(() => state.ready);
+  redraw();
+  await pause(READY_PAUSE_MS);
+  const { again } = reading;
+  reading = null;
+  if (again && state.connection !== "out") readReady();
+}
+
+/** Pass on the server-sent events of a response until it ends; `heard` is called for each piece that arrives. */
+export async function eachEvent(response, use, heard) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", read; !(read = await reader.read()).done; ) {
+    const messages = (rest + read.value).split("\n\n");
+    rest = messages.pop();
+    heard?.();
+    for (const message of messages) {
+      const lines = message.split("\n");
+      const value = (name) => lines.find((one) => one.startsWith(`${name}:`))?.slice(name.length + 1).trim();
+      if (value("event")) use(value("event"), JSON.parse(value("data")));
+    }
+  }
+}
+
 function take(event, data) {
+  if (event === "tasks" || event === "jobs") readReady();
   if (LISTS.includes(event)) state[event] = merged(state[event], data);
   else if (OBJECTS.includes(event)) state[event] = data;
   else if (event === "lessons") state.lessonChanges += 1;
@@ -39,20 +70,12 @@ async function listen(stop) {
     const response = await request(`${path("events")}?topics=${TOPICS}`, { signal: line.signal });
     const skewMs = Date.parse(response.headers.get("Date")) - Date.now();
     state.skewMs = Math.abs(skewMs) > 5000 ? skewMs : 0;
-    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let rest = "", read; !(read = await reader.read()).done; ) {
+    await eachEvent(response, take, () => {
       clearTimeout(silence);
       silence = setTimeout(cut, SILENCE_MS);
       state.heardAt = now();
-      const messages = (rest + read.value).split("\n\n");
-      rest = messages.pop();
-      for (const message of messages) {
-        const lines = message.split("\n");
-        const value = (name) => lines.find((one) => one.startsWith(`${name}:`))?.slice(name.length + 1).trim();
-        if (value("event")) take(value("event"), JSON.parse(value("data")));
-      }
       redraw();
-    }
+    });
   } finally {
     clearTimeout(silence);
     cut();
@@ -95,6 +118,9 @@ function start(job) {
 export const connect = () => start(follow);
 
 setInterval(() => running?.job === follow && state.connection !== "out" && document.hidden && start(poll), HIDDEN_MS);
+
+// No event tells of the jobs of other machines.
+setInterval(() => running && !["out", "lost"].includes(state.connection) && readReady(), POLL_MS);
 
 // A phone that has slept may hold a stream that is long dead.
 document.addEventListener("visibilitychange", () => {

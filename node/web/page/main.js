@@ -6,7 +6,7 @@ import { age, clock } from "./format.js";
 import { guarded } from "./guard.js";
 import { help, onKey, showHelp } from "./keys.js";
 import { connect } from "./live.js";
-import { onRedraw, redraw, redrawNow, state } from "./state.js";
+import { onRedraw, redraw, redrawNow, state, waitingCount } from "./state.js";
 import { inboxView } from "./views/inbox.js";
 import { sessionsView } from "./views/sessions.js";
 import { action, button, dot, icon, lazy, loading, problem } from "./widgets.js";
@@ -22,6 +22,9 @@ const VIEWS = {
   jobs: ["Jobs", lazy("jobs", "jobsView")],
   mail: ["Mail", lazy("mail", "mailView")],
 };
+/** On a phone these are behind More. */
+const RARE = ["machines", "spend", "hive", "mail"];
+let showsAll = false;
 const logo = h("img", { src: "/page/icon.svg", alt: "" });
 
 function switchTheme() {
@@ -34,12 +37,13 @@ function switchTheme() {
 function side() {
   const tool = (name, label, onclick, key) => button(icon(name), onclick, { class: "quiet", "aria-label": label, title: label, "data-key": key });
   const entry = ([name, [label]], at) =>
-    h("a", { href: `#/${name}`, "data-key": at + 1, "aria-current": name === state.route[0] && "page" },
-      icon(name), label, name === "inbox" && state.inbox?.length > 0 && h("span.count", state.inbox.length));
+    h("a", { href: `#/${name}`, class: RARE.includes(name) && "rare", "data-key": at + 1, "aria-current": name === state.route[0] && "page" },
+      icon(name), label, name === "inbox" && waitingCount() > 0 && h("span.count", waitingCount()));
   const [colour, word] = { live: ["live", "live"], lost: ["lost", "offline"] }[state.connection] ?? ["", "connecting"];
   return h("header.side",
     h("p.brand", logo, "HiveMesh"),
-    h("nav", { "aria-label": "Views" }, Object.entries(VIEWS).map(entry)),
+    h("nav", { "aria-label": "Views", class: (showsAll || RARE.includes(state.route[0])) && "all" }, Object.entries(VIEWS).map(entry),
+      button([icon("more"), "More"], () => ((showsAll = !showsAll), redraw()), { "aria-expanded": String(showsAll) })),
     h("div.foot",
       h("p", dot(colour), h("span.line", [state.status?.node.name, word].filter(Boolean).join(" · "))),
       tool("theme", "Dark or light", switchTheme, "t"),
@@ -89,7 +93,7 @@ function contained(view) {
 function draw() {
   const [name, ...rest] = state.route;
   const [label, view] = VIEWS[name];
-  const waiting = state.inbox?.length ?? 0;
+  const waiting = waitingCount();
   const mark = { lost: "(offline) ", out: "" }[state.connection] ?? (waiting ? `(${waiting}) ` : "");
   const title = `${mark}${state.connection === "out" ? "Logged out" : label} · HiveMesh`;
   if (document.title !== title) document.title = title;
@@ -98,7 +102,7 @@ function draw() {
     h("div.frame", { class: state.connection },
       side(),
       h("main", banners(), h("div.view", { key: name }, ready ? contained(() => view(...rest)) : h("div.pane", h("h1.unseen", label), loading()))),
-      h("p.unseen", { role: "status" }, state.connection === "lost" ? "Connection lost" : waiting > 0 && `${waiting} in the inbox`),
+      h("p.unseen", { role: "status" }, state.connection === "lost" ? "Connection lost" : waiting > 0 && `${waiting} waiting`),
       help());
   guarded(() => patch(document.getElementById("page"), [state.connection === "out" ? loggedOut() : frame()]));
 }
@@ -128,6 +132,7 @@ function navigate() {
   const row = document.querySelector("[data-row][aria-current]");
   const view = state.route[0];
   state.route = readRoute();
+  showsAll = false;
   redrawNow();
   const back = state.route.length === 1 && state.route[0] === view && row?.isConnected;
   (back ? row : (document.querySelector(".detail h2") ?? document.querySelector("h1")))?.focus({ preventScroll: true });

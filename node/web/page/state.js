@@ -19,6 +19,8 @@ export const state = {
   peers: null,
   topology: null,
   hold: null,
+  /** Jobs to accept and results to apply. */
+  ready: [],
   /** Counts the node's notices that lessons or jobs have changed. */
   lessonChanges: 0,
   jobChanges: 0,
@@ -30,6 +32,8 @@ export const state = {
 export const drafts = new Map();
 
 export const now = () => Date.now() + state.skewMs;
+/** The one count of all that waits for the person. */
+export const waitingCount = () => (state.inbox ? state.inbox.length + state.ready.length : 0);
 export const may = (right) => Boolean(state.me?.rights.includes(right));
 
 let draw = () => {};

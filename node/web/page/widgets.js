@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { words } from "./format.js";
+import { isArmed } from "./guard.js";
 import { drafts, redraw, state } from "./state.js";
 
 const ICONS = {
@@ -13,6 +14,7 @@ const ICONS = {
   hive: "M12 3l7.8 4.5v9L12 21l-7.8-4.5v-9zM12 9l2.6 1.5v3L12 15l-2.6-1.5v-3z",
   jobs: "M3 10h4v4H3zM17 4h4v4h-4zM17 16h4v4h-4zM7 12h5M17 6h-5v12h5",
   mail: "M3 6h18v12H3zM3 7l9 6 9-6",
+  more: "M5 12h.5M12 12h.5M19 12h.5",
   close: "M6 6l12 12M18 6L6 18",
   theme: "M12 4a8 8 0 100 16 8 8 0 000-16v16M12 9h7M12 15h7",
   help: "M3 6h18v12H3zM7 10h.1M12 10h.1M17 10h.1M8 14h8",
@@ -36,6 +38,17 @@ export const unheard = (names, what) => names.length > 0 && h("p.hint", `No answ
 export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
 export const problem = (error) => error && h("p.problem", { role: "alert" }, error.message, error.hint && h("span.hint", error.hint));
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);
+
+/** A question of the node, with a button for the yes that is inert at first. */
+export const confirmation = (name, text, label, agree) =>
+  h("div.parts", problem({ message: text }), h("div", button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)) })));
+
+/** The lines of a small diff in their colours; the first names the file. */
+export function diffLines(text) {
+  const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
+  const lines = text.split("\n");
+  return lines.length > 2000 ? text : lines.map((line, at) => h("span.block", { class: colour(line, at) }, `${line}\n`));
+}
 
 /** A line of short facts; empty ones are left out. */
 export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));

@@ -375,8 +375,11 @@ def open_job_fleet(
     slots: int = 2,
     runs: str = "mine",
     settings: str = "",
+    api: bool = False,
 ) -> Iterator[Fleet]:
-    """Start a fleet; ``settings`` are further lines of each ``config.toml``, with dotted keys."""
+    """Start a fleet; ``settings`` are further lines of each ``config.toml``, with dotted keys. With ``api`` its home
+    serves the page.
+    """
     with job_models() as models, open_network(folder) as network:
         machines = [network.node(name) for name in NAMES[:nodes]]
         try:
@@ -387,7 +390,7 @@ def open_job_fleet(
                 )
                 node.settings = f'runs = "{runs}"\n{tasks}{settings}\n'
                 node.environ = with_agents(node.environ, node.user / "bin", models, agents, real=real)
-                node.up(wait=False)
+                node.up(*("--api", "127.0.0.1:0") * (api and node is machines[0]), wait=False)
             for node in machines:
                 node.facts = node.first_line()
             for node in machines[1:]:

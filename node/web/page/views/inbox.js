@@ -2,10 +2,11 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, counted, duration, link, sessionLink } from "../format.js";
+import { age, counted, cut, duration, link, sessionLink, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
-import { away, drafts, may, now, redraw, state } from "../state.js";
-import { action, badge, button, dot, draft, empty, field, heading, meta, paged, problem, refusal, unheard } from "../widgets.js";
+import { away, drafts, may, now, redraw, state, waitingCount } from "../state.js";
+import { action, badge, button, diffLines, dot, draft, empty, field, heading, meta, paged, problem, refusal, unheard } from "../widgets.js";
+import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
@@ -77,10 +78,7 @@ function text(item) {
   if (!item.command) return null;
   if (decides(item)) return h("pre.command.prose", item.command);
   if (item.kind === "question") return h("pre.command.prose", withoutBareOptions(item));
-  if (item.form !== "diff") return h("pre.command", item.command);
-  const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
-  const lines = item.command.split("\n");
-  return h("pre.command", lines.length > 2000 ? item.command : lines.map((line, at) => h("span.block", { class: colour(line, at) }, `${line}\n`)));
+  return h("pre.command", item.form === "diff" ? diffLines(item.command) : item.command);
 }
 
 function advice({ advice: word, because }) {
@@ -123,8 +121,8 @@ function controls(item, over, answering) {
     asks && allowable && questionFields(item),
     !allowable && h("p.hint", whyNot),
     h("div.tools.answers",
-      allowable && guardedButton(yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
-      canDeny && !(allowable && last) && button(no, () => off || (last && !confirm(`${no}?`)) || deny(), { "aria-disabled": String(off), "data-answer": "N" }),
+      allowable && guardedButton(yes, allow, { class: item.dangerous ? "danger" : "primary", key: "y", unready: !answers.every(Boolean) }),
+      canDeny && !(allowable && last) && button(no, () => off || (last && !confirm(`${no}?`)) || deny(), { class: item.dangerous && "primary", "aria-disabled": String(off), "data-answer": "N" }),
       ...(allowable && may("always") ? (item.modes ?? []).slice(1) : []).map((mode) => guardedButton(`Allow, then ${mode} mode`, () => allow({ mode }), { class: "quiet" })),
       allowable && !item.modes && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
       canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
@@ -138,9 +136,10 @@ function outcome({ result, busy, error }) {
   return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.line, result.note].filter(Boolean).join(": ");
 }
 
-// A session's title is its agent's word, so it is quoted behind a label.
+// A title may be an agent's word, so it is quoted behind a label.
 function source(item) {
-  if (item.task && item.mode !== "screen") return h("p.source", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`));
+  const task = item.task && state.tasks.find((one) => one.task === item.task);
+  if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`);
   const row = item.session && state.sessions.find((one) => one.node === item.node && one.session === item.session);
   const name = item.session && `Session ${item.session.slice(0, 8)}`;
   return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, row?.title && ` “${row.title}”`);
@@ -167,7 +166,8 @@ export function request({ item, overAt }, level = "h3") {
 export function inboxView() {
   const all = listed();
   return h("div.pane.narrow",
-    heading("Inbox", meta(state.inbox.length > 0 && `${state.inbox.length} waiting`)),
+    heading("Inbox", meta(waitingCount() > 0 && `${waitingCount()} waiting`)),
     all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
-      : unheard(away(), "prompts") || empty("Nothing waits for you", "Permission prompts, questions and tasks that need a yes appear here, from all your machines."));
+      : unheard(away(), "prompts") || (!state.ready.length && empty("Nothing waits for you", "Prompts, questions, plans and finished work appear here, from all your machines.")),
+    state.ready.length > 0 && h("ul.panel.list", readyRows()));
 }

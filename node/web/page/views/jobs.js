@@ -3,10 +3,12 @@
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, counted, cut, dollars, duration, link, words } from "../format.js";
+import { readReady } from "../live.js";
 import { resource } from "../resource.js";
 import { away, drafts, may, state } from "../state.js";
-import { action, badge, button, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
+import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
+import { newJob } from "./start.js";
 
 /** Events come only for this machine's jobs, so those of others are asked for again. */
 const AGAIN_MS = 3000;
@@ -35,7 +37,7 @@ function controls(job, step) {
   const acting = action(name);
   const offered = (step ?? job).actions.filter((one) => !one.refused && !OF_GATE.includes(one.do) && may(one.do === "cancel" ? "work" : "always"));
   const text = draft(name).trim();
-  const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), drafts.delete(name), found)), verb);
+  const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
   const press = (one) => {
     const target = one.do === "accept" ? `this job into ${job.base.branch ?? "HEAD"}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
@@ -47,7 +49,9 @@ function controls(job, step) {
       field("textarea", name, { rows: 1, placeholder: "Your words or reason", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
     offered.length > 0 && h("div.tools",
       offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
-    problem(acting.error),
+    acting.sent === "accept" && acting.error?.reason === "runs_later"
+      ? confirmation(`accept ${job.job}`, acting.error.message, "Yes, accept it", () => send("accept", { yes_executes: true }))
+      : problem(acting.error),
     acting.sent === "accept" && acting.result?.next?.length > 0 && h("pre.command", acting.result.next.join("\n")),
   ];
 }
@@ -129,13 +133,13 @@ function jobDetail(id, part, chosen) {
 export function jobsView(id, part, step) {
   const { value, error } = current("jobs", path("jobs"));
   const rows = matching("jobs", value ?? [], (job) => [job.text, job.title, job.name, job.project, job.state, job.job]);
-  const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : !away().length && empty("No jobs yet", "Start one in a repository with ", h("code", 'hivemesh job start "TEXT"'), ".");
+  const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : !away().length && empty("No jobs yet", "A job is a goal that agents plan, carry out and review on your machines.");
   return [
     h("div.pane.master",
-      heading("Jobs", search("jobs", "Search jobs")),
+      heading("Jobs", search("jobs", "Search jobs"), may("always") && h("a.button.primary", { href: "#/jobs/new", "data-key": "n" }, "New job")),
       problem(error),
       unheard(away(), "jobs"),
       rows.length ? paged("jobs", rows, (shown) => h("ul.panel.list", shown.map((job) => jobRow(job, job.job === id)))) : value ? none : !error && loading()),
-    id && jobDetail(id, part, step),
+    id === "new" ? newJob() : id && jobDetail(id, part, step),
   ];
 }

@@ -4,15 +4,18 @@ import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { age, dollars, sessionId, sessionLink, sessionTitle, words } from "../format.js";
 import { resource } from "../resource.js";
-import { away, redraw, state } from "../state.js";
+import { away, may, redraw, state, waitingCount } from "../state.js";
 import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
+import { readyRows, waitingRow } from "./ready.js";
 
 const ORDER = ["needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended"];
 const REQUESTS_SHOWN = 2;
 const NO_ALARM = ["stuck", "no_growth", "tool_or_permission"];
 const wide = matchMedia("(width >= 1200px)");
 const sessionDetail = lazy("session", "sessionDetail");
+const newSession = lazy("start", "newSession");
+const foundView = lazy("found", "foundView", (text) => text);
 const overview = lazy("overview", "overview", () => h("div.pane.overview"));
 let withEnded = false;
 
@@ -53,38 +56,47 @@ function groups(shown, all, chosen) {
   }));
 }
 
+// A Codex that waits behind the gate has ended its turn, and still needs the person.
+const withRequests = (row) => (row.session && !row.stale && state.inbox.some((item) => item.node === row.node && item.session === row.session) ? { ...row, status: "needs_you" } : row);
+
 function waiting() {
   const all = listed();
-  return all.length > 0 && [
-    h("h2.unseen", "Requests"),
-    h("div.requests.pair", all.slice(0, REQUESTS_SHOWN).map((place) => request(place))),
-    all.length > REQUESTS_SHOWN && h("a.button", { href: "#/inbox" }, `${all.length - REQUESTS_SHOWN} more in the inbox`),
+  const brief = ({ item }) => waitingRow(item.id, "#/inbox", item.what, [item.name, item.command.split("\n", 1)[0].slice(0, 200)], "to answer", item.since);
+  const rows = [...all.slice(REQUESTS_SHOWN).filter((place) => place.overAt === undefined).map(brief), ...readyRows()];
+  return [
+    all.length + rows.length > 0 && h("h2.unseen", "Waiting for you"),
+    all.length > 0 && h("div.requests.pair", all.slice(0, REQUESTS_SHOWN).map((place) => request(place))),
+    rows.length > 0 && paged("waiting", rows, (shown) => h("ul.panel.list", shown)),
   ];
 }
 
-function tally() {
-  const count = (status) => state.sessions.filter((row) => row.status === status && !row.stale).length;
-  return h("p.tally", ["needs_you", "your_turn", "working"].map((status) => h("span", dot(count(status) ? status : ""), h("b", count(status)), words(status))));
+function tally(rows) {
+  const count = (status) => rows.filter((row) => row.status === status && !row.stale).length;
+  const counts = [["needs_you", waitingCount(), "waiting"], ["your_turn", count("your_turn"), "your turn"], ["working", count("working"), "working"]];
+  return h("p.tally", counts.map(([status, number, label]) => h("span", dot(number ? status : ""), h("b", number), label)));
 }
 
 export function sessionsView(node, id, part) {
-  const isChosen = (row) => row.node === node && sessionId(row) === id;
+  const isChosen = (row) => row.node === node && [row.session, row.terminal].includes(id);
+  const present = state.sessions.map(withRequests);
   const everything = () => resource("ended", () => get(`${path("sessions")}?all=1`), { version: state.sessions.length, maxAgeMs: 30_000 });
   const older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
   const live = new Set(state.sessions.map((row) => `${row.node} ${sessionId(row)}`));
   const ended = (older.value ?? []).filter((row) => row.status === "ended" && !live.has(`${row.node} ${sessionId(row)}`));
-  const known = [...state.sessions, ...ended];
+  const known = [...present, ...ended];
   const chosen = known.find(isChosen);
-  const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted(inOrder);
-  const none = draft("sessions") ? empty("No session matches", "Try fewer words.")
-    : unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
+  const rows = matching("sessions", withEnded ? known : present, texts).toSorted(inOrder);
+  const wanted = draft("sessions").trim();
+  const none = !wanted && (unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there."));
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",
-      heading("Sessions", tally(), search("sessions", "Search sessions"), toggle),
-      !id && !draft("sessions") && waiting(),
+      heading("Sessions", tally(present), search("sessions", "Search sessions and conversations"), toggle,
+        may("terminal") && h("a.button", { href: "#/sessions/new", "data-key": "n" }, "New session")),
+      !node && !wanted && waiting(),
       problem(older.error),
-      rows.length ? paged("sessions", rows, (shown) => groups(shown, rows, chosen)) : none),
-    id ? sessionDetail(chosen, id, part, !older.value && !older.error) : wide.matches && overview(),
+      rows.length ? paged("sessions", rows, (shown) => groups(shown, rows, chosen)) : none,
+      wanted && foundView(wanted, id)),
+    node === "new" ? newSession() : id ? sessionDetail(chosen, id, part, !older.value && !older.error) : wide.matches && overview(),
   ];
 }

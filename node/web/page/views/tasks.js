@@ -6,10 +6,11 @@ import { counted, cut, dollars, duration, isOver, link, taskTitle } from "../for
 import { resource } from "../resource.js";
 import { may, now, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
+import { applyControls } from "./apply.js";
 import { listed, request } from "./inbox.js";
-import { newTask } from "./new_task.js";
 import { outputView } from "./output.js";
 import { recipient, sayBox } from "./say.js";
+import { newTask } from "./start.js";
 import { stateWord, taskRow } from "./task_row.js";
 
 const TITLE_CHARS = 120;
@@ -45,12 +46,13 @@ function taskDetail(id, shown) {
     title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
     task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail),
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
-    (action("start").result?.task === id ? action("start").result.notes : []).map((note) => h("p.hint", note)),
+    (action("start task").result?.task === id ? action("start task").result.notes : []).map((note) => h("p.hint", note)),
     about(task),
     (hasDiff || !isOver(task)) && h("div.tools",
       hasDiff && tabs(["Output", link("tasks", id), shown !== "diff", "c"], ["Diff", link("tasks", id, "diff"), shown === "diff", "d"]),
       !isOver(task) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
+    applyControls(task),
     shown === "diff" ? diffView(to, path("tasks", id, "diff")) : [
       outputView(task),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),

@@ -1,0 +1,26 @@
+// The conversations in which the searched words occur.
+
+import { get, path } from "../api.js";
+import { h } from "../dom.js";
+import { age, sessionLink, sessionTitle } from "../format.js";
+import { resource } from "../resource.js";
+import { dot, loading, meta, problem, unheard } from "../widgets.js";
+
+function hitRow(hit, chosen) {
+  return h("li", { key: `${hit.node} ${hit.session}` },
+    h("a.row.task.hit", { href: sessionLink(hit), "data-row": true, "aria-current": hit.session === chosen && "true" },
+      dot(""),
+      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(hit.project, hit.role === "user" ? "you" : hit.agent)),
+      h("span.dim", hit.name),
+      h("span.dim.number", age(hit.at))));
+}
+
+export function foundView(text, chosen) {
+  const load = () => get(`${path("search")}?text=${encodeURIComponent(text.toWellFormed())}`);
+  const { value, error, version } = resource("found", load, { version: text });
+  const body = () => problem(error) ?? (value.hits.length ? h("ul", value.hits.map((hit) => hitRow(hit, chosen))) : h("p.empty", "No conversation has these words."));
+  return [
+    h("section.panel.list", h("h2.group", "In conversations"), version === text ? body() : loading()),
+    version === text && !error && unheard(value.unheard, "conversations"),
+  ];
+}

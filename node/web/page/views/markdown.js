@@ -1,0 +1,73 @@
+// The Markdown of an agent's reply, as text that stays text: there are no links, pictures or HTML, and an address is written out.
+
+import { h } from "../dom.js";
+import { scroller } from "../widgets.js";
+
+const DEPTH_MAX = 6;
+const FENCE = /^\s*(`{3,}(?!.*`)|~{3,})/;
+const HEADING = /^ {0,3}#{1,6} +(.*)/;
+const RULE = /^ {0,3}([-*_])(?: *\1){2,} *$/;
+const QUOTE = /^ {0,3}> ?/;
+const ITEM = /^( *)([-*+]|\d{1,9}[.)]) +/;
+const TABLE_RULE = /^(?=.*\|)(?=.*-)[ |:-]+$/;
+// Each span has a bound, so that marks which are never closed take little time.
+const SPAN = /\\([!-/:-@[-`{-~])|(`{1,3})(?!`)(.{1,500}?)\2|\*\*(?=\S)(.{1,500}?)(?<=\S)\*\*(?!\*)|(?<![\w*])\*(?=[^\s*])([^*\n]{1,300})(?<=\S)\*(?![\w*])|(?<!\w)_(?=[^\s_])([^_\n]{1,300})(?<=\S)_(?!\w)|\[([^[\]\n]{1,300})\]\(([^()\s]{1,2000})\)/g;
+
+function inline(text, depth = 0) {
+  const parts = [];
+  let end = 0;
+  for (const found of depth < DEPTH_MAX ? text.matchAll(SPAN) : []) {
+    const [whole, escaped, , code, bold, starred, underlined, label, address] = found;
+    const inner = inline(bold ?? starred ?? underlined ?? label ?? "", depth + 1);
+    const span = escaped ?? (code ? h("code", code) : bold ? h("strong", inner) : label ? [inner, label !== address && h("span.dim", ` (${address})`)] : h("em", inner));
+    parts.push(text.slice(end, found.index), span);
+    end = found.index + whole.length;
+  }
+  return [...parts, text.slice(end)];
+}
+
+const cells = (line) => line.trim().replace(/^\||(?<!\\)\|$/g, "").split(/(?<!\\)\|/).map((cell) => inline(cell.trim()));
+const indent = (line) => line.search(/\S|$/);
+
+function blocks(lines, depth) {
+  const found = [];
+  let at = 0;
+  const takeWhile = (belongs) => {
+    const start = at;
+    while (at < lines.length && belongs(lines[at])) at += 1;
+    return lines.slice(start, at);
+  };
+  const nests = depth < DEPTH_MAX;
+  const isTable = () => lines[at].includes("|") && TABLE_RULE.test(lines[at + 1] ?? "");
+  const beginsBlock = (line) => [FENCE, HEADING, RULE, ...(nests ? [QUOTE, ITEM] : [])].some((start) => start.test(line)) || isTable();
+  while (at < lines.length) {
+    const line = lines[at];
+    if (line.trim() && !beginsBlock(line)) {
+      found.push(h("p.words", inline(takeWhile((one) => one.trim() && !beginsBlock(one)).join("\n"))));
+    } else if (nests && QUOTE.test(line)) {
+      found.push(h("blockquote", blocks(takeWhile((one) => QUOTE.test(one)).map((one) => one.replace(QUOTE, "")), depth + 1)));
+    } else {
+      const [fence, item, table] = [FENCE.exec(line)?.[1], nests && ITEM.exec(line), isTable()];
+      at += 1;
+      if (fence) {
+        const code = takeWhile((one) => !(one.trim().startsWith(fence) && /^[`~]+$/.test(one.trim())));
+        found.push(h("pre.command", code.map((one) => one.slice(Math.min(indent(one), indent(line)))).join("\n")));
+        at += 1;
+      } else if (HEADING.test(line)) {
+        found.push(h("p.strong", inline(HEADING.exec(line)[1])));
+      } else if (RULE.test(line)) {
+        found.push(h("hr"));
+      } else if (item) {
+        const rest = takeWhile((one) => !one.trim() || indent(one) > item[1].length).map((one) => one.slice(Math.min(indent(one), item[0].length)));
+        found.push(h("div.item", h("span.dim", /\d/.test(item[2]) ? item[2] : "•"), h("div", blocks([line.slice(item[0].length), ...rest], depth + 1))));
+      } else if (table) {
+        at += 1;
+        const row = (one, tag) => h("tr", cells(one).map((cell) => h(tag, cell)));
+        found.push(scroller("Table", h("table", row(line, "td.strong"), takeWhile((one) => one.includes("|")).map((one) => row(one, "td")))));
+      }
+    }
+  }
+  return found;
+}
+
+export const markdown = (text) => h("div.markdown", blocks(text.split(/\r?\n/), 0));

@@ -1,0 +1,58 @@
+"""Finished work that waits for a person: jobs to accept, and results of tasks to apply.
+
+Both screens count it together with the inbox.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from typing import Any
+
+from node.base.features import Node
+from node.base.operations.call import Call
+from node.jobs.feature import JOBS
+from node.tasks.feature import TASKS
+
+TITLE_CHARS_MAX = 200
+
+
+@dataclass(frozen=True, slots=True)
+class ReadyHandlers:
+    """Handlers of ``ready``."""
+
+    node: Node
+
+    async def listed(self, call: Call) -> object:
+        """List what is ready, the oldest first; a job of a machine that does not answer is left out."""
+        tasks = self.node.get(TASKS)
+        results = [_of_task(tasks.json(task)) for task in tasks.listed() if tasks.results.waits(task)]
+        return sorted([*results, *map(_of_job, await self._jobs())], key=lambda row: str(row["since"]))
+
+    async def dismiss(self, call: Call) -> object:
+        """Take a task's result off the list; it can still be applied."""
+        tasks = self.node.get(TASKS)
+        task = tasks.task(call.text("task", bytes_max=128))
+        await tasks.results.dismiss(task)
+        return {"task": task.text_id}
+
+    async def _jobs(self) -> list[dict[str, Any]]:
+        if self.node.find(JOBS) is None and not any(one.mine and one.is_in for one in self.node.replica.members()):
+            return []  # There are none, so their code is not loaded.
+        found: Any = await self.node.handlers["job.list"](Call("job.list", {"state": "ready"}))
+        return list(found["jobs"])
+
+
+def _of_task(task: dict[str, Any]) -> dict[str, object]:
+    argv = task["argv"]
+    title = task["prompt"] or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else shlex.join(argv))
+    return _row("result", task["task"], task, title, task["ended_at"], task["result"]["files_changed"])
+
+
+def _of_job(job: dict[str, Any]) -> dict[str, object]:
+    return _row("job", job["job"], job, str(job.get("title") or job.get("text")), job.get("created"), None)
+
+
+def _row(kind: str, id_: str, of: dict[str, Any], title: str, since: object, files: object) -> dict[str, object]:
+    place = {name: of.get(name) for name in ("node", "name", "project")}
+    return {"kind": kind, "id": id_, **place, "title": title[:TITLE_CHARS_MAX], "since": since, "files_changed": files}

@@ -1,0 +1,144 @@
+"""A whole day on the page, without a shell: two machines and the real Claude Code, whose model is a stand-in."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.browser.fleet import Agent
+from tests.browser.page import AXE, Page
+from tests.fakes.agents import needs
+from tests.fakes.browser import CONTROL, ENTER, Browser, needs_browser
+from tests.process.jobs import PLANNER, WRITER, Fleet, done, letter, open_job_fleet
+from tests.process.nodes import until
+from tests.process.prompts import name_answerers
+from tests.process.terminals import needs_tmux, power_off
+
+pytestmark = [needs_browser, needs_tmux, needs("claude")]
+SETTINGS = """hive.distil = false
+terminals.allow = "mine"
+rules = ['ask command="touch asked"']"""
+PLAN = """goal = "Rate limit the login"
+decided = []
+out_of_scope = []
+requirement = [{ id = "R1", text = "the 6th try is refused" }]
+[[task]]
+id = "limit"
+title = "Count the tries"
+owns = ["limit.txt"]
+brief = "Count each account's tries."
+done_when = ["the 6th is refused"]
+how = { size = "S", test = "check", covers = ["R1"] }
+"""
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    folder = tmp_path_factory.mktemp("day")
+    with open_job_fleet(folder, 2, agents=["claude"], real=True, settings=SETTINGS, api=True) as opened:
+        laptop, mini = opened.nodes
+        name_answerers(mini, laptop)
+        laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=opened.shop)
+        Agent(laptop, opened.shop, "Morning").reply("Hello.").write()
+        old = Agent(mini, "/srv/shop", "Invoices", age_s=90_000, prompt="Why is the total one cent off?")
+        old.reply("Each line is **rounded** by itself.").write()
+        try:
+            yield opened
+        finally:
+            opened.network.close()
+            power_off(mini)
+
+
+def choose(page: Page, *options: str) -> None:
+    for option in options:
+        page.click("option", option)
+
+
+def waits(page: Page, count: int) -> None:
+    """Wait until every place shows the same count."""
+    page.go("sessions")
+    page.find(".tally span", f"{count}waiting")
+    assert page.browser.evaluate("document.title").startswith(f"({count})" if count else "Sessions")
+    assert page.browser.evaluate("document.querySelector('nav .count')?.textContent ?? '0'") == str(count)
+    assert not AXE.exists() or page.violations() == []
+
+
+def test_a_day(browser: Browser, fleet: Fleet):
+    page = Page(browser)
+    browser.emulate(1440, 900)
+    url = page.log_in(fleet.home)
+    for part in (work_with_an_agent, delegate_and_apply, give_a_goal):
+        part(page, fleet)
+    page.leave(url)
+    assert [line for line in browser.console() if "Failed to load resource" not in line] == []
+
+
+def work_with_an_agent(page: Page, fleet: Fleet) -> None:
+    page.click("a", "New session")
+    page.type("textarea", f"Work.{ENTER}DO touch asked{ENTER}SAY It is **made**.")
+    choose(page, "mini", "shop")
+    page.click("button", "Start session")
+    page.find(".screen", "touch asked")
+    waits(page, 1)
+    page.find(".request .primary", "Deny")
+    page.click(".request button.danger", "Allow")
+    page.click("a.session", "mini")
+    page.find(".markdown strong", "made")
+    page.type(".say textarea", "SAY heard on the page")
+    page.click(".say button", "Send")
+    page.find(".turn.assistant", "heard on the page")
+
+    page.click(".detail a", "Terminal")
+    page.find(".screen", "heard on the page")
+    page.type(".terminal", "SAY typed grüße")
+    page.find(".screen", "SAY typed grüße")
+    page.browser.keys(ENTER)
+    page.find(".screen", "● typed grüße")
+    assert not AXE.exists() or page.violations() == []
+    page.browser.keys("]", holding=CONTROL)
+    page.browser.keys("d")
+    page.find(".file", "asked")
+
+
+def delegate_and_apply(page: Page, fleet: Fleet) -> None:
+    page.go("tasks/new")
+    page.click("button", "Claude Code")
+    page.type("textarea", f"Greet.{ENTER}WRITE hello.txt hello")
+    choose(page, "mini", "shop")
+    page.click("button", "Start task")
+    page.find(".detail .badge", "done")
+    waits(page, 1)
+    page.click("a.row", "to apply")
+    page.find(".code.added", "hello")
+    page.click("button", "Apply")
+    page.find(".detail", "Applied: 1 file")
+    assert (fleet.shop / "hello.txt").read_text() == "hello\n"
+    page.click("button", "Undo")
+    page.find(".detail", "Undone: 1 file")
+    assert not (fleet.shop / "hello.txt").exists()
+    page.click("button", "Dismiss")
+    waits(page, 0)
+
+
+def give_a_goal(page: Page, fleet: Fleet) -> None:
+    fleet.on(PLANNER).play(letter("plan.toml", PLAN))
+    fleet.on(WRITER).play(f"WRITE limit.txt six\n{done()}")
+    page.go("jobs/new")
+    page.type("textarea", "Rate limit the login")
+    choose(page, "shop")
+    page.click("button", "Start job")
+    page.find(".detail .request", "Count the tries")
+    waits(page, 1)
+    page.click(".request .options button", "approve")
+    page.click(".request button", "Answer")
+    until("the job is ready", lambda: fleet.call("ready"), 180)
+    page.find(".overview a.task", "Rate limit the login: limit")
+    waits(page, 1)
+    page.click("a.row", "to accept")
+    page.find(".code.added", "six")
+    page.click(".detail button.primary", "Accept")
+    page.confirm()
+    page.find(".detail .badge", "accepted")
+    assert (fleet.shop / "limit.txt").read_text() == "six\n"
+    waits(page, 0)
