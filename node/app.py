@@ -74,6 +74,7 @@ from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
 from node.sessions.record.feature import RECORD
+from node.sessions.search.feature import SEARCH
 from node.tasks.feature import CLUSTERS, NOTIFIER, TASK_COMMANDS, TASKS
 from node.terminals.attach.feature import ATTACH
 from node.terminals.checkouts.feature import WORKTREES
@@ -88,7 +89,7 @@ from node.web.phone_access.feature import PHONES
 
 FEATURES: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, HOOKS, INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, CLUSTERS,
-    FLEET, SESSION_DETAILS, SHARES, RECORD, NOTICES, RULES,
+    FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, CLAUDE_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,
     TERMINALS, WORKTREES, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,

@@ -5,7 +5,7 @@ reported.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -14,8 +14,8 @@ import trio
 
 from mesh.base.db import Database
 from node.base.agents.formats import FORMATS
-from node.base.agents.transcript import Kind, Row
-from node.base.messages.sessions import TurnPart
+from node.base.agents.transcript import Kind, Row, one_line
+from node.base.messages.sessions import SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
 from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
@@ -68,6 +68,23 @@ class Conversations:
         position = store.main_position(self.database.reader, agent, session)
         return position.state.project if position else None
 
+    def known(self, row: store.SessionRow) -> KnownSession:
+        """Return the facts of a stored session, without secrets."""
+        position = store.main_position(self.database.reader, row.agent, row.session)
+        project, title = (position.state.project, position.state.title) if position else (None, None)
+        return KnownSession(
+            row.agent,
+            row.session,
+            one_line(self.redact(project), 64) if project else None,
+            one_line(title, 120) if title else None,
+            min(row.last_ms, TIME_MS_MAX),
+        )
+
+    def known_as(self, prefix: str) -> list[KnownSession]:
+        """List the stored sessions whose id has a prefix; only the one whose id it is, if there is one."""
+        rows = store.sessions_like(self.database.reader, prefix, SESSIONS_NAMED_MAX)
+        return [self.known(row) for row in [row for row in rows if row.session == prefix] or rows]
+
     async def describe(self, agent: str, session: str) -> dict[str, Any]:
         """Return the fields of ``session show --json`` that only the session's own machine knows."""
         found = await self.watcher.session_detail(session, [session]) or {}
@@ -103,9 +120,12 @@ class Conversations:
         )
         return await trio.to_thread.run_sync(build)
 
-    def all_rows(self, agent: str, session: str) -> Iterator[Row]:
-        """Return the events of a session's own conversation, oldest first; the iterator blocks while it reads them."""
-        return _all_rows(agent, self._paths(agent, session))
+    def all_rows(self, agent: str, session: str, skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
+        """Return the events of a session's own conversation, oldest first; the iterator blocks while it reads them.
+
+        Lines of a file for which ``skips`` is true are not parsed.
+        """
+        return _all_rows(agent, self._paths(agent, session), skips)
 
     def _path(self, agent: str, session: str) -> str | None:
         position = store.main_position(self.database.reader, agent, session)
@@ -120,8 +140,9 @@ class Conversations:
         return [path for path in dict.fromkeys(paths) if path]
 
 
-def _all_rows(agent: str, paths: list[str]) -> Iterator[Row]:
-    files = [opencode_db.each_row(path) if agent == opencode_db.AGENT else each_row(agent, path) for path in paths]
+def _all_rows(agent: str, paths: list[str], skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
+    is_database = agent == opencode_db.AGENT
+    files = [opencode_db.each_row(path) if is_database else each_row(agent, path, skips) for path in paths]
     rows = (row for row in heapq.merge(*files, key=lambda row: row.at_ms or 0) if not row.helper)
     return _last_versions(rows) if agent in FORMATS and FORMATS[agent].rewrites else rows
 

@@ -20,13 +20,16 @@ from mesh.records.kinds import SESSION
 from node.base.agents.transcript import encodable
 from node.base.messages.sessions import (
     DIFF_REVISION,
+    KNOWN_REVISION,
     NAME_BYTES_MAX,
     PARTS_MAX,
     AskDiff,
+    AskKnown,
     AskRecent,
     AskState,
     AskTurns,
     DiffPart,
+    KnownSession,
     PresentState,
     Recent,
     RecentEvent,
@@ -35,6 +38,8 @@ from node.base.messages.sessions import (
 )
 from node.base.operations.call import Call
 from node.base.operations.terminal_names import terminal_row
+from node.base.operations.unheard import unheard_note
+from node.base.peers.asking import ask_all
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.purposes import PURPOSE_SESSION
 from node.base.peers.serving import serve
@@ -54,6 +59,10 @@ TAKE_UP_MS = 30_000
 """Time that a session has to begin the turn for a delivered message; then ``wait`` takes it for idle."""
 DIFFS_MAX = 2
 """Diffs of work trees that are read at the same time, each of up to 64 MiB; further ones wait."""
+LOOKUP_S = 3.0
+"""Time that other machines have to say whether they have a session that is no longer listed."""
+LOOKUP_CHARS_MIN = 8
+"""Characters of an id that find such a session; a shorter text must be its whole id, as it may be another name."""
 _ENDED = {"status": "ended", "waiting_for": None, "doing": None}
 
 T = TypeVar("T")
@@ -64,7 +73,8 @@ class _Target:
     """The session that a caller named.
 
     Attributes:
-        row: Its row of ``fleet``; None for an old session of this machine, which is no longer listed.
+        row: Its row of ``fleet``; None for an old session, which is no longer listed.
+        known: What its machine knows of an old session.
     """
 
     agent: str
@@ -72,6 +82,11 @@ class _Target:
     project: str | None
     machine: Member
     row: FleetRow | None
+    known: KnownSession | None = None
+
+
+class _NoLongerThere(Usage):
+    """No session has the whole id that was given."""
 
 
 def _health(row: FleetRow | None) -> dict[str, object]:
@@ -80,6 +95,17 @@ def _health(row: FleetRow | None) -> dict[str, object]:
     return {
         "health": findings,
         "health_score": None if row is None or "shared_by" in row else total_score(one["score"] for one in findings),
+    }
+
+
+def _old_facts(known: KnownSession, machine: Member) -> dict[str, object]:
+    """Return what stands in for the row of a session that is no longer listed."""
+    return {
+        "node": base32(machine.node),
+        "name": machine.name,
+        "project": known.project and one_line(known.project, 64),
+        "title": known.title and one_line(known.title, 120),
+        "last_active": rfc3339(known.last_ms),
     }
 
 
@@ -114,17 +140,18 @@ class SessionHandlers:
             call.check_read(row["project"], "this terminal")
             return {"session": None, "agent": row["agent"], "state": row, "recent": None, **_health(row)}
         try:
-            target = self._readable(call)
+            target = await self._readable(call)
         except NoSuchSession:
             if (row := await self._shared_row(call)) is None:
                 raise
             return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None, **_health(row)}
         found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
+        found |= _old_facts(target.known, target.machine) if target.known else {}
         return {**found, "session": target.session, "agent": target.agent, "state": target.row, **_health(target.row)}
 
     async def recent(self, call: Call) -> object:
         """Return the latest events of a session, one line each."""
-        target = self._readable(call)
+        target = await self._readable(call)
         answers = await self._ask(target, AskRecent(target.agent, target.session), Recent)
         return [
             {"at": rfc3339(event.at_ms), "kind": event.kind, "text": event.text}
@@ -135,7 +162,7 @@ class SessionHandlers:
     async def turns(self, call: Call) -> object:
         """Return the last turns of a session, or of one of its sub-agents."""
         try:
-            target = self._readable(call)
+            target = await self._readable(call)
         except NoSuchSession:
             if (row := await self._shared_row(call)) is None:
                 raise
@@ -160,7 +187,7 @@ class SessionHandlers:
 
     async def changes(self, call: Call) -> object:
         """Return the uncommitted changes in a session's work tree."""
-        target = self._readable(call)
+        target = await self._readable(call)
         heard = self.fleet.replica.heard.get(target.machine.node)
         if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
             raise Refused(
@@ -254,10 +281,40 @@ class SessionHandlers:
         """Return the sessions and terminals of the owner's machines, with all fields of ``fleet``."""
         return reduce(lambda rows, extend: extend(rows), self.fleet.extensions, self.fleet.rows())
 
-    def _readable(self, call: Call) -> _Target:
-        target = self._find(call)
+    async def _readable(self, call: Call) -> _Target:
+        try:
+            target = self._find(call)
+        except (NoSuchSession, _NoLongerThere) as unknown:
+            target = await self._find_elsewhere(call, unknown)
         call.check_read(target.project, "this session")
         return target
+
+    async def _find_elsewhere(self, call: Call, unknown: Usage) -> _Target:
+        """Find a session that another of the user's machines has and no longer lists, or else raise ``unknown``."""
+        text = encodable(call.text("session", bytes_max=128))
+        machines = [
+            one
+            for one in self.fleet.replica.members()
+            if text and one.mine and one.is_in and (one.revision or 0) >= KNOWN_REVISION
+        ]
+        answers = await ask_all(
+            machines, lambda one: ask_machine(self.channels, one, AskKnown(text), KnownSession), wait_s=LOOKUP_S
+        )
+        found = [(known, machine) for machine, all_known in answers.got for known in all_known]
+        takes_prefix = len(text) >= LOOKUP_CHARS_MIN and not call.flag("exact")
+        found = [one for one in found if one[0].session == text] or [
+            one for one in found if takes_prefix and one[0].session.startswith(text)
+        ]
+        if not found:
+            if note := unheard_note([one.name for one in answers.unheard], "older sessions"):
+                unknown.hint = f"{note}; {unknown.hint}" if unknown.hint else note
+            raise unknown
+        if len({known.session for known, _ in found}) > 1:
+            raise Usage(
+                f"several sessions have an id that starts with {text[:40]!r}", hint="give more characters of the id"
+            )
+        known, machine = max(found, key=lambda one: one[0].last_ms)
+        return _Target(known.agent, known.session, known.project, machine, None, known)
 
     def _find(self, call: Call) -> _Target:
         """Find a session by its terminal or the start of its id. Of several machines that have it, the one where it
@@ -275,14 +332,15 @@ class SessionHandlers:
             text = named["session"]
         session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
         if is_exact and session != text:
-            raise Usage("this session no longer exists")
+            raise _NoLongerThere("this session no longer exists")
         same = (row for row in rows if row["session"] == session)
         row = min(
             same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None
         )
         if row is None:
             assert stored is not None, "a session that was found is listed or stored"
-            return _Target(stored.agent, session, self.conversations.stored_project(stored.agent, session), me, None)
+            project = self.conversations.stored_project(stored.agent, session)
+            return _Target(stored.agent, session, project, me, None, self.conversations.known(stored))
         machine = next(member for member in (me, *self.fleet.replica.members()) if base32(member.node) == row["node"])
         return _Target(row["agent"], session, row["project"], machine, row)
 
@@ -298,6 +356,8 @@ class SessionHandlers:
         return await ask_machine(self.channels, member, request, expected)
 
     async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
+        if isinstance(request, AskKnown):
+            return self.conversations.known_as(request.prefix)
         key = request.agent, request.session
         if isinstance(request, AskDiff):
             async with self._diffs:

@@ -25,6 +25,7 @@ class Format:
         sidecar_of: Returns the file with further facts about a transcript, such as its title, or None.
         parse_sidecar: Converts the end of that file to an event, given the session in the transcript's path.
         rewrites: A line replaces earlier ones with the same message id.
+        lacks_prose: Tells cheaply that a line has no prompt, reply or title; False if that is not sure.
     """
 
     folders: tuple[str, ...]
@@ -33,6 +34,7 @@ class Format:
     sidecar_of: Callable[[str], str | None]
     parse_sidecar: Callable[[bytes, str], Row | None]
     rewrites: bool = False
+    lacks_prose: Callable[[bytes], bool] = lambda _: False
 
 
 def _single(parse: Callable[[bytes], Row | None]) -> Callable[[bytes], Sequence[Row]]:
@@ -47,6 +49,7 @@ FORMATS = {
         _single(claude.parse_line_untrusted),
         claude.sidecar_of,
         claude.parse_sidecar_untrusted,
+        lacks_prose=claude.lacks_prose,
     ),
     "codex": Format(
         ("sessions", "archived_sessions"),
@@ -54,6 +57,7 @@ FORMATS = {
         _single(codex.parse_line_untrusted),
         codex.sidecar_of,
         codex.parse_sidecar_untrusted,
+        lacks_prose=codex.lacks_prose,
     ),
     "gemini": Format(
         ("tmp",),

@@ -27,6 +27,9 @@ ARGUMENT_BYTES_MAX = 1_800
 """Bytes of one argument; the rest is cut off."""
 DIFF_PART_CHARS = 12_000
 DIFF_REVISION = 3
+KNOWN_REVISION = 4
+SESSIONS_NAMED_MAX = 6
+"""Sessions that a machine names for the start of an id; further ones are left out."""
 NAME_BYTES_MAX = 128
 """Bytes of the name of a tool, argument or sub-agent; the rest is cut off."""
 TIME_MS_MAX = (1 << 47) - 1
@@ -160,7 +163,25 @@ class DiffPart:
     text: Annotated[str, Size(0, 4 * DIFF_PART_CHARS)]
 
 
-SessionRequest = AskRecent | AskTurns | AskState | AskDiff
+@dataclass(frozen=True, slots=True)
+class AskKnown:
+    """Request for the sessions, however old, whose id has a prefix; the answer is one :class:`KnownSession` each."""
+
+    prefix: Annotated[str, Size(1, 128)]
+
+
+@dataclass(frozen=True, slots=True)
+class KnownSession:
+    """A session whose transcript a machine has read, without secrets."""
+
+    agent: Annotated[str, Size(1, 32)]
+    session: Annotated[str, Size(1, 256)]
+    project: Annotated[str, Size(0, 64)] | None
+    title: Annotated[str, Size(0, 120)] | None
+    last_ms: Annotated[int, Range(0, TIME_MS_MAX)]
+
+
+SessionRequest = AskRecent | AskTurns | AskState | AskDiff | AskKnown
 
 SESSION_MESSAGES = Registry(
     {
@@ -172,6 +193,8 @@ SESSION_MESSAGES = Registry(
         119: PresentState,
         120: AskDiff,
         121: DiffPart,
+        390: AskKnown,
+        391: KnownSession,
     }
 )
 """Messages on channels with purpose 100 only."""

@@ -1,5 +1,5 @@
-"""``session show``, ``context`` and ``export``: one agent session with its last turns, what it is told, and all of it
-as a document.
+"""``session show``, ``context``, ``export`` and ``search``: one agent session with its last turns, what it is told,
+all of it as a document, and the way to it from its words.
 """
 
 from __future__ import annotations
@@ -50,6 +50,20 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     export.add_argument("--since", metavar="AGE|TIME", help="begin there, such as 1h or 2027-01-31T08:00")
     export.add_argument("--until", metavar="AGE|TIME", help="end there")
     export.set_defaults(act=_export)
+    search = inner.add_parser("search")
+    search.add_argument("text", metavar="TEXT", nargs="+", help="words that all occur in one prompt or reply")
+    search.add_argument("--project", metavar="NAME", help="only sessions of this project")
+    search.add_argument("--machine", metavar="MACHINE", help="only sessions of this machine")
+    search.add_argument("--since", metavar="AGE|TIME", help="only what was said since, such as 7d or yesterday")
+    search.add_argument("--until", metavar="AGE|TIME", help="only what was said until then")
+    search.add_argument("--limit", metavar="N", type=int, help="number of sessions; default: 20")
+    search.set_defaults(act=_search)
+
+
+def _search(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.sessions.search import search
+
+    return search(arguments, console)
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
@@ -123,9 +137,10 @@ def _show_session(arguments: argparse.Namespace, console: Console, named: str) -
             f"its prompts and replies are not shown: {shown(fault.message)}"
             + (f"; {shown(fault.hint)}" if fault.hint else "")
         )
-        if "recent" not in found and not state["task"]:
+        if "recent" not in found and not state.get("task"):
             console.note(
-                f"to see them on {shown(state['name'])}, type there: hivemesh session show {shown(found['session'])}"
+                f"to see them on {shown((state or found)['name'])}, type there: "
+                f"hivemesh session show {shown(found['session'])}"
             )
     return 0
 
@@ -170,16 +185,17 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
             f"{state['terminal_name']} [{state['terminal']}]"
             + (f", {state['attached']} attached" if state.get("attached") else ""),
         )
-    yield "title", state.get("title")
+    named = state or found  # A session that is no longer listed has no state.
+    yield "title", named.get("title")
     yield "role", state.get("role")
-    if state.get("node"):
-        yield "machine", machine(state)
+    if named.get("node"):
+        yield "machine", machine(named)
     if "shared_by" in state:
         yield "shared by", f"{state['shared_by']}, at the level {state['see']}; the conversation is never shared"
     yield "agent", ", ".join(str(part) for part in (found["agent"], state.get("model")) if part)
     yield (
         "project",
-        ", branch ".join(str(part) for part in (state.get("project"), None if git else state.get("branch")) if part),
+        ", branch ".join(str(part) for part in (named.get("project"), None if git else state.get("branch")) if part),
     )
     yield "directory", state.get("cwd")
     yield "git", f"{git_branch(git)}: {git_words(git)}" if git else None

@@ -77,7 +77,7 @@ class ConversationHandlers:
         """Send each part as an event, and return the facts of the session."""
         since_ms, until_ms = (call.optional_integer(name, low=0, high=TIME_MS_MAX) for name in ("since_ms", "until_ms"))
         found: Any = await self.show(call)
-        row = found["state"] or {}
+        row = found["state"] or found
         _check_readable(found["session"], row)
         request = AskConversation(
             found["agent"],

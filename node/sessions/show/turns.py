@@ -96,7 +96,7 @@ class _Conversation:
     def add(self, row: Row) -> None:
         if row.kind is Kind.PROMPT and (messages := messages_in(row.text)):
             self._said(messages, row.at_ms)
-        elif row.kind is Kind.PROMPT and (MAIL_SENTENCE in row.text or row.text.startswith(_BACKGROUND_NEWS)):
+        elif row.kind is Kind.PROMPT and _is_news(row.text):
             self._append(
                 _Part(
                     "notice",
@@ -179,6 +179,18 @@ class _Conversation:
                     if table.get(key) is part:
                         del table[key]
             yield turn, part
+
+
+def _is_news(prompt: str) -> bool:
+    return MAIL_SENTENCE in prompt or prompt.startswith(_BACKGROUND_NEWS)
+
+
+def prose_in(row: Row) -> list[str]:
+    """Return the words of the person or of the agent in an event, as its turn has them, not redacted."""
+    if row.kind is Kind.PROMPT and (messages := messages_in(row.text)):
+        return [text for text, by_person in messages if by_person]
+    is_prose = row.kind is Kind.REPLY or (row.kind is Kind.PROMPT and not _is_news(row.text))
+    return [row.text] if is_prose and row.text else []
 
 
 def _each_part(rows: Iterable[Row], period_ms: range) -> Iterator[tuple[_Turn, _Part] | None]:
@@ -341,10 +353,20 @@ def _argument(name: str, value: object, redact: Redact) -> Argument:
     return Argument(name, fit(named.removeprefix(f"{name}: "), ARGUMENT_BYTES_MAX))
 
 
+def visible(text: str) -> str:
+    """Remove the colours and hidden characters of a text."""
+    return strip_hidden(_STYLE.sub("", encodable(text)))
+
+
+def redacted_prose(text: str, redact: Redact) -> str:
+    """Return a prompt or a reply as its turn shows it."""
+    return _clean(text, PROSE_BYTES_MAX, redact)
+
+
 def _clean(text: str, bytes_max: int, redact: Redact) -> str:
     """Redact and cut a text; a cut one ends with an ellipsis."""
     read = bytes_max + SECRET_CHARS_MAX
-    redacted = redact(without_split_secrets(strip_hidden(_STYLE.sub("", encodable(text[:read])))))
+    redacted = redact(without_split_secrets(visible(text[:read])))
     return fit(redacted if len(text) < read else redacted[:-SECRET_CHARS_MAX] + "…", bytes_max)
 
 

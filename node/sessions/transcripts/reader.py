@@ -242,8 +242,9 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     return list({row.message_id or at: row for at, row in enumerate(rows)}.values()) if form.rewrites else rows
 
 
-def each_row(agent: str, path: str) -> Iterator[Row]:
-    """Yield the events of a whole transcript file, not redacted; lines that are too long are left out.
+def each_row(agent: str, path: str, skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
+    """Yield the events of a whole transcript file, not redacted; lines that are too long are left out, and those that
+    ``skips`` chooses.
 
     Raises:
         OSError: The file cannot be read.
@@ -254,7 +255,8 @@ def each_row(agent: str, path: str) -> Iterator[Row]:
         lines = io.BufferedReader(cast("io.RawIOBase", file), BLOCK_BYTES) if file else io.BytesIO()
         while left > 0 and (line := lines.readline(LINE_BYTES_MAX)):
             left -= len(line) * path.endswith(".zst")
-            for one in line.splitlines() if is_start and len(line) < LINE_BYTES_MAX else ():
+            is_wanted = not (skips and skips(line)) and is_start and len(line) < LINE_BYTES_MAX
+            for one in line.splitlines() if is_wanted else ():
                 try:
                     yield from parse(one)
                 except BadLine:

@@ -376,11 +376,21 @@ def sessions_since(connection: Connection, since_ms: int, limit: int) -> list[Se
     return [SessionRow(*row) for row in rows]
 
 
+def sessions_before(connection: Connection, last: SessionRow | None, limit: int) -> list[SessionRow]:
+    """List the next page of all sessions, newest first, given the last row of the page before."""
+    rows = connection.execute(
+        "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE (last_ms, agent, session) < (?, ?, ?) "
+        "ORDER BY last_ms DESC, agent DESC, session DESC LIMIT ?",
+        (*((last.last_ms, last.agent, last.session) if last else (1 << 62, "", "")), limit),
+    )
+    return [SessionRow(*row) for row in rows]
+
+
 def sessions_like(connection: Connection, prefix: str, limit: int) -> list[SessionRow]:
-    """List the sessions whose id has a prefix, newest first."""
+    """List the sessions whose id has a prefix: one with just that id, then the newest first."""
     rows = connection.execute(
         "SELECT agent, session, last_ms, helpers, bad FROM sessions WHERE substr(session, 1, "
-        "?)=? ORDER BY last_ms DESC, session LIMIT ?",
+        "?1)=?2 ORDER BY session=?2 DESC, last_ms DESC, session LIMIT ?3",
         (len(prefix), prefix, limit),
     )
     return [SessionRow(*row) for row in rows]

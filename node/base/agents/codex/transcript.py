@@ -122,6 +122,13 @@ def is_bookkeeping(line: bytes) -> bool:
     return types[0] not in _KINDS
 
 
+def lacks_prose(line: bytes) -> bool:
+    """Return whether a line surely has no prompt or reply, without parsing it."""
+    types = _TYPES.findall(line, 0, _HEAD_BYTES)
+    is_other = types[:1] == [b"response_item"] or types[:2] == [b"event_msg", b"token_count"]
+    return is_other and line.startswith(b'{"timestamp"') and line.rfind(_RECORD, 1) < 0
+
+
 def parse_line_untrusted(line: bytes) -> Row | None:
     """Parse one line of a rollout.
 

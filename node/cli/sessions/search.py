@@ -1,0 +1,59 @@
+"""``session search``: the sessions of all the user's machines in which some words were said."""
+
+from __future__ import annotations
+
+import argparse
+from shlex import quote
+from typing import Any
+
+from node.base.operations.unheard import unheard_note
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.record.command import period_of
+from node.cli.table import cut, local_time, painted
+
+ID_CHARS = 13
+"""Characters of a session's id that are shown; the first eight of Codex's ids are the same for a minute."""
+
+
+def search(arguments: argparse.Namespace, console: Console) -> int:
+    """Print the hits, and what was not searched."""
+    args = {
+        "text": " ".join(arguments.text),
+        "limit": arguments.limit,
+        "project": arguments.project,
+        "machine": arguments.machine,
+        **period_of(arguments.since, arguments.until),
+    }
+    return console.show(call(console.home, "session.search", args), _print_found)
+
+
+def _print_found(console: Console, found: Any) -> None:
+    for at, hit in enumerate(found["hits"]):
+        facts = (hit["session"][:ID_CHARS], local_time(hit["at"]), hit["name"], hit["project"], hit["title"])
+        head = shown("  ".join(filter(None, facts)))
+        console.line("\n" * (at > 0) + painted(cut(head, console.columns or len(head) * 2), "1", console.coloured))
+        console.text(shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}"), indent=4)
+    console.flush()
+    if gaps := _gaps(found):
+        for gap in gaps:
+            console.warn(shown(gap))
+    elif not found["words"]:
+        console.note("nothing was searched for: secrets and personal data are left out of conversations")
+    elif not found["hits"]:
+        console.note("no prompt or reply has all these words")
+    if found["hits"]:
+        console.note(f"to read one: hivemesh session show {shown(quote(found['hits'][0]['session'][:ID_CHARS]))}")
+
+
+def _gaps(found: Any) -> list[str]:
+    away = [name for name in found["unheard"] if name not in found["too_old"]]
+    return [
+        *filter(None, [unheard_note(away, "conversations")]),
+        *(f"{name} runs a version without search; update hivemesh there" for name in found["too_old"]),
+        *(
+            one["text"]
+            + (f"; to search them, add: --machine {quote(one['name'])} --until {one['until']}" if one["until"] else "")
+            for one in found["partial"]
+        ),
+    ]
