@@ -285,6 +285,14 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             reply="Project[]",
         ),
         get("/api/sessions", "read", _passed("fleet"), "The sessions of all machines.", sessions, reply="Session[]"),
+        get(
+            "/api/search",
+            "read",
+            _passed("session.search"),
+            "The sessions in which some words were said.",
+            {"text": str, "limit": int, "project": str, "machine": str},
+            ("text",),
+        ),
         get("/api/sessions/{session}", "read", _passed("session.show"), "One session."),
         get(
             "/api/sessions/{session}/turns",

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.fakes.browser import Browser
+from node.base.system.late_keys import PAUSE_MS
+from tests.fakes.browser import CONTROL, Browser
 from tests.process.nodes import Node, until
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
@@ -85,6 +87,20 @@ class Page:
     def type(self, selector: str, text: str) -> None:
         self.click(selector)
         self.browser.keys(text)
+
+    def type_in_terminal(self, keys: str, shown: str) -> None:
+        """Type until the terminal shows a text. A busy machine drops keys as late; then the line is typed anew."""
+
+        def typed() -> bool:
+            self.click(".terminal:not(.apart)")
+            self.browser.keys("u", holding=CONTROL)
+            self.browser.keys(keys)
+            until("the keys arrive or are lost", lambda: self.has(".screen", shown) or self.has(".hint.red"))
+            if self.has(".hint.red"):
+                time.sleep(PAUSE_MS / 1000)
+            return bool(self.has(".screen", shown))
+
+        until(f"the terminal shows {shown!r}", typed)
 
     def confirm(self) -> None:
         self.browser.call("/alert/accept")

@@ -68,7 +68,7 @@ def test_a_day(browser: Browser, fleet: Fleet):
     page = Page(browser)
     browser.emulate(1440, 900)
     url = page.log_in(fleet.home)
-    for part in (work_with_an_agent, delegate_and_apply, give_a_goal):
+    for part in (work_with_an_agent, delegate_and_apply, give_a_goal, find_yesterday):
         part(page, fleet)
     page.leave(url)
     assert [line for line in browser.console() if "Failed to load resource" not in line] == []
@@ -91,8 +91,7 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
 
     page.click(".detail a", "Terminal")
     page.find(".screen", "heard on the page")
-    page.type(".terminal", "SAY typed grüße")
-    page.find(".screen", "SAY typed grüße")
+    page.type_in_terminal("SAY typed grüße", "SAY typed grüße")
     page.browser.keys(ENTER)
     page.find(".screen", "● typed grüße")
     assert not AXE.exists() or page.violations() == []
@@ -142,3 +141,11 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.find(".detail .badge", "accepted")
     assert (fleet.shop / "limit.txt").read_text() == "six\n"
     waits(page, 0)
+
+
+def find_yesterday(page: Page, fleet: Fleet) -> None:
+    page.type(".search", "ONE CENT")
+    page.click("a.hit", "Why is the total one cent off?")
+    page.find(".detail h2", "Invoices")
+    page.find(".markdown strong", "rounded")
+    assert not AXE.exists() or page.violations() == []

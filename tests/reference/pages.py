@@ -178,7 +178,7 @@ def pane_keys() -> Iterator[str]:
 
 
 def dashboard_keys() -> Iterator[str]:
-    rows = re.findall(r'(?m)^  \["(.+)", "(.+)"\],$', (ROOT / "node/web/page/keys.js").read_text("utf-8"))
+    rows = re.findall(r'(?m)^  \["(.+?)", "(.+?)"[],]', (ROOT / "node/web/page/keys.js").read_text("utf-8"))
     assert rows
     yield _key_table(rows)
 

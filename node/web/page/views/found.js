@@ -21,6 +21,6 @@ export function foundView(text, chosen) {
   const body = () => problem(error) ?? (value.hits.length ? h("ul", value.hits.map((hit) => hitRow(hit, chosen))) : h("p.empty", "No conversation has these words."));
   return [
     h("section.panel.list", h("h2.group", "In conversations"), version === text ? body() : loading()),
-    version === text && !error && unheard(value.unheard, "conversations"),
+    version === text && !error && [unheard(value.unheard, "conversations"), value.partial.map((one) => h("p.hint", `${one.text}.`))],
   ];
 }

@@ -47,7 +47,7 @@ function figures(row) {
 /** A session that the lists no longer have, such as one that a search has found. */
 function unlisted(id) {
   const { value, error } = resource(`session ${id}`, () => get(path("sessions", id)));
-  return value ? (value.state ?? { session: value.session, agent: value.agent, status: "ended", health: [] }) : error && null;
+  return value ? (value.state ?? { ...value, status: "ended", health: [], findings: [], subagents: [], tokens: null }) : error && null;
 }
 
 export function sessionDetail(listedRow, id, part, searching) {

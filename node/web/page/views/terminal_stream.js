@@ -45,8 +45,8 @@ export class TerminalStream {
     const { frame } = this;
     const obstacle = !frame ? "there is no connection to the terminal" : frame.state.ended ? "the program has ended" : frame.read_only;
     if (obstacle) return this.#lose(obstacle);
-    if (performance.now() - this.#lostAt < PAUSE_MS && text !== "\x03") return this.#lose("keys before them were lost; pause for a second");
-    Object.assign(this, { notice: "" });
+    if (performance.now() - this.#lostAt < PAUSE_MS && text !== "\x03") return void (this.#lostAt = performance.now());
+    this.notice = "";
     this.#lostAt = -Infinity;
     const last = this.#waiting.length > 1 && this.#waiting.at(-1);
     if (last && !last.paste && !paste && last.drops === frame.drops && ![last.text, text].includes("\x03")) last.text += text;
@@ -62,13 +62,13 @@ export class TerminalStream {
       }
     } catch (error) {
       this.#waiting = [];
-      this.#lose(error.message);
+      this.#lose(error.message.replace(/\.$/, ""));
     }
   }
 
   #lose(why) {
     this.#lostAt = performance.now();
-    this.notice = `Keys were not delivered: ${why}`;
+    this.notice = `Keys were not delivered: ${why}. Pause for a second before you go on.`;
     redraw();
   }
 

@@ -1,0 +1,118 @@
+"""Conversations, terminals and results on the page, with long, foreign and hostile text."""
+
+from __future__ import annotations
+
+from tests.browser.fleet import Agent, run_task, shop, wait_task
+from tests.browser.page import AXE, Page
+from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
+from tests.fakes.http_client import Client
+from tests.process.nodes import Node, until
+from tests.process.prompts import verb
+from tests.process.terminals import needs_tmux, power_off
+
+pytestmark = needs_browser
+UP = "\ue013"
+REPLY = """## Result
+It is **done, with `code`** and *care*; snake_case_name and 2 * 3 * 4 stay. 合計は丸められます。
+
+1. first
+   - inner [docs](javascript:alert(1)) and [site](https://example.com/a)
+2. <img src=x onerror=alert(2)> ![picture](https://example.com/p.png) \u202eevil
+
+> שלום quoted
+
+| file | lines |
+|---|--:|
+| `a.py` | 12 |
+
+```python
+**not bold**
+```
+"""
+
+
+def open_session(page: Page, agent: Agent) -> None:
+    until("it is listed", lambda: any(row["session"] == agent.id for row in verb(agent.node, "fleet")))
+    page.go(f"sessions/{agent.node.id}/{agent.id}")
+
+
+def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
+    prompt = '<pasted_content id="a1">my **own** words</pasted_content id="a1">'
+    agent = Agent(machines[1], "/srv/shop", "Report", prompt=prompt)
+    agent.step("*a " * 2000 + "[" * 2000, "Edit", "done", file_path="a.py", old_string="one", new_string="two")
+    open_session(page, agent.step("> " * 3000 + "deep", "Bash", "3 passed", command="pytest").reply(REPLY).write())
+    page.find(".markdown strong code", "code")
+    page.find(".markdown .item .item", "site (https://example.com/a)")
+    page.find(".markdown td code", "a.py")
+    page.find(".markdown pre", "**not bold**")
+    assert page.text(".turn.user .words") == "my **own** words"
+    assert [page.count(f".turns {what}") for what in ("a", "img", "em")] == [0, 0, 1]
+    assert all(text in page.text(".turns") for text in ("<img src=x", "snake_case_name and 2 * 3 * 4", "合計"))
+    assert not page.has(".call .added")
+    page.browser.evaluate("document.querySelector('.call').scrollIntoView()")
+    page.click(".call summary", "a.py")
+    page.find(".call .added", "+two")
+    for width, scheme in ((1440, "light"), (360, "dark")):
+        page.browser.emulate(width, 780, scheme)
+        assert page.browser.evaluate("document.querySelector('.log').scrollWidth") <= width
+        assert not AXE.exists() or page.violations() == []
+    assert page.browser.evaluate("document.querySelector('.say').getBoundingClientRect().bottom") <= 780
+
+
+def test_scrolling_up_brings_the_whole_conversation_once(page: Page, machines: list[Node]):
+    agent = Agent(machines[1], "/srv/shop", "Long", age_s=4000)
+    for number in range(600):
+        agent.step(f"Step {number}.", "Bash", command=f"echo {number}")
+    open_session(page, agent.reply("The end.").write("idle"))
+    page.find(".turns", "The end.")
+    assert page.count(".turn") == 100
+    scroll = "void (document.querySelector('.log').scrollTop = -1e7)"
+    until("the first prompt is there", lambda: page.browser.evaluate(scroll) or page.has(".turn.user", "Long"))
+    agent.transcript.prompt("One more.")
+    agent.reply("Gladly.").write("idle")
+    page.find(".turns", "Gladly.")
+    assert (page.count(".turn"), page.count(".call")) == (1204, 600)
+
+
+def test_a_result_that_needs_a_yes_is_applied_only_after_it(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    folder = shop(laptop)
+    task = run_task(laptop, mini, "sh", "-c", "echo true > .envrc; sed -i 1s/19/20/ prices.py", cwd=folder)
+    wait_task(laptop, task)
+    (folder / "prices.py").write_text((folder / "prices.py").read_text() + "# mine\n")
+    page.click("a.row", "to apply")
+    page.click("button", "Apply")
+    for question in ("programs run later", "was changed since"):
+        page.find(".problem", question)
+        assert not (folder / ".envrc").exists()
+        page.click("button", "Yes, apply it")
+    page.find(".detail", "Applied: 2 files")
+    assert all(text in (folder / "prices.py").read_text() for text in ("=20", "# mine"))
+    assert verb(laptop, "ready") == []
+
+
+@needs_tmux
+def test_a_terminal_takes_keys_from_the_page_and_from_no_script(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    try:
+        page.go("sessions/new")
+        page.click("button", "Shell")
+        page.click("button", "Start session")
+        page.find(".terminal:not(.apart) .cursor.shown")
+        page.type_in_terminal(rf"printf '\033[31m<b>%s\033[0m\n' red; cat -v{ENTER}", "<b>red")
+        page.find(".screen span[style*='255, 138']", "<b>red")
+        page.type_in_terminal(UP + ESCAPE, "^[[A^[")
+        page.browser.keys("]", holding=CONTROL)
+        page.browser.keys("?")
+        page.find("dialog .keys", "leave the terminal")
+
+        terminal = page.browser.evaluate("document.querySelector('.screen').dataset.terminal")
+        script = Client(laptop.facts["api"], laptop.ask("dashboard", "token", "script", "--work")["token"])
+        for method, path, body in (
+            ("GET", f"/api/terminals/{terminal}/view?cols=80&rows=24", None),
+            ("POST", "/api/terminals", {}),
+            ("POST", "/api/views/0/keys", {}),
+        ):
+            assert script.request(method, path, body).refusal == (403, "rights")
+    finally:
+        power_off(laptop)
