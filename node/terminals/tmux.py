@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -70,6 +71,11 @@ class Tmux:
                 raise TmuxFailed(f"tmux failed: {' '.join(done.stderr.decode(errors='replace').split())[:200]}")
             return done.stdout
         raise TmuxFailed("tmux does not answer")
+
+    async def version(self) -> tuple[int, int]:
+        """Ask the server for its version; one that names none counts as VERSION_MIN. Raises TmuxFailed."""
+        found = re.match(rb"(?:next-)?(\d{1,4})\.(\d{1,4})", await self.run("display-message", "-p", "#{version}"))
+        return (int(found[1]), int(found[2])) if found else VERSION_MIN
 
 
 @dataclass(frozen=True, slots=True)

@@ -442,6 +442,13 @@ SETTINGS: tuple[Setting, ...] = (
         "",
         "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux.",
     ),
+    Setting(
+        "terminals.clipboard",
+        "switch",
+        False,
+        "Let programs in terminals that you attach to write this machine's clipboard; they can never read it.",
+        details="It applies from the next `terminal attach`, to terminals of your own machines outside a sandbox.",
+    ),
     Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
     Setting(
         "agents.claude",
@@ -781,6 +788,7 @@ class Settings:
     terminals_after_boot: str
     terminals_worktrees: str
     terminals_prefix: str
+    terminals_clipboard: bool
     terminals_scrollback: int
     agents_claude: str
     agents_codex: str

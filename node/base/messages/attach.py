@@ -6,10 +6,10 @@ Times are of the steady clock of the terminal's machine, as :mod:`node.base.syst
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import LATER, Range, Registry, Size
 from node.base.system.late_keys import KEYS_BYTES_MAX
 
 CELLS_MAX = 1000
@@ -27,13 +27,14 @@ WORDS_CHARS_MAX = 300
 _Time = Annotated[int, Range(0, 1 << 52)]
 _Number = Annotated[int, Range(0, 1 << 60)]
 _Cells = Annotated[int, Range(1, CELLS_MAX)]
+_Colour = Annotated[int, Range(0, 0xFFFFFF)]
 _Words = Annotated[str, Size(0, 4 * WORDS_CHARS_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
 class Enter:
-    """Request that opens the channel; ``mode`` is ``attach``, ``watch`` or ``type``, and the last fields repeat the
-    last ``Output``.
+    """Request that opens the channel; ``mode`` is ``attach``, ``watch`` or ``type``, ``mark`` and ``alternate``
+    repeat the last ``Output``, and ``clipboard`` asks for the text that the program copies.
     """
 
     terminal: Annotated[str, Size(1, 128)]
@@ -43,6 +44,7 @@ class Enter:
     truecolor: bool
     mark: _Number = 0
     alternate: bool = False
+    clipboard: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,13 +83,27 @@ class Shown:
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """A frame of keys with its stamp; ``typed`` is false for reports of focus and mouse movement."""
+    """A frame of keys with its stamp.
+
+    Attributes:
+        typed: False for reports of focus and mouse movement.
+        extended: ``data`` is one key and lacks its modifiers; this is its whole form, ``CSI code ; modifiers u``.
+    """
 
     typed_ms: _Number
     seen_ms: _Number
     drops: _Number
     data: Annotated[bytes, Size(1, KEYS_BYTES_MAX)]
     typed: bool
+    extended: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
+
+
+@dataclass(frozen=True, slots=True)
+class Colours:
+    """The default colours of the viewer's window, as 0xRRGGBB."""
+
+    foreground: _Colour
+    background: _Colour
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +152,7 @@ class Closed:
 
 ATTACH_MESSAGES = Registry(
     {
+        169: Colours,
         170: Enter,
         171: Entered,
         172: Output,

@@ -78,7 +78,9 @@ def attach(console: Console, terminal: str, *, watch: bool = False) -> int:
         request["terminal"] = f"{found['node']}:{found['terminal']}"
         prefix = parse_prefix(found["prefix"], environ)
         with open_local_terminal(alternate=False, switches_screens=False) as local:
-            closed = AttachView(local, link, size, connect, prefix, found["name"]).run(first)
+            closed = AttachView(
+                local, link, size, connect, prefix, found["name"], copies=bool(found.get("clipboard"))
+            ).run(first)
     finally:
         link.close()
     if closed is None:

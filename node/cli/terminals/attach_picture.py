@@ -30,6 +30,7 @@ class Picture:
         """Begin the stream of a new connection."""
         self._scrollback.clear()
         self._terminal.use_screen(alternate=self.alternate)
+        self._terminal.write(self._terminal.filter.extend_keys())
 
     def add_scrollback(self, piece: bytes) -> None:
         """Keep a piece of scrollback until its end arrives."""
@@ -40,7 +41,7 @@ class Picture:
         terminal = self._terminal
         if output.scrolled:
             self.alternate, self._held = output.alternate, True
-            terminal.write(_HOLD)
+            terminal.write(_HOLD + terminal.filter.end_link())
             terminal.switch_screen(alternate=False)
             lines = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
             scrolled = lines + b"\x1b[m\r" + b"\n" * terminal.size()[1] if self._scrollback else b""
@@ -49,6 +50,7 @@ class Picture:
             # alternate one.
             terminal.write(b"\x1b7\x1b[m" + _CLEAR + scrolled + (b"\x1b[H" if output.alternate else b"\x1b8"))
             terminal.switch_screen(alternate=output.alternate)
+            terminal.write(terminal.filter.extend_keys())
         if not output.scrolled:
             terminal.write(terminal.filter.take_untrusted(output.data) + (_RELEASE if self._held else b""))
             self._held = False

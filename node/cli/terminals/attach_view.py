@@ -13,6 +13,7 @@ from node.base.messages.attach import (
     CELLS_MAX,
     PIECE_BYTES_MAX,
     Closed,
+    Colours,
     Dropped,
     Entered,
     Keys,
@@ -25,9 +26,11 @@ from node.base.messages.attach import (
 from node.base.system.late_keys import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
 from node.cli.client import NodeError
 from node.cli.terminals.attach_picture import Picture
+from node.cli.terminals.extended_keys import Key
 from node.cli.terminals.local_terminal import LOOK_S, LocalTerminal
 from node.cli.terminals.node_link import NodeLink
-from node.cli.terminals.prefix_key import KeyReader, PasteReader, Prefix, is_report
+from node.cli.terminals.output_filter import COPY_BYTES_MAX
+from node.cli.terminals.prefix_key import Colour, KeyReader, PasteReader, Prefix, is_report
 
 SILENT_MS = 3000
 """Time without a message after which the connection is shown as lost, and keys are refused."""
@@ -41,6 +44,7 @@ ESCAPE_S = 0.02
 """Wait for the rest of an escape sequence or of a paste."""
 CONFIRM_BYTES = 4096
 """Output that is confirmed together."""
+_ASK_COLOURS = b"\x1b]10;?\x1b\\\x1b]11;?\x1b\\"
 _PASSING = ("limit", "unreachable", "caller_unknown")
 """Reasons of refusals that a later attempt may not meet."""
 
@@ -59,6 +63,7 @@ class AttachView:
         size: The size that it was made for.
         connect: Makes a new connection for a size, the mark of the scrollback and the screen in use.
         machine: Name of the terminal's machine.
+        copies: The terminal may write the clipboard, while this viewer may type.
     """
 
     def __init__(
@@ -69,6 +74,8 @@ class AttachView:
         connect: Callable[[tuple[int, int], int, bool], NodeLink],
         prefix: Prefix,
         machine: str,
+        *,
+        copies: bool,
     ) -> None:
         self._terminal, self._connect, self._prefix = terminal, connect, prefix
         self._link: NodeLink | None = link
@@ -78,7 +85,9 @@ class AttachView:
             PasteReader(),
             KeySender(),
         )
-        terminal.filter.machine = machine
+        terminal.filter.machine, terminal.filter.links = machine, True
+        self._copies = copies
+        self._colours: dict[int, int] = {}
         self._entered: Entered | None = None
         self._size = size
         self._received = self._confirmed = self._mark = self._retry_ms = 0
@@ -177,6 +186,7 @@ class AttachView:
         if isinstance(message, Output):
             self._sender.heard(message.at_ms, self._heard_ms)
             self._picture.show(message)
+            self._tell_of_copy()
             self._received += len(message.data)
             self._sender.seen_ms, self._mark, self._lost_since = message.drawn_ms, message.mark, ""
         elif isinstance(message, Text):
@@ -189,12 +199,27 @@ class AttachView:
             if self._entered is None:
                 self._received, self._confirmed, self._unknown_ms = 0, 0, None
                 self._picture.restart()
+                self._terminal.write(_ASK_COLOURS)
             self._entered = message
+            self._terminal.filter.copies = self._copies and not message.read_only
             self._terminal.write(self._terminal.filter.title(message.title).encode())
             self._say(
                 f"{self._terminal.filter.machine}:{message.title} - "
                 f"{f'read-only: {message.read_only} - ' * bool(message.read_only)}{self._prefix.name} d leaves"
             )
+
+    def _tell_of_copy(self) -> None:
+        output = self._terminal.filter
+        count, output.copied = output.copied, None
+        if count:
+            self._say(f"{output.machine} copied {count} character{'s' * (count != 1)} to the clipboard")
+        elif count is not None:
+            self._say(f"not copied: the text is empty, or larger than {COPY_BYTES_MAX >> 10} KiB")
+
+    def _take_colour(self, colour: Colour) -> None:
+        self._colours[colour.number] = colour.rgb
+        if len(self._colours) == 2:
+            self._send(Colours(self._colours.pop(10), self._colours.pop(11)))
 
     def _read_keys(self, data: bytes) -> bool:
         """Send the user's keys; returns True if the user leaves."""
@@ -209,6 +234,10 @@ class AttachView:
             for key in self._keys.read(part) + self._keys.read(b""):
                 if isinstance(key, bytes):
                     self._send_keys(key, is_paste=False)
+                elif isinstance(key, Key):
+                    self._send_keys(key.plain, is_paste=False, extended=key.extended)
+                elif isinstance(key, Colour):
+                    self._take_colour(key)
                 elif key == "d":
                     return True
                 elif key == "r":
@@ -220,7 +249,7 @@ class AttachView:
                     )
         return False
 
-    def _send_keys(self, data: bytes, *, is_paste: bool) -> None:
+    def _send_keys(self, data: bytes, *, is_paste: bool, extended: bytes = b"") -> None:
         typed, typed_ms = is_paste or not is_report(data), self._terminal.typed_ms
         if self._entered is None or self._lost_since or self._entered.read_only:
             if typed and self._entered is not None and self._entered.read_only:
@@ -243,7 +272,7 @@ class AttachView:
             self._send(Submit(*stamp, enter=False))
         else:
             for start in range(0, len(data), KEYS_BYTES_MAX):
-                self._send(Keys(*stamp, data[start : start + KEYS_BYTES_MAX], typed))
+                self._send(Keys(*stamp, data[start : start + KEYS_BYTES_MAX], typed, extended))
 
     def _say(self, text: str) -> None:
         self._notice, self._notice_ms = text, steady_ms() + NOTICE_MS

@@ -77,7 +77,7 @@ class LocalTerminal:
             :rows
         ]
         drawn = "".join(f"\x1b[{row};{max(1, cols - width_of(line) - 1)}H {line} " for row, line in enumerate(lines, 1))
-        self.write(f"\x1b7\x1b[?7l\x1b(B\x1b[0;7m{drawn}\x1b[?7h\x1b8".encode())
+        self.write(self.filter.end_link() + f"\x1b7\x1b[?7l\x1b(B\x1b[0;7m{drawn}\x1b[?7h\x1b8".encode())
 
     def use_screen(self, *, alternate: bool) -> None:
         """Reset all modes, and switch to the alternate or the main screen."""

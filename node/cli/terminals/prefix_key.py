@@ -1,4 +1,4 @@
-"""The prefix key, and a reader that separates it from the keys for the program."""
+"""The prefix key, and a reader that separates it and the window's replies from the keys for the program."""
 
 from __future__ import annotations
 
@@ -11,19 +11,20 @@ from node.base.system.late_keys import PASTE_END as PASTE_END
 from node.base.system.late_keys import PASTE_START as PASTE_START
 from node.base.system.late_keys import TEXT_BYTES_MAX
 from node.base.system.late_keys import without_paste_markers as without_paste_markers
+from node.cli.terminals.extended_keys import Key, decode_key
 
 _SETTING = re.compile(r"(?:\^|(?:c|ctrl|control)[-+])([a-z\\\]^_@]|space)")
-_KEY = re.compile(rb"\x1b\[M...|\x1b\[[0-?]{0,32}[@-~]|\x1bO[@-~]|[\xc0-\xff][\x80-\xbf]{0,3}|.", re.DOTALL)
-_INCOMPLETE = re.compile(rb"\x1b(?:\[M.{0,2}|\[[0-?]{0,32}|O)?\Z", re.DOTALL)
-_KITTY = re.compile(rb"\x1b\[(?P<code>\d+)[:\d]*(?:;(?P<modifiers>\d*)(?::(?P<event>\d))?[;:\d]*)?u")
-_XTERM = re.compile(rb"\x1b\[27;(?P<modifiers>\d+);(?P<code>\d+)(?P<event>)~")
+_REPLY = rb"\x1b\]1[01];[0-9A-Za-z:/#]{0,40}"
+_COLOUR = re.compile(rb"\x1b\](1[01]);rgba?:([0-9a-f]{1,4})/([0-9a-f]{1,4})/([0-9a-f]{1,4})[/\x07\x1b].*", re.I)
+_KEY = re.compile(
+    _REPLY + rb"(?:\x07|\x1b\\)?|\x1b\[M...|\x1b\[[0-?]{0,32}[@-~]|\x1bO[@-~]|[\xc0-\xff][\x80-\xbf]{0,3}|.", re.DOTALL
+)
+_INCOMPLETE = re.compile(_REPLY + rb"\x1b?\Z|\x1b(?:\[M.{0,2}|\[[0-?]{0,32}|O|\](?:1[01]?)?)?\Z", re.DOTALL)
 _REPORTS = re.compile(rb"(?:\x1b\[(?:[IO]|<35;\d+;\d+[Mm]|MC..))+", re.DOTALL)
-_CONTROL, _LOCKS = 4, 64 | 128
 QUIET_MS = 20
 """Time without input that ends an escape sequence, or a paste with an end marker."""
 PASTE_QUIET_MS = 2000
-"""Time without input after which a paste without an end marker is dropped."""
-_MODIFIER_KEYS = range(57441, 57455)
+"""Time without input after which a paste without an end marker is dropped, and so is half a reply."""
 
 
 class Prefix(NamedTuple):
@@ -31,6 +32,20 @@ class Prefix(NamedTuple):
 
     code: int
     name: str
+
+
+class Colour(NamedTuple):
+    """The window's reply to a query for its foreground (10) or background (11), as 0xRRGGBB."""
+
+    number: int
+    rgb: int
+
+
+def _colour_of(reply: bytes) -> Colour | None:
+    if (found := _COLOUR.fullmatch(reply)) is None:
+        return None
+    channels = bytes(round(int(digits, 16) * 255 / (16 ** len(digits) - 1)) for digits in found.groups()[1:])
+    return Colour(int(found[1]), int.from_bytes(channels))
 
 
 def parse_prefix(setting: str, environ: Mapping[str, str]) -> Prefix:
@@ -55,21 +70,6 @@ def is_report(data: bytes) -> bool:
     return _REPORTS.fullmatch(data) is not None
 
 
-def plain_key(key: bytes) -> bytes:
-    """Convert a key in kitty's or xterm's extended encoding to its ASCII character; empty for a release or a modifier
-    key.
-    """
-    found = (_KITTY.fullmatch(key) or _XTERM.fullmatch(key)) if len(key) < 40 else None
-    if found is None:
-        return key
-    code, modifiers = int(found["code"]), (int(found["modifiers"] or 1) - 1) & ~_LOCKS
-    if found["event"] == b"3" or code in _MODIFIER_KEYS:
-        return b""
-    if modifiers == _CONTROL and (code == 32 or 64 <= code < 127):
-        return bytes([code & 0x1F])
-    return bytes([code]) if modifiers == 0 and code < 128 else key
-
-
 class KeyReader:
     """Splits input into keys for the program and commands.
 
@@ -84,12 +84,14 @@ class KeyReader:
         self._prefix = bytes([prefix.code])
         self._after_prefix = False
 
-    def read(self, data: bytes) -> list[bytes | str]:
-        """Return keys as bytes, and each key that followed the prefix as text; empty ``data`` releases what is held."""
+    def read(self, data: bytes) -> list[bytes | Key | Colour | str]:
+        """Return keys as bytes, or as a Key where those lack a modifier; replies; and each key that followed the prefix
+        as text. Empty ``data`` releases what is held.
+        """
         whole = self.held + data
         begun = _INCOMPLETE.search(whole) if data else None
         whole, self.held = (whole[: begun.start()], begun[0]) if begun else (whole, b"")
-        found: list[bytes | str] = []
+        found: list[bytes | Key | Colour | str | None] = []
         keys = bytearray()
         for key in _KEY.findall(whole):
             if key in (PASTE_START, PASTE_END):
@@ -97,13 +99,15 @@ class KeyReader:
                 self.pasting, self._after_prefix = key == PASTE_START, False
             elif self.pasting or is_report(key):
                 keys += key
-            elif (plain := plain_key(key)) == self._prefix:
-                keys += key if self._after_prefix else b""
+            elif key.startswith(b"\x1b]"):
+                found.append(_colour_of(key))
+            elif (decoded := decode_key(key)).plain == self._prefix:
+                keys += self._prefix if self._after_prefix else b""
                 self._after_prefix = not self._after_prefix
-            elif not self._after_prefix:
-                keys += key
-            elif plain:
-                found += [bytes(keys), plain.decode(errors="replace")]
+            elif not (self._after_prefix or decoded.extended):
+                keys += decoded.plain
+            elif decoded.plain:
+                found += [bytes(keys), decoded.plain.decode(errors="replace") if self._after_prefix else decoded]
                 keys, self._after_prefix = bytearray(), False
         return [one for one in (*found, bytes(keys)) if one]
 
@@ -131,7 +135,9 @@ class PasteReader:
         self._last_ms = now_ms if data else self._last_ms
         quiet_ms = now_ms - self._last_ms
         if not held.startswith(PASTE_START):
-            begun = _INCOMPLETE.search(held) if quiet_ms < QUIET_MS else None
+            begun = _INCOMPLETE.search(held)
+            if begun and quiet_ms >= (PASTE_QUIET_MS if begun[0].startswith(b"\x1b]1") else QUIET_MS):
+                begun = None
             end = held.index(PASTE_START) if PASTE_START in held else begun.start() if begun else len(held)
             found.append((bytes(held[:end]), False))
             del held[:end]

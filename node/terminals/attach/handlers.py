@@ -9,9 +9,11 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
+from mesh.base.ports import Member
 from node.base.features import Node
 from node.base.messages.attach import ATTACH_MESSAGES, CELLS_MAX, MESSAGE_BYTES_MAX, Enter
 from node.base.operations.call import Call
+from node.base.peers.rights import SPEAK, may
 from node.base.system.late_keys import TEXT_BYTES_MAX, steady_ms
 from node.base.system.process_terminal import tty_of
 from node.hooks.event import HookEvent
@@ -69,6 +71,10 @@ class AttachHandlers:
             )
         cols, rows = (call.integer(name, low=1, high=CELLS_MAX) for name in ("cols", "rows"))
         mark = call.optional_integer("mark", low=0, high=1 << 60) or 0
+        settings, terminals = self.node.live.current, self.node.get(TERMINALS)
+        clipboard = settings.terminals_clipboard and may_copy(
+            terminal, terminals.member(terminal.node), terminals.context.directory.me
+        )
         request = Enter(
             terminal.id,
             "watch" if call.flag("watch") else "attach",
@@ -77,11 +83,11 @@ class AttachHandlers:
             call.flag("truecolor"),
             mark,
             call.flag("alternate"),
+            clipboard,
         )
         async with self.connector.open_wire(terminal, request) as (wire, entered), trio.open_nursery() as nursery:
-            await call.event(
-                {"kind": "terminal", **self._describe(terminal), "prefix": self.node.live.current.terminals_prefix}
-            )
+            described = {"kind": "terminal", **self._describe(terminal)}
+            await call.event({**described, "prefix": settings.terminals_prefix, "clipboard": clipboard})
             nursery.start_soon(_pass_input, call, wire)
             data: bytes | None = ATTACH_MESSAGES.encode(entered)
             while data is not None:
@@ -89,6 +95,11 @@ class AttachHandlers:
                 data = await wire.pipe.receive()
             nursery.cancel_scope.cancel()
         return {}
+
+
+def may_copy(terminal: Terminal, machine: Member | None, me: Member) -> bool:
+    """Return True for a terminal outside a sandbox, on a machine of the same owner with the role member."""
+    return not terminal.sandboxed and may(SPEAK, me, machine).reason != "role"
 
 
 async def _read_data(call: Call) -> bytes:

@@ -5,8 +5,9 @@ while they last.
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -14,8 +15,10 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
 from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Closed, Enter, Entered
+from node.base.messages.terminals import SHELL
 from node.base.peers.serving import request_of
 from node.base.supervisor import explain
+from node.terminals.attach.pane_options import PaneOptions
 from node.terminals.attach.text import serve_text
 from node.terminals.attach.tmux_client import open_tmux_client
 from node.terminals.attach.viewer import Viewer
@@ -24,7 +27,7 @@ from node.terminals.keystroke_guard import KeyGuard
 from node.terminals.panes import Panes
 from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import NoSuchTerminal, Terminal
-from node.terminals.tmux import TmuxFailed
+from node.terminals.tmux import Pane, TmuxFailed
 
 CHECK_S = 1.0
 """Longest time between two checks of a viewer's rights; a change of the settings or of a terminal causes one at once.
@@ -64,6 +67,14 @@ class _Rights:
         )
         return terminal
 
+    def may_type(self) -> bool:
+        """Return True while the connection may type."""
+        return not self.read_only
+
+    def has_agent(self) -> bool:
+        """Return True while an agent runs in the terminal."""
+        return self.terminal.has_session or self.terminal.agent != SHELL
+
     def entered(self) -> Entered:
         """Return the message that states them."""
         return Entered(words(self.terminal.name), self.read_only)
@@ -93,6 +104,7 @@ class AttachServer:
     panes: Panes
     guard: KeyGuard
     terminfo_dir: Path
+    _options: WeakValueDictionary[Pane, PaneOptions] = field(default_factory=WeakValueDictionary)
 
     async def serve_channel(self, incoming: Incoming) -> None:
         """Serve a viewer on another machine."""
@@ -124,9 +136,12 @@ class AttachServer:
                     await serve_text(wire, pane, keyboard)
                     nursery.cancel_scope.cancel()
                     return
-                async with open_tmux_client(pane, request, self.terminfo_dir, types=not rights.read_only) as client:
+                if rights.read_only or rights.terminal.sandboxed:
+                    request = replace(request, clipboard=False)
+                options = self._options.setdefault(pane, PaneOptions(pane))
+                async with open_tmux_client(pane, request, self.terminfo_dir, types=rights.may_type()) as client:
                     await wire.send(told)
                     nursery.start_soon(rights.run, wire, told)
-                    await Viewer(wire, request, pane, client, keyboard, lambda: not rights.read_only).run()
+                    await Viewer(wire, request, options, client, keyboard, rights.may_type, rights.has_agent).run()
                 await trio.sleep(2 * CHECK_S)  # If the program has ended too, that is the better explanation.
                 raise TmuxFailed(f"tmux has ended the connection to {rights.terminal.name}")

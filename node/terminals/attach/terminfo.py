@@ -13,7 +13,8 @@ from pathlib import Path
 from node.base.system.disk import replace_file
 
 NAME = "hivemesh-viewer"
-_FLAGS = {"am": 1, "xenl": 4}
+_FLAGS = {"am": 1, "xenl": 4, "bce": 28}
+"""Without ``bce``, tmux would fill every line of a pane that has a style with spaces."""
 _COLORS = 13
 _STRINGS = {
     "bel": (1, "\a"),

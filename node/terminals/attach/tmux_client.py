@@ -15,11 +15,13 @@ from pathlib import Path
 
 import trio
 
-from node.base.messages.attach import PIECE_BYTES_MAX, Enter
+from node.base.messages.attach import PIECE_BYTES_MAX, Colours, Enter
 from node.terminals.attach import terminfo
 from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, Pane, TmuxFailed
 
 FEATURES = "256,bpaste,focus,cstyle,strikethrough,extkeys"
+LINKS_SINCE = COLOURS_SINCE = (3, 4)
+"""From this version on, tmux keeps links, and takes the default colours from its clients."""
 FALLBACK_TERM = "xterm-256color"
 """Used where ncurses ignores ``TERMINFO``, as some builds do for root; such a viewer has no scrollback."""
 
@@ -71,16 +73,28 @@ def attach_words(pane: Pane, *, types: bool) -> list[str]:
     ]
 
 
+def colour_replies(colours: Colours) -> bytes:
+    """Return a terminal's replies to the queries for its default colours; tmux before COLOURS_SINCE would type them."""
+    return b"".join(
+        b"\x1b]%d;rgb:%02x/%02x/%02x\x1b\\" % (number, *colour.to_bytes(3))
+        for number, colour in ((10, colours.foreground), (11, colours.background))
+    )
+
+
 class TmuxClient:
     """The running client.
 
     Attributes:
+        device: Path of its terminal, by which tmux names it.
+        version: Version of its server.
         in_place: It draws as :mod:`node.terminals.attach.terminfo` describes.
     """
 
-    def __init__(self, pane: Pane, process: trio.Process, master: int, device: str, *, in_place: bool) -> None:
-        self.in_place = in_place
-        self._pane, self._process, self._master, self._device = pane, process, master, device
+    def __init__(
+        self, pane: Pane, process: trio.Process, master: int, device: str, version: tuple[int, int], *, in_place: bool
+    ) -> None:
+        self.device, self.version, self.in_place = device, version, in_place
+        self._pane, self._process, self._master = pane, process, master
         self._writing = trio.Lock()
 
     async def wait_output(self) -> None:
@@ -116,7 +130,7 @@ class TmuxClient:
     def has_unread_keys(self, *, discard: bool) -> bool:
         """Return True if a busy or stopped tmux has not read all keys, and on request discard those."""
         with suppress(OSError, termios.error), ExitStack() as stack:
-            fd = os.open(self._device, os.O_RDONLY | os.O_NOCTTY | os.O_NONBLOCK)
+            fd = os.open(self.device, os.O_RDONLY | os.O_NOCTTY | os.O_NONBLOCK)
             stack.callback(os.close, fd)
             if any(fcntl.ioctl(fd, termios.FIONREAD, bytes(4))):
                 if discard:
@@ -134,7 +148,7 @@ class TmuxClient:
         """Have the picture sent again, without counting as the activity by which the user's tmux chooses a window's
         size.
         """
-        await self._pane.tmux.run("refresh-client", "-t", self._device)
+        await self._pane.tmux.run("refresh-client", "-t", self.device)
 
 
 @asynccontextmanager
@@ -149,7 +163,10 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
             "that tmux has window-size manual, with which a new session crashes it",
             hint="there: tmux set -g window-size latest",
         )
-    words = pane.tmux.words("-T", FEATURES + (",RGB" if request.truecolor else ""), *attach_words(pane, types=types))
+    version = await pane.tmux.version()
+    wanted = {"RGB": request.truecolor, "clipboard": request.clipboard, "hyperlinks": version >= LINKS_SINCE}
+    features = ",".join([FEATURES, *(name for name in wanted if wanted[name])])
+    words = pane.tmux.words("-T", features, *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):
         async with AsyncExitStack() as stack:
             try:
@@ -167,7 +184,7 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
             os.set_blocking(master, False)
             complaint = await _wait_start(process.stderr, master)
             if not complaint:
-                yield TmuxClient(pane, process, master, device, in_place=term == terminfo.NAME)
+                yield TmuxClient(pane, process, master, device, version, in_place=term == terminfo.NAME)
                 return
         if "terminal" not in complaint and "terminfo" not in complaint:
             break

@@ -11,6 +11,7 @@ from mesh.base.errors import Unreachable
 from node.base.messages.attach import (
     PIECE_BYTES_MAX,
     WINDOW_BYTES,
+    Colours,
     Dropped,
     Enter,
     Keys,
@@ -33,12 +34,14 @@ from node.base.system.late_keys import (
     without_paste_markers,
 )
 from node.base.wakeup import Wakeup
+from node.terminals.attach.keys import keys_for
+from node.terminals.attach.pane_options import PaneOptions, Window
 from node.terminals.attach.scrollback import NEAR_ROWS, ROWS_MAX, Scrollback, capture
 from node.terminals.attach.text import feed
-from node.terminals.attach.tmux_client import TmuxClient
+from node.terminals.attach.tmux_client import COLOURS_SINCE, TmuxClient, colour_replies
 from node.terminals.attach.wire import Wire
 from node.terminals.keystroke_guard import Keyboard
-from node.terminals.tmux import Pane, TmuxFailed
+from node.terminals.tmux import TmuxFailed
 
 STALL_S = 60.0
 """Time for which a viewer may confirm nothing of a full window; then it is disconnected, and can connect again."""
@@ -63,18 +66,22 @@ class Viewer:
 
     Args:
         may_type: Returns True while the viewer has the right.
+        has_agent: Returns True while an agent runs in the pane.
     """
 
     def __init__(
         self,
         wire: Wire,
         request: Enter,
-        pane: Pane,
+        options: PaneOptions,
         client: TmuxClient,
         keyboard: Keyboard,
         may_type: Callable[[], bool],
+        has_agent: Callable[[], bool],
     ) -> None:
-        self._wire, self._pane, self._client, self._keyboard, self._may_type = wire, pane, client, keyboard, may_type
+        self._wire, self._pane, self._client, self._keyboard = wire, options.pane, client, keyboard
+        self._options, self._may_type, self._has_agent = options, may_type, has_agent
+        self._window = Window(client.device, request.truecolor, request.clipboard)
         self._size = request.cols, request.rows
         self._scrollback = Scrollback(request.mark)
         self._mark = request.mark
@@ -93,7 +100,7 @@ class Viewer:
         self._keyboard.notify = self._notify
         post, frames = trio.open_memory_channel[object](FRAMES_MAX)
         await self._claim_size(typed=False)
-        async with trio.open_nursery() as nursery:
+        async with self._options.open_window(self._window), trio.open_nursery() as nursery:
             nursery.start_soon(self._run_receive, post)
             nursery.start_soon(self._run_keys, frames)
             nursery.start_soon(self._run_beats)
@@ -127,7 +134,7 @@ class Viewer:
             data, is_all = self._client.read_nowait()
             if is_all or self._sent - waiting[1] > BACKLOG_BYTES:
                 self._drawn_ms, waiting = now_ms if is_all else waiting[0], (now_ms, self._sent)
-            await self._send_output(data)
+            await self._send_output(self._options.unpainted(data))
             self._unlooked += len(data)
             if self._unlooked > 3 * min(self._size[1], 20):  # More than the echo of a key.
                 self._scrolled.set()
@@ -231,15 +238,25 @@ class Viewer:
                     else ""
                 )
                 paste.clear()
+            elif isinstance(frame, Colours) and self._may_type():
+                await self._take_colours(frame)
             elif isinstance(frame, Keys) and self._may_type():
+                keys = await keys_for(frame, self._client.version, self._pane.tty, has_agent=self._has_agent())
                 reason = await self._keyboard.admit(
-                    Stamp(frame.typed_ms, frame.seen_ms, frame.drops), frame.data, typed=frame.typed
+                    Stamp(frame.typed_ms, frame.seen_ms, frame.drops), keys, typed=frame.typed
                 )
                 if not reason:
-                    await self._write(frame.data, frame.typed_ms)
+                    await self._write(keys, frame.typed_ms)
                     await self._claim_size(typed=frame.typed)
             if reason not in ("", "behind"):
                 await self._wire.send(Dropped(reason, self._keyboard.drops))
+
+    async def _take_colours(self, colours: Colours) -> None:
+        if self._client.version >= COLOURS_SINCE:
+            await self._client.write(colour_replies(colours))
+        else:
+            self._window.colours = colours
+            await self._options.apply()
 
     async def _paste(self, stamp: Stamp, text: bytes) -> str:
         if len(text) > TEXT_BYTES_MAX:

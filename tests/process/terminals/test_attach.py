@@ -8,6 +8,7 @@ node.terminals.attach.viewer and node.terminals.attach.tmux_client.
 
 from __future__ import annotations
 
+import base64
 import os
 import re
 import shlex
@@ -28,17 +29,18 @@ from node.base.messages.attach import Enter
 from node.base.system.late_keys import LATE_MS, PASTE_END, PASTE_START, without_paste_markers
 from node.cli.client import NodeError
 from node.hooks.command import hook_argv
-from node.terminals.attach import terminfo
-from node.terminals.attach.tmux_client import open_tmux_client
+from node.terminals.attach import copies, terminfo
+from node.terminals.attach.tmux_client import LINKS_SINCE, open_tmux_client
 from node.terminals.tmux import Pane, Tmux
 from tests.fakes.agents import needs
 from tests.fakes.sequences import FORBIDDEN
-from tests.process.nodes import ROOT, Node, until
+from tests.process.nodes import ROOT, Node, repository, until
 from tests.process.prompts import NOWHERE, name_answerers, relayed
-from tests.process.terminals import ask, open_terminal_network, tmux
+from tests.process.terminals import ask, new, open_terminal_network, row_of, tmux
 from tests.process.windows import Window, Windows, open_windows
 
 pytestmark = needs("tmux")
+ASK_COLOURS = b"\x1b]10;?\x1b\\\x1b]11;?\x1b\\"
 
 
 def type_text(node: Node, terminal: str, text: str, *, enter: bool = True) -> None:
@@ -184,7 +186,111 @@ def test_a_hostile_program_gets_nothing_past_the_picture(desk: Desk, shell: Shel
     window.type(b"mine\r", lambda: window.input_file.exists() and window.input_file.read_bytes())
     assert window.input_file.read_bytes() == b"mine\n"
     raw = window.raw().decode().encode()
-    assert [sequence for sequence in FORBIDDEN if sequence in raw] == []
+    assert [sequence for sequence in FORBIDDEN if sequence in raw.replace(ASK_COLOURS, b"", 1)] == []
+
+
+def test_the_window_is_asked_for_extended_keys_on_each_screen_and_a_shell_gets_the_plain_ones(
+    desk: Desk, shell: Shell
+) -> None:
+    window = desk.attach(shell)
+    shell.run("echo $((7000+7)); sleep 999")
+    window.wait("7007")
+    window.type(b"\x1b[99;133u", lambda: "$" in shell.lines())
+    keys = shell.record("\\033[?1049h")
+    window.until("it is asked anew", lambda: b"\x1b[<1u\x1b[?1049h\x1b[>5u\x1b[>4;1m" in window.raw())
+    window.type(b"a\x1b[13;2u\x1b[27;2;13~\x1b[1;129A\x1b[57414u\x1b[27u", lambda: keys() == b"a\r\r\x1b[A\r\x1b")
+    window.type(b"\x1b[98;5ud", "exit=0")
+    ended = desk.attach(shell)
+    os.kill(ended.pid(), signal.SIGTERM)
+    ended.wait("exit=143")
+    for one in (window, ended):
+        one.until("all is recorded", lambda one=one: b"exit=" in one.raw())
+        assert one.raw().count(b"\x1b[>5u") == one.raw().count(b"\x1b[<1u") > 0
+        assert re.findall(rb"\x1b\[>4[;\d]*m", one.raw())[-1] == b"\x1b[>4m"
+
+
+def test_a_program_learns_the_windows_colours_and_the_picture_is_not_painted(desk: Desk, shell: Shell) -> None:
+    keys = shell.record()
+    with open_windows() as windows:
+        windows.tmux("set", "-g", "window-style", "fg=#102030,bg=#f0e0d0")
+        words, environ = desk.tower.words("attach", shell.id), {**desk.tower.environ, "COLORTERM": "truecolor"}
+        window = windows.open(words, environ)
+        window.wait("recording")
+        window.type(b".", lambda: keys() == b".")  # It follows the window's replies.
+        device = tmux(desk.tower, "display", "-p", "-t", f"={shell.id}:", "#{pane_tty}").strip()
+        Path(device).write_bytes(ASK_COLOURS + b"\x1b]52;c;?\x07\x1b]12;?\x07asked")
+        window.wait("asked")
+        window.type(b".", lambda: keys().endswith(b"\\."))
+        assert keys() == b".\x1b]10;rgb:1010/2020/3030\x1b\\\x1b]11;rgb:f0f0/e0e0/d0d0\x1b\\."
+        assert not re.search(rb"[34]8;2;| {40}", window.raw())
+        window.leave()
+    until("no style stays", lambda: not tmux(desk.tower, "show", "-p", "-t", f"={shell.id}:", "window-style"))
+
+
+def test_links_to_the_web_pass_if_tmux_keeps_them(desk: Desk, shell: Shell) -> None:
+    link = "\\033]8;;%s\\007%s\\033]8;;\\007\\n"
+    shell.run(f"clear; printf '{link}' https://a.invalid/old o; seq 40")
+    shell.wait("40")
+    window = desk.attach(shell)
+    shell.run(f"printf '{link}' https://a.invalid/new n file:///etc/passwd f; echo $((8000+8))")
+    window.until("all is drawn", lambda: b"8008" in window.raw() and "\no\n" in window.screen("-S", "-"))
+    version = trio.run(Tmux("tmux", tmux(desk.tower, "display", "-p", "#{socket_path}").strip()).version)
+    assert set(re.findall(rb"\x1b\]8;[^;]*;([^\x1b]+)", window.raw())) == (
+        {b"https://a.invalid/old", b"https://a.invalid/new"} if version >= LINKS_SINCE else set()
+    )
+
+
+def copied(window: Window) -> list[bytes]:
+    return [base64.b64decode(text) for text in re.findall(rb"\x1b\]52;c;([^\x07]*)\x07", window.raw())]
+
+
+@contextmanager
+def clipboard_on(node: Node) -> Iterator[None]:
+    ask(node, "config.set", key="terminals.clipboard", value="on")
+    try:
+        yield
+    finally:
+        ask(node, "config.set", key="terminals.clipboard", value="off")
+
+
+def test_only_a_viewer_with_the_setting_gets_copied_text_and_nobody_can_read_it(desk: Desk, shell: Shell) -> None:
+    def pipes() -> list[psutil.Process]:
+        return [one for one in server.children() if one.status() != "zombie" and copies.__file__ in one.cmdline()]
+
+    server = psutil.Process(int(tmux(desk.tower, "display", "-p", "#{pid}")))
+    keys, unset = shell.record(), desk.attach(shell)
+    device = Path(tmux(desk.tower, "display", "-p", "-t", f"={shell.id}:", "#{pane_tty}").strip())
+    with clipboard_on(desk.laptop):
+        window, watcher = desk.attach(shell), desk.attach(shell, "--watch")
+    device.write_bytes(b"\x1b]52;c;%s\x07" % base64.b64encode("\u00e4\x1b[201~\nb".encode()))
+    window.until("it is copied", lambda: copied(window) == ["\u00e4[201~\nb".encode()])
+    window.until("the user is told", lambda: b"tower copied 8 characters to the clipboard" in window.raw())
+    device.write_bytes(b"\x1b]52;c;%s\x1b\\\x1b]52;c;?\x07over" % base64.b64encode(long := b"long " * 40_000))
+    window.until("a long text is whole", lambda: copied(window)[1:] == [long])
+    for other in (unset, watcher):
+        other.wait("over")
+        assert b"]52" not in other.raw()
+    window.type(b".", lambda: keys().endswith(b"."))
+    assert (keys(), len(pipes())) == (b".", 1)
+    window.leave()
+    until("nothing stays", lambda: not pipes() and not tmux(desk.tower, "list-buffers"))
+
+
+@needs("bwrap")
+def test_a_sandbox_copies_nothing(desk: Desk) -> None:
+    for key, value in (("tasks.sandbox", "require"), ("terminals.allow", "mine")):
+        ask(desk.tower, "config.set", key=key, value=value)
+    try:
+        id_ = new(desk.laptop, "tower", "--agent", "shell", cwd=repository(desk.laptop))
+        until("laptop knows the terminal", lambda: row_of(desk.laptop, id_))
+        with clipboard_on(desk.laptop):
+            window = desk.windows.attach(desk.laptop, id_)
+        window.type(b"printf '\\033]52;c;YQ==\\007'; echo $((9000+9))\r", "9009")
+        assert (copied(window), tmux(desk.tower, "display", "-p", "-t", f"={id_}:", "#{pane_pipe}")) == ([], "0\n")
+        ask(desk.tower, "terminal.kill", terminal=id_)
+    finally:
+        for key, value in (("tasks.sandbox", "off"), ("terminals.allow", "ask")):
+            ask(desk.tower, "config.set", key=key, value=value)
 
 
 def test_pastes_lose_their_markers_and_a_large_one_is_refused(desk: Desk, shell: Shell) -> None:
@@ -474,6 +580,13 @@ def test_a_session_in_the_users_own_tmux_is_entered_without_its_keys_other_windo
         watcher.wait("read 74")
         assert not re.search(rb"secret|read 77|\?100\dh", window.raw() + watcher.raw())
         watcher.leave()
+        with clipboard_on(desk.laptop):
+            copier = desk.windows.attach(desk.laptop, session)
+        for client in own.tmux("list-clients", "-F", "#{client_tty}").split():  # As the agents do inside tmux.
+            own.tmux("set-buffer", "-w", "-t", client, "text")
+        copier.until("it is copied", lambda: copied(copier) == [b"text"])
+        copier.leave()
+        assert not copied(window)
         show_dialog(desk, tmp_path)
         assert answer(window, tmp_path) == b"n"
         window.wait("exit=")

@@ -83,3 +83,32 @@ def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does
     window.until("the turn ends", lambda: status(laptop) == "your_turn")
     window.leave()
     ask(tower, "terminal.kill", terminal=terminal)
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_shift_enter_makes_a_new_line_and_the_agent_copies_its_reply(desk: Desk, agent: str) -> None:
+    laptop, _, tower, agents, windows = desk
+    shop = repository(tower, f"{agent}-keys")
+    agents._trust_folder(agent, shop)
+    (shop / "start").write_text(
+        shlex.join(["exec", "env", *(f"{key}={value}" for key, value in agents.environ.items()), agent])
+    )
+    terminal = ask(tower, "terminal.new", cwd=str(shop), agent="shell")["terminal"]
+    until("laptop knows the terminal", lambda: row_of(laptop, terminal))
+    ask(laptop, "config.set", key="terminals.clipboard", value="on")
+    window = windows.attach(laptop, terminal, size=(120, 40))
+    window.type(b"sh start\r", lambda: re.search("for shortcuts| mode on|\u00b7 \\S*codex", window.screen()))
+    for line, shift_enter in ((f"{agent}-first", b"\x1b[13;2u"), ("second", b"\x1b[27;2;13~")):
+        window.type(line.encode(), line)
+        window.type(shift_enter, lambda: window.state("#{cursor_x}") == "2")
+    window.type(b"SAY third", lambda: re.search("first *\n +second *\n +SAY third", window.screen()))
+    assert not agents.models.heard(f"{agent}-first")
+    laptop.run("type", terminal, "", "--enter")
+    window.until("the turn ends", lambda: re.search("[\u25cf\u2022] third", window.screen()))
+    laptop.run("type", terminal, "/copy", "--enter")
+    if agent == "codex":
+        window.wait("Copy whole response")
+        window.type(b"\r", lambda: b"]52;" in window.raw())
+    window.until("the reply is copied", lambda: b"\x1b]52;c;dGhpcmQ=\x07" in window.raw())
+    window.leave()
+    ask(tower, "terminal.kill", terminal=terminal)

@@ -1,0 +1,97 @@
+"""What tmux is told about one of this node's panes for the sake of its viewers: where copied text goes, and their
+colours.
+
+Before version 3.4, tmux answers a program's query for the default colours only from the pane's style. It then also
+paints the pane in them, which :meth:`PaneOptions.unpainted` takes back.
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+
+import trio
+
+from node.base.messages.attach import Colours
+from node.terminals.attach import copies
+from node.terminals.tmux import Pane, TmuxFailed
+
+LEAVE_S = 2.0
+"""Longest wait for tmux when a viewer leaves; the next viewer sets all options anew."""
+
+
+@dataclass(eq=False, slots=True)
+class Window:
+    """A viewer's window.
+
+    Attributes:
+        device: The terminal of its tmux client.
+        clipboard: It gets the text that the program copies.
+        colours: Its colours, if tmux has to learn them from the pane's style.
+    """
+
+    device: str
+    truecolor: bool
+    clipboard: bool
+    colours: Colours | None = None
+
+
+@dataclass(slots=True, weakref_slot=True)
+class PaneOptions:
+    """The options of one pane; a pane of the user's own tmux is left as it is."""
+
+    pane: Pane
+    windows: list[Window] = field(default_factory=list)
+    _style: Colours | None = None
+    _clients: list[str] | None = None
+    _changing: trio.Lock = field(default_factory=trio.Lock)
+
+    @asynccontextmanager
+    async def open_window(self, window: Window) -> AsyncIterator[None]:
+        """Count a window during the block."""
+        self.windows.append(window)
+        try:
+            await self.apply()
+            yield
+        finally:
+            self.windows.remove(window)
+            with trio.move_on_after(LEAVE_S, shield=True):
+                await self.apply()
+
+    async def apply(self) -> None:
+        """Tell tmux what has changed."""
+        async with self._changing:
+            # For a window without true colour, tmux would paint in similar colours, which cannot be told from others.
+            exact = all(one.truecolor for one in self.windows)
+            style = next((one.colours for one in self.windows if one.colours and exact), None)
+            clients = [one.device for one in self.windows if one.clipboard]
+            words = []
+            if self._clients is None or style != self._style:
+                words += [";", "set-option", "-p", "-t", self.pane.id, *_style_words(style)]
+            if clients != self._clients:
+                words += [";", "pipe-pane", "-t", self.pane.id, *([self._copy_command(clients)] if clients else [])]
+            if words and self.pane.own:
+                self._style, self._clients = style, clients
+                with suppress(TmuxFailed):  # The end of the viewer's client shows that the pane is gone.
+                    await self.pane.tmux.run(*words[1:])
+
+    def _copy_command(self, clients: list[str]) -> str:
+        tmux = self.pane.tmux
+        command = shlex.join(["exec", sys.executable, "-I", "-S", copies.__file__, tmux.program, tmux.socket, *clients])
+        return command.replace("#", "##").replace("%", "%%")  # tmux expands formats and times in it.
+
+    def unpainted(self, output: bytes) -> bytes:
+        """Replace the colours of the pane's style by the window's defaults, which may be transparent, or others."""
+        if self._style is not None:
+            for layer, colour in ((3, self._style.foreground), (4, self._style.background)):
+                output = output.replace(b"\x1b[%d8;2;%d;%d;%dm" % (layer, *colour.to_bytes(3)), b"\x1b[%d9m" % layer)
+        return output
+
+
+def _style_words(style: Colours | None) -> list[str]:
+    if style is None:
+        return ["-u", "window-style"]
+    return ["window-style", f"fg=#{style.foreground:06x},bg=#{style.background:06x}"]
