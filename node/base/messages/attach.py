@@ -76,7 +76,7 @@ class Output:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """Confirmation of the bytes of ``Output`` and ``Text`` up to an offset."""
+    """Confirmation of the bytes of ``Output``, ``Text`` and ``Copied`` up to an offset."""
 
     offset: _Number
 
@@ -104,6 +104,14 @@ class Colours:
 
     foreground: _Colour
     background: _Colour
+
+
+@dataclass(frozen=True, slots=True)
+class Copied:
+    """A piece of a text that the program has copied, for a viewer that has asked for such."""
+
+    data: Annotated[bytes, Size(1, PIECE_BYTES_MAX)]
+    last: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +160,7 @@ class Closed:
 
 ATTACH_MESSAGES = Registry(
     {
+        168: Copied,
         169: Colours,
         170: Enter,
         171: Entered,

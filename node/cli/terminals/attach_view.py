@@ -14,6 +14,7 @@ from node.base.messages.attach import (
     PIECE_BYTES_MAX,
     Closed,
     Colours,
+    Copied,
     Dropped,
     Entered,
     Keys,
@@ -86,7 +87,7 @@ class AttachView:
             KeySender(),
         )
         terminal.filter.machine, terminal.filter.links = machine, True
-        self._copies = copies
+        self._copies, self._copied = copies, bytearray()
         self._colours: dict[int, int] = {}
         self._entered: Entered | None = None
         self._size = size
@@ -192,12 +193,20 @@ class AttachView:
         elif isinstance(message, Text):
             self._picture.add_scrollback(message.data)
             self._received += len(message.data)
+        elif isinstance(message, Copied):
+            self._copied += message.data[: COPY_BYTES_MAX + 1 - len(self._copied)]
+            self._received += len(message.data)
+            if message.last:
+                self._terminal.write(self._terminal.filter.copy(bytes(self._copied)).encode())
+                self._copied.clear()
+                self._tell_of_copy()
         elif isinstance(message, Dropped):
             self._sender.dropped(message.drops, self._heard_ms)
             self._say(f"keys dropped: {DROPS.get(message.reason, message.reason)}")
         elif isinstance(message, Entered):
             if self._entered is None:
                 self._received, self._confirmed, self._unknown_ms = 0, 0, None
+                self._copied.clear()
                 self._picture.restart()
                 self._terminal.write(_ASK_COLOURS)
             self._entered = message

@@ -15,7 +15,7 @@ _KITTY = re.compile(
     rb"\x1b\[(?P<code>\d+)(?::(?P<shifted>\d*)(?::(?P<base>\d*))?)?(?:;(?P<held>\d*)(?::(?P<event>\d))?[;:\d]*)?u"
 )
 _XTERM = re.compile(rb"\x1b\[27;(?P<held>\d+);(?P<code>\d+)~")
-_FUNCTION = re.compile(rb"\x1b\[(?:(?P<number>\d+)(?:;(?P<held>\d+)(?::(?P<event>\d))?|(?=~)))?(?P<final>[A-DFHPQS~])")
+_FUNCTION = re.compile(rb"\x1b\[(?:(?P<number>\d+)(?:;(?P<held>\d+)(?::(?P<event>\d))?|(?=~)))?(?P<final>[A-DFHP-S~])")
 _SHIFT, _ALT, _CONTROL, _SUPER, _LOCKS = 1, 2, 4, 8, 64 | 128
 _RELEASE = b"3"
 _KEYPAD_TEXT = dict(enumerate(b"0123456789./*-+\r=,", 57399))

@@ -132,13 +132,20 @@ class OutputFilter:
         return f"\x1b]8;{parameters if _LINK_ID.fullmatch(parameters) else ''};{address}\x1b\\"
 
     def _copy(self, body: str) -> str:
-        """Pass a text without control characters, which could end a paste early and go on as keys."""
         if (found := _COPY.fullmatch(body)) is None:
             return ""
         try:
             data = base64.b64decode(found[1], validate=True) if len(body) < 3 * COPY_BYTES_MAX // 2 else b""
         except ValueError:
             data = b""
+        return self.copy(data)
+
+    def copy(self, data: bytes) -> str:
+        """Return the sequence that copies a text, if that is allowed; without control characters, which could end a
+        paste early and go on as keys.
+        """
+        if not self.copies:
+            return ""
         text = _NOT_TEXT.sub("", data.decode(errors="replace")) if len(data) <= COPY_BYTES_MAX else ""
         self.copied = len(text)
         return text and f"\x1b]52;c;{base64.b64encode(text.encode()).decode()}\x07"

@@ -51,7 +51,7 @@ _FOLDERS_OF_INIT = {
     "undo": f"{undo_store.NAME_PATTERN}|{undo_store.PART_PATTERN}|{undo_store.SEEN_PATTERN}",
     "run": (
         r"(lock|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|"
-        r"tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"
+        r"tmux\.(sock|at|conf)|terminfo|copies|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"
     ),
 }
 _FOLDERS_OF_NODE = {

@@ -18,7 +18,7 @@ from node.terminals.feature import KEY_GUARD, PANES, TERMINALS
 
 def _open(node: Node, nursery: Supervisor) -> AttachHandlers:
     guard, hooks = node.get(KEY_GUARD), node.get(HOOKS)
-    server = AttachServer(node.get(PANES), guard, node.home.run_dir / "terminfo")
+    server = AttachServer(node.get(PANES), guard, node.home.run_dir)
     prompts = PromptWatch(guard, partial(find_tty, node))
     hooks.observe(prompts.observe)
     hooks.observe_unanswered(prompts.unanswered)

@@ -103,7 +103,7 @@ class AttachServer:
 
     panes: Panes
     guard: KeyGuard
-    terminfo_dir: Path
+    run_dir: Path
     _options: WeakValueDictionary[Pane, PaneOptions] = field(default_factory=WeakValueDictionary)
 
     async def serve_channel(self, incoming: Incoming) -> None:
@@ -138,8 +138,9 @@ class AttachServer:
                     return
                 if rights.read_only or rights.terminal.sandboxed:
                     request = replace(request, clipboard=False)
-                options = self._options.setdefault(pane, PaneOptions(pane))
-                async with open_tmux_client(pane, request, self.terminfo_dir, types=rights.may_type()) as client:
+                options = self._options.setdefault(pane, PaneOptions(pane, self.run_dir / "copies"))
+                terminfo_dir = self.run_dir / "terminfo"
+                async with open_tmux_client(pane, request, terminfo_dir, types=rights.may_type()) as client:
                     await wire.send(told)
                     nursery.start_soon(rights.run, wire, told)
                     await Viewer(wire, request, options, client, keyboard, rights.may_type, rights.has_agent).run()

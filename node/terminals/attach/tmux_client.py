@@ -22,6 +22,8 @@ from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, Pane, TmuxFailed
 FEATURES = "256,bpaste,focus,cstyle,strikethrough,extkeys"
 LINKS_SINCE = COLOURS_SINCE = (3, 4)
 """From this version on, tmux keeps links, and takes the default colours from its clients."""
+CLIPBOARD_SINCE = (3, 4)
+"""Before this version, a tmux with a recent ncurses crashes when it writes a client's clipboard."""
 FALLBACK_TERM = "xterm-256color"
 """Used where ncurses ignores ``TERMINFO``, as some builds do for root; such a viewer has no scrollback."""
 
@@ -164,7 +166,11 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
             hint="there: tmux set -g window-size latest",
         )
     version = await pane.tmux.version()
-    wanted = {"RGB": request.truecolor, "clipboard": request.clipboard, "hyperlinks": version >= LINKS_SINCE}
+    wanted = {
+        "RGB": request.truecolor,
+        "clipboard": request.clipboard and not pane.own and version >= CLIPBOARD_SINCE,
+        "hyperlinks": version >= LINKS_SINCE,
+    }
     features = ",".join([FEATURES, *(name for name in wanted if wanted[name])])
     words = pane.tmux.words("-T", features, *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):

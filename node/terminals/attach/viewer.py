@@ -12,6 +12,7 @@ from node.base.messages.attach import (
     PIECE_BYTES_MAX,
     WINDOW_BYTES,
     Colours,
+    Copied,
     Dropped,
     Enter,
     Keys,
@@ -105,6 +106,8 @@ class Viewer:
             nursery.start_soon(self._run_keys, frames)
             nursery.start_soon(self._run_beats)
             nursery.start_soon(self._run_expiry)
+            if self._window.fifo is not None:
+                nursery.start_soon(self._run_copies)
             if self._client.in_place:
                 nursery.start_soon(self._run_scrollback)
             else:
@@ -211,6 +214,15 @@ class Viewer:
                 await self._client.redraw()
             else:
                 self._client.resize(*self._size)
+
+    async def _run_copies(self) -> None:
+        while True:
+            text = await self._window.wait_copy()
+            for start in range(0, len(text), PIECE_BYTES_MAX):
+                await self._wait_room(WINDOW_BYTES * 3 // 4)
+                piece = text[start : start + PIECE_BYTES_MAX]
+                self._sent += len(piece)
+                await self._wire.send(Copied(piece, last=start + len(piece) == len(text)))
 
     async def _run_receive(self, post: trio.MemorySendChannel[object]) -> None:
         while True:

@@ -30,7 +30,7 @@ from node.base.system.late_keys import LATE_MS, PASTE_END, PASTE_START, without_
 from node.cli.client import NodeError
 from node.hooks.command import hook_argv
 from node.terminals.attach import copies, terminfo
-from node.terminals.attach.tmux_client import LINKS_SINCE, open_tmux_client
+from node.terminals.attach.tmux_client import CLIPBOARD_SINCE, LINKS_SINCE, open_tmux_client
 from node.terminals.tmux import Pane, Tmux
 from tests.fakes.agents import needs
 from tests.fakes.sequences import FORBIDDEN
@@ -221,10 +221,15 @@ def test_a_program_learns_the_windows_colours_and_the_picture_is_not_painted(des
         Path(device).write_bytes(ASK_COLOURS + b"\x1b]52;c;?\x07\x1b]12;?\x07asked")
         window.wait("asked")
         window.type(b".", lambda: keys().endswith(b"\\."))
-        assert keys() == b".\x1b]10;rgb:1010/2020/3030\x1b\\\x1b]11;rgb:f0f0/e0e0/d0d0\x1b\\."
+        replies = re.sub(rb"(\w\w)\1", rb"\1", keys())  # Since 3.3, tmux doubles the digits.
+        assert replies == b".\x1b]10;rgb:10/20/30\x1b\\\x1b]11;rgb:f0/e0/d0\x1b\\."
         assert not re.search(rb"[34]8;2;| {40}", window.raw())
         window.leave()
     until("no style stays", lambda: not tmux(desk.tower, "show", "-p", "-t", f"={shell.id}:", "window-style"))
+
+
+def version_of(text: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", text)))
 
 
 def test_links_to_the_web_pass_if_tmux_keeps_them(desk: Desk, shell: Shell) -> None:
@@ -234,7 +239,7 @@ def test_links_to_the_web_pass_if_tmux_keeps_them(desk: Desk, shell: Shell) -> N
     window = desk.attach(shell)
     shell.run(f"printf '{link}' https://a.invalid/new n file:///etc/passwd f; echo $((8000+8))")
     window.until("all is drawn", lambda: b"8008" in window.raw() and "\no\n" in window.screen("-S", "-"))
-    version = trio.run(Tmux("tmux", tmux(desk.tower, "display", "-p", "#{socket_path}").strip()).version)
+    version = version_of(tmux(desk.tower, "display", "-p", "#{version}"))
     assert set(re.findall(rb"\x1b\]8;[^;]*;([^\x1b]+)", window.raw())) == (
         {b"https://a.invalid/old", b"https://a.invalid/new"} if version >= LINKS_SINCE else set()
     )
@@ -267,13 +272,15 @@ def test_only_a_viewer_with_the_setting_gets_copied_text_and_nobody_can_read_it(
     window.until("the user is told", lambda: b"tower copied 8 characters to the clipboard" in window.raw())
     device.write_bytes(b"\x1b]52;c;%s\x1b\\\x1b]52;c;?\x07over" % base64.b64encode(long := b"long " * 40_000))
     window.until("a long text is whole", lambda: copied(window)[1:] == [long])
+    device.write_bytes(b"\x1b]52;c;%s\x07" % base64.b64encode(long * 2))
+    window.until("a longer one is refused", lambda: b"larger than 256 KiB" in window.raw())
     for other in (unset, watcher):
         other.wait("over")
         assert b"]52" not in other.raw()
     window.type(b".", lambda: keys().endswith(b"."))
-    assert (keys(), len(pipes())) == (b".", 1)
+    assert (keys(), len(pipes()), len(list(desk.tower.home.glob("run/copies/*")))) == (b".", 1, 1)
     window.leave()
-    until("nothing stays", lambda: not pipes() and not tmux(desk.tower, "list-buffers"))
+    until("nothing stays", lambda: not pipes() and not list(desk.tower.home.glob("run/copies/*")))
 
 
 @needs("bwrap")
@@ -584,9 +591,10 @@ def test_a_session_in_the_users_own_tmux_is_entered_without_its_keys_other_windo
             copier = desk.windows.attach(desk.laptop, session)
         for client in own.tmux("list-clients", "-F", "#{client_tty}").split():  # As the agents do inside tmux.
             own.tmux("set-buffer", "-w", "-t", client, "text")
-        copier.until("it is copied", lambda: copied(copier) == [b"text"])
+        copier.type(b"c", "read 63")
         copier.leave()
-        assert not copied(window)
+        passes = version_of(own.tmux("display", "-p", "#{version}")) >= CLIPBOARD_SINCE
+        assert (copied(copier), copied(window)) == ([b"text"] * passes, [])
         show_dialog(desk, tmp_path)
         assert answer(window, tmp_path) == b"n"
         window.wait("exit=")
