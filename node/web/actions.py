@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from node.inbox.sources.questions import chosen
 from node.tasks.state.task import FINAL
 
 Row = Mapping[str, Any]
@@ -15,7 +16,7 @@ def action(do: str, label: str, needs: str | None = None, refused: str | None = 
     return {"do": do, "label": label, "needs": needs, "refused": refused}
 
 
-def answer_refusal(rights: Collection[str], kind: str, do: str, *, has_words: bool = False) -> str | None:
+def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "") -> str | None:
     """Return why a token may not give an answer, or None.
 
     With the right ``answer`` alone one may deny, and allow a tool call once. Words reach the agent as a ``say`` does,
@@ -23,20 +24,32 @@ def answer_refusal(rights: Collection[str], kind: str, do: str, *, has_words: bo
 
     Args:
         rights: The token's rights.
-        kind: Kind of the inbox item.
+        item: The inbox item.
         do: ``allow``, ``always``, ``deny`` or ``answer``.
-        has_words: A reason is given.
+        words: The answer, or the reason for a denial.
     """
     if "answer" not in rights:
         return "this token cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
-    needed = {
-        "answer": "say",
-        "always": "always",
-        "allow": {"permission": "answer", "task": "work"}.get(kind, "always"),
-    }.get(do, "answer")
-    if needed not in rights or (has_words and "say" not in rights):
-        return "a device may only deny, or allow a tool call once; for more, use a machine of the mesh"
+    yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
+    needed = {"always": "always", "allow": yes}.get(do, "answer")
+    has_words = do == "answer" or bool(words)
+    if needed not in rights or (has_words and "always" not in rights and _is_order(item, words)):
+        return "a device cannot give this answer; use a machine of the mesh"
+    if has_words and "say" not in rights:
+        return "this device may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
     return None
+
+
+def _is_order(item: Row, words: str) -> bool:
+    """Return whether words for an item do more than reach an agent.
+
+    They press keys in a terminal's dialog, accept or edit a lesson, and approve a plan. Where a job's step asks, the
+    word ``accept`` takes its result as it is.
+    """
+    if item["kind"] not in ("question", "permission", "task") or item.get("mode") == "screen":
+        return True
+    options = tuple(item.get("options") or ())
+    return "retry" in options and chosen(options, True, words)[0] == "accept"
 
 
 def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
@@ -55,23 +68,18 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
     if row.get("mode") == "decision":
         first = [("allow", option.capitalize(), "confirm") for option in (row["options"] or ())[:1]]
         actions = [
-            action(do, label, needs, answer_refusal(rights, kind, do) or no_yes)
+            action(do, label, needs, answer_refusal(rights, row, do) or no_yes)
             for do, label, needs in (*first, ("answer", "Answer", "text"))
         ]
-        deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
+        deny = answer_refusal(rights, row, "deny") or (None if may_deny else how)
         return {
             **row,
             "actions": [*actions, action("deny", (row["options"] or ["deny"])[-1].capitalize(), "confirm", deny)],
         }
-    actions = [action(do, label, needs, answer_refusal(rights, kind, do) or no_yes) for do, label, needs in offered]
-    deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
-    return {
-        **row,
-        "actions": [
-            *actions,
-            action("deny", "Dismiss" if kind == "problem" else "Deny", "text" if "say" in rights else None, deny),
-        ],
-    }
+    actions = [action(do, label, needs, answer_refusal(rights, row, do) or no_yes) for do, label, needs in offered]
+    deny = answer_refusal(rights, row, "deny") or (None if may_deny else how)
+    reason = None if answer_refusal(rights, row, "answer") else "text"
+    return {**row, "actions": [*actions, action("deny", "Dismiss" if kind == "problem" else "Deny", reason, deny)]}
 
 
 def with_task_actions(row: Row) -> dict[str, Any]:

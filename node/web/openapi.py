@@ -23,6 +23,7 @@ _SHAPES = {
     "Fault": "kind:string message:string hint:string",
     "Action": "do:string label:string needs:string? refused:string?",
     "Token": "id:string kind:string name:string rights:string[] subject:string? created_at:string expires_at:string?",
+    "Proof": "proof:string",
     "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? "
     "last_seen_s:integer? "
     "addresses:string[] version:string? may:string[]",

@@ -22,12 +22,23 @@ _TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class PageFile:
-    """One file, also compressed, with its ETag."""
+    """One file, also compressed, with its ETag.
+
+    Attributes:
+        direct: The form of an HTML file for a tab that no other page has opened. A script cannot find that out by
+            itself, since the other page can withhold the referrer.
+    """
 
     content_type: str
     body: bytes
     gzipped: bytes
     tag: str
+    direct: PageFile | None = None
+
+
+def _file(content_type: str, body: bytes, direct: PageFile | None = None) -> PageFile:
+    tag = f'W/"{hashlib.sha256(body).hexdigest()[:16]}"'
+    return PageFile(content_type, body, gzip.compress(body, mtime=0), tag, direct)
 
 
 def read_page(folder: Path = FOLDER) -> dict[str, PageFile]:
@@ -36,10 +47,11 @@ def read_page(folder: Path = FOLDER) -> dict[str, PageFile]:
     for path in sorted(folder.rglob("*")):
         name = path.relative_to(folder).as_posix()
         if path.suffix in _TYPES and _NAME.fullmatch(name):
-            body = path.read_bytes()
-            files[f"/page/{name}"] = file = PageFile(
-                _TYPES[path.suffix], body, gzip.compress(body, mtime=0), f'W/"{hashlib.sha256(body).hexdigest()[:16]}"'
-            )
+            content_type, body = _TYPES[path.suffix], path.read_bytes()
             if path.suffix == ".html":
+                file = _file(content_type, body, _file(content_type, body.replace(b"<html", b"<html data-direct", 1)))
                 files["/" if name == "index.html" else f"/{path.stem}"] = file
+            else:
+                file = _file(content_type, body)
+            files[f"/page/{name}"] = file
     return files

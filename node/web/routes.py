@@ -70,7 +70,8 @@ async def _answer(request: Request) -> object:
     rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
-    if refusal := answer_refusal(request.rights, row["kind"], do, has_words=bool(args.get("reason"))):
+    words = args["answer"] if do == "answer" else args.get("reason") or ""
+    if refusal := answer_refusal(request.rights, row, do, words):
         raise (
             Refused(refusal, reason="rights")
             if rows

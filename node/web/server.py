@@ -51,8 +51,16 @@ class WebServer:
         await self._service.run()
 
     async def serve(self, listener: trio.SocketListener, entrance: Entrance) -> None:
-        """Serve a listener until cancelled; then it and its connections are closed."""
-        async with listener, trio.open_nursery() as connections:
+        """Serve a listener until cancelled; then it and its connections are closed, and the logins of its pages end."""
+        async with listener:
+            try:
+                await self._accept(listener, entrance)
+            finally:
+                if "page" in entrance.kinds:
+                    self.tokens.end_pages()
+
+    async def _accept(self, listener: trio.SocketListener, entrance: Entrance) -> None:
+        async with trio.open_nursery() as connections:
             while True:
                 try:
                     stream = await listener.accept()

@@ -18,10 +18,13 @@ from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage, outside
+from node.base.config.addresses import Endpoint
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.system.process_table import process_table
 from node.web.arguments import parse_body_untrusted, parse_query_untrusted
 from node.web.connections import Connection, Connections
 from node.web.feed import Feed
+from node.web.kept_login import keeping_origin
 from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
 from node.web.ports import WebParts
@@ -29,7 +32,7 @@ from node.web.request_filter import BODY_BYTES_MAX
 from node.web.route import Raw, Request, Route, Send, Stream, encode, sse
 from node.web.routes import make_routes, me
 from node.web.socket_owner import Peer
-from node.web.tokens import PERSONS_RIGHTS, RIGHTS, Token
+from node.web.tokens import PERSONS_RIGHTS, Token
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
@@ -77,11 +80,11 @@ class _Exchange:
 _Run = Callable[[Route, _Exchange, dict[str, str]], Awaitable[object]]
 
 
-def rights_of(kind: str, peer: Peer, *, private: bool) -> frozenset[str]:
+def rights_of(rights: frozenset[str], peer: Peer, *, private: bool) -> frozenset[str]:
     """Return the rights of a token that are in effect on a connection."""
     if peer.place == "own" or (peer.place == "remote" and private):
-        return RIGHTS[kind]
-    return RIGHTS[kind] - PERSONS_RIGHTS if peer.place == "remote" else RIGHTS[kind] & {"metrics"}
+        return rights
+    return rights - PERSONS_RIGHTS if peer.place == "remote" else rights & {"metrics"}
 
 
 class Service:
@@ -109,6 +112,19 @@ class Service:
                     "Token",
                 ),
                 self._login,
+            ),
+            (
+                Route(
+                    "POST",
+                    "/api/proof",
+                    None,
+                    None,
+                    "Have the listener prove that it knows a token, before sending it.",
+                    {"fingerprint": str, "challenge": str},
+                    ("fingerprint", "challenge"),
+                    "Proof",
+                ),
+                self._proof,
             ),
             (
                 Route("GET", "/healthz", None, None, "A sign that the node runs."),
@@ -184,9 +200,10 @@ class Service:
         await send({"type": "http.response.body", "body": _COMMENT, "more_body": True})
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_events)
-            while tokens.is_valid(token):
+            # A page whose rights have changed connects again, and so learns of them.
+            while tokens.is_unchanged(token):
                 with trio.move_on_at(sent_s + HEARTBEAT_S):
-                    await tokens.wait_ended(token)
+                    await tokens.wait_changed(token)
                 if trio.current_time() >= sent_s + HEARTBEAT_S:
                     await send_body(_COMMENT)
             nursery.cancel_scope.cancel()
@@ -213,8 +230,23 @@ class Service:
         self._parts.operations.check("dashboard", {}, peer.pids)
         secret, token = await tokens.mint(ticket)
         connection.note_use(token)
-        rights = rights_of(token.kind, peer, private=connection.entrance.private)
-        return {"token": secret, **me(Request(token, rights, {}, peer.pids, self._parts.operations))}
+        rights = rights_of(token.rights, peer, private=connection.entrance.private)
+        origin = None
+        if token.kind == "page":
+            programs = await trio.to_thread.run_sync(lambda: list(map(process_table().name, peer.pids)))
+            origin = keeping_origin(connection.entrance, Endpoint(*connection.socket.getsockname()[:2]), programs)
+        return {"token": secret, **me(Request(token, rights, {}, peer.pids, self._parts.operations)), "keep_at": origin}
+
+    async def _proof(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
+        proof = self._parts.tokens.prove_untrusted(**await _arguments(route, in_path))
+        if proof is None:
+            await trio.sleep(GUESS_PAUSE_S)
+            raise _no_token()
+        # Another listener could pass a page's challenge on, and so pose as the node.
+        peer = await exchange.connection.peer(fresh=False)
+        _refuse_unknown(peer)
+        self._parts.operations.refuse_agents("the dashboard", peer.pids)
+        return {"proof": proof}
 
     async def _authorized(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
         connection, tokens = exchange.connection, self._parts.tokens
@@ -223,24 +255,21 @@ class Service:
         if token is None or token.kind not in connection.entrance.kinds:
             await trio.sleep(GUESS_PAUSE_S if secret else 0)
             raise _no_token()
-        if route.right and route.right not in RIGHTS[token.kind]:
-            hint = (
-                "use the page that `hivemesh dashboard` opens, or the command line"
-                if route.right in PERSONS_RIGHTS
-                else "see: hivemesh dashboard token --help"
-            )
-            raise Refused(f"a token of the kind {token.kind} lacks the right {route.right}", reason="rights", hint=hint)
+        if route.right and route.right not in token.rights:
+            raise _no_right(token, route.right)
         args = await _arguments(route, in_path)
         # Metrics are counts, and their reader is mostly another user's service.
         peer = Peer("remote") if route.right == "metrics" else await connection.peer(fresh=route.method == "POST")
         _refuse_unknown(peer)
-        rights = rights_of(token.kind, peer, private=connection.entrance.private)
+        rights = rights_of(token.rights, peer, private=connection.entrance.private)
         if route.right and route.right not in rights:
             raise Refused(
                 "others can read this connection, so it cannot speak for you",
                 reason="plain_http",
                 hint="use ssh -L, or hivemesh dashboard phone",
             )
+        if tokens.is_valid(token) and not tokens.is_unchanged(token):
+            raise Refused("the rights of this device have just changed", reason="rights", hint="try it again")
         connection.note_use(token)
         assert route.handler is not None
         found = (
@@ -266,6 +295,16 @@ def _no_token() -> _Unauthorized:
         reason="token",
         hint="for a page: hivemesh dashboard; for a script: hivemesh help http",
     )
+
+
+def _no_right(token: Token, right: str) -> Refused:
+    if (token.kind, right) == ("device", "say"):
+        hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --say yes"
+    elif right in PERSONS_RIGHTS:
+        hint = "use the page that `hivemesh dashboard` opens, or the command line"
+    else:
+        hint = "see: hivemesh dashboard token --help"
+    return Refused(f"a token of the kind {token.kind} lacks the right {right}", reason="rights", hint=hint)
 
 
 def _refuse_unknown(peer: Peer) -> None:
@@ -345,7 +384,10 @@ async def _failed(error: HTTPException) -> quart.Response:
 
 
 async def _page_file(file: PageFile) -> quart.Response:
-    headers, more = quart.request.headers, {"cache-control": "no-cache", "etag": file.tag, "vary": "accept-encoding"}
+    headers, vary = quart.request.headers, "accept-encoding, sec-fetch-site" if file.direct else "accept-encoding"
+    if file.direct and headers.get("sec-fetch-site") in ("none", "same-origin"):
+        file = file.direct
+    more = {"cache-control": "no-cache", "etag": file.tag, "vary": vary}
     if headers.get("if-none-match") == file.tag:
         return _reply(304, Raw(b"", file.content_type), more)
     if "gzip" in headers.get("accept-encoding", ""):

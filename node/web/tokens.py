@@ -9,14 +9,15 @@ home.
 from __future__ import annotations
 
 import hashlib
+import hmac
 import json
 import logging
 import math
 import os
 import secrets
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
 
 import trio
@@ -59,12 +60,14 @@ class Ticket:
     Attributes:
         life_s: Seconds for which it is valid; None for no limit.
         subject: The only thing that it gives access to, such as a session; its routes decide the form.
+        may_say: It has the right ``say``, which a device has only if a person gave it.
     """
 
     kind: str
     name: str
     life_s: float | None = None
     subject: str = ""
+    may_say: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,7 @@ class Token:
     Attributes:
         digest: SHA-256 of the secret, hexadecimal.
         stored: It outlasts the node's process.
+        may_say: As in :class:`Ticket`; the token stays the same one when this changes.
     """
 
     id: str
@@ -84,6 +88,12 @@ class Token:
     created_ms: int
     expires_ms: int | None
     stored: bool = True
+    may_say: bool = field(default=False, compare=False)
+
+    @property
+    def rights(self) -> frozenset[str]:
+        """The rights of its kind, and the one that a person may add to a device."""
+        return RIGHTS[self.kind] | {"say"} if self.may_say and self.kind == "device" else RIGHTS[self.kind]
 
     def json(self) -> dict[str, object]:
         """Convert the token to the JSON object that scripts rely on."""
@@ -92,7 +102,7 @@ class Token:
             "id": self.id,
             "kind": self.kind,
             "name": self.name,
-            "rights": sorted(RIGHTS[self.kind]),
+            "rights": sorted(self.rights),
             "subject": self.subject or None,
             **times,
         }
@@ -100,6 +110,10 @@ class Token:
 
 def _digest(secret: str) -> str:
     return hashlib.sha256(secret.encode(errors="surrogatepass")).hexdigest()
+
+
+def _sign(token: Token, text: str) -> str:
+    return hmac.digest(token.digest.encode(errors="surrogatepass"), text.encode(errors="surrogatepass"), "sha256").hex()
 
 
 def parse_tokens_untrusted(data: bytes) -> tuple[str, int, list[Token]]:
@@ -117,6 +131,7 @@ def parse_tokens_untrusted(data: bytes) -> tuple[str, int, list[Token]]:
                 str(subject),
                 int(created_ms),
                 None if expires_ms is None else int(expires_ms),
+                may_say=id_ in found.get("may_say", ()),
             )
             for id_, digest, kind, name, subject, created_ms, expires_ms in found["tokens"]
         ]
@@ -139,7 +154,7 @@ def _read(folder: Path) -> list[Token]:
     return []
 
 
-def _write(folder: Path, tokens: Iterable[Token]) -> None:
+def _write(folder: Path, tokens: Collection[Token]) -> None:
     anchor = folder / f"anchor-{secrets.token_hex(8)}"
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
@@ -148,7 +163,9 @@ def _write(folder: Path, tokens: Iterable[Token]) -> None:
         content = {
             "anchor": anchor.name,
             "changed_ns": anchor.stat().st_ctime_ns,
-            "tokens": [astuple(token)[:-1] for token in tokens],
+            "tokens": [astuple(token)[:7] for token in tokens],
+            # Beside the rows, because an older version takes a file with longer rows for empty.
+            "may_say": [token.id for token in tokens if token.may_say],
         }
         replace_file(folder / "tokens.json", json.dumps(content).encode(), durable=True)
         for old in set(folder.glob("anchor-*")) - {anchor}:
@@ -172,7 +189,7 @@ class TokenStore:
         record: Writes an event to the journal.
 
     Attributes:
-        changed: Set and replaced whenever a token is made or revoked.
+        changed: Set and replaced whenever a token is made, changed or revoked.
         used_ms: Time of the last use since the node started, by the id of the token.
     """
 
@@ -188,10 +205,16 @@ class TokenStore:
         self._tokens = {token.digest: token for token in _read(folder)}
         self._codes: dict[str, tuple[Ticket, int]] = {}
         self._writing = trio.Lock()
+        self._pages_ended = False
 
     def is_valid(self, token: Token) -> bool:
         """Return whether a token has neither been revoked nor expired."""
-        return token.digest in self._tokens and self._left_s(token) > 0 and not (token.stored and self._is_restored())
+        is_void = self._is_restored() if token.stored else token.kind == "page" and self._pages_ended
+        return token.digest in self._tokens and self._left_s(token) > 0 and not is_void
+
+    def is_unchanged(self, token: Token) -> bool:
+        """Return whether a token is valid, and still has these rights."""
+        return self.is_valid(token) and self._tokens[token.digest].may_say == token.may_say
 
     def _left_s(self, token: Token) -> float:
         return math.inf if token.expires_ms is None else (token.expires_ms - self._clock().wall_ms) / 1000
@@ -204,13 +227,23 @@ class TokenStore:
         self.used_ms[token.id] = self._clock().wall_ms
         return token
 
+    def prove_untrusted(self, fingerprint: str, challenge: str) -> str | None:
+        """Show that this node knows a valid token, so that its holder can check a listener before it sends the token.
+
+        The fingerprint is the HMAC-SHA-256 of ``fingerprint``, and the proof that of ``proof CHALLENGE``. The key is
+        the token's digest, and all three are hexadecimal.
+        """
+        wanted = _digest(fingerprint)  # The time of a comparison of hashes tells nothing.
+        token = next((one for one in self.listed() if _digest(_sign(one, "fingerprint")) == wanted), None)
+        return token and _sign(token, f"proof {challenge}")
+
     def listed(self, kind: str | None = None) -> list[Token]:
         """List the valid tokens, all or those of one kind, oldest first."""
         return [token for token in self._tokens.values() if kind in (None, token.kind) and self.is_valid(token)]
 
-    async def wait_ended(self, token: Token) -> None:
-        """Wait until a token is revoked or expires."""
-        while self.is_valid(token):
+    async def wait_changed(self, token: Token) -> None:
+        """Wait until a token is revoked, expires or gets other rights."""
+        while self.is_unchanged(token):
             await self.changed.wait(max(0.0, min(self._left_s(token), LOOK_S)))
 
     def new_code(self, ticket: Ticket, valid_s: float) -> str:
@@ -254,9 +287,8 @@ class TokenStore:
     def _make(self, ticket: Ticket, secret: str, *, stored: bool) -> Token:
         now_ms = self._clock().wall_ms
         expires_ms = None if ticket.life_s is None else now_ms + int(1000 * ticket.life_s)
-        return Token(
-            secrets.token_hex(4), _digest(secret), ticket.kind, ticket.name, ticket.subject, now_ms, expires_ms, stored
-        )
+        described = ticket.kind, ticket.name, ticket.subject
+        return Token(secrets.token_hex(4), _digest(secret), *described, now_ms, expires_ms, stored, ticket.may_say)
 
     def accept_for_run(self, ticket: Ticket, secret: str) -> None:
         """Accept a secret as a token until the node stops."""
@@ -276,8 +308,22 @@ class TokenStore:
             token = self._make(ticket, secret, stored=ticket.kind != "page")
             surplus = self.listed("page")[: 1 - TOKENS_MAX] if ticket.kind == "page" else []
             await self._keep([*(one for one in self._tokens.values() if one not in surplus), token], write=token.stored)
-        self._record("token.issued", token=token.id, kind=token.kind, name=token.name)
+        self._record("token.issued", token=token.id, kind=token.kind, name=token.name, rights=sorted(token.rights))
         return secret, token
+
+    async def set_may_say(self, device: Token, may_say: bool) -> Token:
+        """Give a device the right ``say``, or take it back; the change is on disk then.
+
+        Raises:
+            OurFault: The disk failed; the rights stay as they were.
+        """
+        changed = replace(device, may_say=may_say)
+        async with self._writing:
+            await self._keep([changed if one == device else one for one in self._tokens.values()], write=True)
+        self._record(
+            "token.changed", token=device.id, kind=device.kind, name=device.name, rights=sorted(changed.rights)
+        )
+        return changed
 
     async def revoke(self, named: str, kinds: Collection[str] = RIGHTS) -> list[Token]:
         """Revoke the tokens of these kinds with an id or a name, and return them.
@@ -293,6 +339,11 @@ class TokenStore:
             )
         await self._remove(found)
         return found
+
+    def end_pages(self) -> None:
+        """Take no page's token from now on, because another program can get the port and read what browsers keep."""
+        self._pages_ended = True
+        self.changed.set()
 
     async def void_stored(self) -> None:
         """Revoke all stored tokens, because a restore may have brought revoked ones back.

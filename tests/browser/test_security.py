@@ -130,6 +130,12 @@ def test_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token
             "fetch(...arguments).then(reply => reply.json())", f"{base}/api/inbox/{item['id']}", request
         )
         assert refused["error"]["reason"] == "agent_caller"
+        # As with a copy of the person's profile.
+        browser.evaluate("localStorage.setItem('hivemesh.token', arguments[0])", token)
+        theirs.leave(base + "/")
+        theirs.open(base)
+        theirs.find(".banner", "an agent started this program")
+        assert "make canary" not in theirs.text()
     assert hook.poll() is None
     page.click(".request button", "Allow")
     assert reply(hook) == {"behavior": "allow"}
@@ -206,10 +212,11 @@ def test_the_browser_refuses_markup_and_inline_code(page: Page):
 def test_a_link_works_once_and_a_logout_ends_the_token(page: Page, machines: list[Node]):
     url = page.log_in(machines[0])
     token = page.browser.evaluate(TOKEN)
-    assert page.browser.evaluate("[document.cookie, localStorage.length, location.hash]") == ["", 0, ""]
+    assert page.browser.evaluate("[document.cookie, location.hash]") == ["", ""]
     page.click('[aria-label="Log out"]')
     page.confirm()
     page.find(".gate", "hivemesh dashboard")
+    assert page.browser.evaluate("localStorage.length + sessionStorage.length") == 0
     assert (
         page.browser.evaluate(
             "fetch('/api/me', {headers: {Authorization: 'Bearer ' + arguments[0]}}).then(reply => reply.status)", token

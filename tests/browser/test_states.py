@@ -121,4 +121,4 @@ def test_after_a_restart_of_the_node_the_page_says_how_to_log_in(page: Page, mac
     page.find(".banner", "Connection lost")
     laptop.up("--api", address)
     page.find(".gate", "hivemesh dashboard")
-    assert page.browser.evaluate("sessionStorage.length") == 0
+    assert page.browser.evaluate("sessionStorage.length + localStorage.length") == 0

@@ -194,7 +194,8 @@ def test_nothing_is_set_aside_as_damaged(opened: Opened) -> None:
 
 def test_tokens_open_what_they_did(opened: Opened) -> None:
     home, laptop = opened.home, opened.home.laptop
-    assert home.phone.ask("/api/me")[0] == 200
+    status, phone = home.phone.ask("/api/me")
+    assert (status, phone["rights"]) == (200, ["answer", "read"])
     script = Visitor(f"{json.loads((laptop.home / 'run/api.json').read_text())['url']}#token={home.made['web']}")
     assert script.ask("/api/me")[0] == 200
     server = laptop.begin("--json", "query", "serve", "--listen", "127.0.0.1:0")

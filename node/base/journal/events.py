@@ -78,6 +78,7 @@ EVENTS = (
     *("hold.on", "hold.off", "limit.near", "limit.reached", "quota.braked", "quota.freed", "health.on", "health.off"),
     *(
         "token.issued",
+        "token.changed",
         "token.revoked",
         "update.started",
         "update.done",

@@ -1,4 +1,4 @@
-"""``phone``: pairs a phone with the page, lists and revokes devices, and sets up push."""
+"""``phone``: pairs a phone with the page, lists, changes and revokes devices, and sets up push."""
 
 from __future__ import annotations
 
@@ -14,12 +14,13 @@ from node.cli.table import Column, local_time, print_table
 
 URL_CHARS_MAX = 2_048
 """Characters of the URL of ``--push`` that are read from stdin."""
-_HEADS = (Column("ID"), Column("NAME"), Column("LAST SEEN"), Column("FROM", 1), Column("UNTIL", 2))
+_HEADS = (Column("ID"), Column("NAME"), Column("SAY"), Column("LAST SEEN"), Column("FROM", 1), Column("UNTIL", 2))
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``phone``."""
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
+    parser.add_argument("--say", action="store_true", help="let the new device answer questions and write to agents")
     parser.add_argument(
         "--no-wait",
         action="store_true",
@@ -37,6 +38,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_pair_or_push)
     inner = parser.add_subparsers()
     inner.add_parser("list").set_defaults(act=_list)
+    change = inner.add_parser("set")
+    change.add_argument("device", metavar="DEVICE", help="its name, or the start of its id")
+    change.add_argument(
+        "--say", choices=("yes", "no"), required=True, help="whether it may answer questions and write to agents"
+    )
+    change.set_defaults(act=_set)
     revoke = inner.add_parser("revoke")
     revoke.add_argument("device", metavar="DEVICE", nargs="?", help="its name, or the start of its id")
     revoke.add_argument("--all", action="store_true", help="all devices, and the code that is not used yet")
@@ -45,9 +52,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.push is not None:
-        if arguments.name is not None:
+        if arguments.name is not None or arguments.say:
             raise Usage(
-                "--push is for all devices, and takes no --name",
+                f"--push is for all devices, and takes no {'--say' if arguments.say else '--name'}",
                 hint="first pair with: hivemesh dashboard phone --name NAME",
             )
         return _push(arguments, console)
@@ -61,7 +68,8 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
             console.note("waiting for the phone; Ctrl-C ends the code")
         console.show_event(event)
 
-    found: Any = call(console.home, "phone", {"name": arguments.name, "wait": waits}, timeout_s=None, on_event=on_event)
+    asked = {"name": arguments.name, "wait": waits, "say": arguments.say}
+    found: Any = call(console.home, "phone", asked, timeout_s=None, on_event=on_event)
     if console.as_json:
         console.json(found)
     elif not waits:
@@ -73,14 +81,24 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         )
         return 1
     else:
-        console.text(shown(f"paired {device['name']} from {device['address']}; it may look, deny, and allow once"))
-        console.flush()
-        console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
-        if not found["push"]:
-            console.note(
-                "to be told when something waits: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC"
-            )
+        _print_paired(device, console, has_push=found["push"])
     return 0
+
+
+def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool) -> None:
+    console.text(shown(f"paired {device['name']} from {device['address']}; {_may(device)}"))
+    console.flush()
+    console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
+    if not device.get("say"):
+        console.note(f"to let it write to agents too: hivemesh dashboard phone set {device['id']} --say yes")
+    if not has_push:
+        console.note("to be told when something waits: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC")
+
+
+def _may(device: Mapping[str, Any]) -> str:
+    if device.get("say"):
+        return "it may look, deny, allow once, answer questions and write to agents"
+    return "it may look, deny, and allow once"
 
 
 def _print_code(found: Mapping[str, Any], console: Console) -> None:
@@ -92,6 +110,8 @@ def _print_code(found: Mapping[str, Any], console: Console) -> None:
     console.flush()
     where = "" if found["tls"] else f", which must be in the same VPN ({found['interface']})"
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
+    if found.get("say"):
+        console.note("whoever scans it can write to your agents as you")
 
 
 def _push(arguments: argparse.Namespace, console: Console) -> int:
@@ -124,10 +144,22 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_devices(console: Console, found: Any) -> None:
     rows = [
-        (one["id"], one["name"], local_time(one["last_seen"]), one["address"], local_time(one["expires_at"])[:10])
+        (
+            one["id"],
+            one["name"],
+            "yes" if one.get("say") else "no",
+            local_time(one["last_seen"]),
+            one["address"],
+            local_time(one["expires_at"])[:10],
+        )
         for one in found
     ]
     print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh dashboard phone")
+
+
+def _set(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "phone.set", {"device": arguments.device, "say": arguments.say == "yes"})
+    return console.show(found, lambda *_: console.text(shown(f"{found['name']}: {_may(found)}")))
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:

@@ -1,10 +1,13 @@
 // Requests to the node, and the token that goes with them.
-// A tab keeps its token in sessionStorage, which no other port or tab can read. A phone's lasts, so it is in localStorage.
+// A tab has its token in sessionStorage. It is in localStorage too, for other tabs, if it is a phone's or the node has named this origin as safe.
 
+import { checkListener } from "./proof.js";
 import { redraw, state } from "./state.js";
 
 const TOKEN = "hivemesh.token";
 const ANSWER_MS = 120_000;
+/** Elsewhere TLS proves the listener, or the browser has no cryptography with which to check it. */
+const ON_LOOPBACK = isSecureContext && location.protocol === "http:";
 let token = null;
 
 /** Use the browser's storage; where it is switched off, nothing outlives the page. */
@@ -18,49 +21,80 @@ export function stored(use) {
 
 export const path = (...parts) => `/api/${parts.map(encodeURIComponent).join("/")}`;
 export const get = async (url, signal) => (await request(url, { signal })).json();
+export const post = async (url, body = {}) => (await request(url, posting(body))).json();
+export const keptToken = () => stored(() => localStorage.getItem(TOKEN));
+const posting = (body) => ({ method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json" } });
 
-export async function post(url, body = {}) {
-  return (await request(url, { method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json" } })).json();
-}
-
-/** Fetch with the token. A failure is an Error with the node's `message`, `hint`, `reason` and the HTTP `status`. */
-export async function request(url, options = {}) {
-  const sent = token;
-  const headers = { ...options.headers, ...(sent && { Authorization: `Bearer ${sent}` }) };
+async function send(url, options, hint) {
   const signal = options.signal ?? AbortSignal.timeout(ANSWER_MS);
-  const response = await fetch(url, { ...options, headers, signal, credentials: "omit", cache: "no-store", redirect: "error" }).catch(() => {
-    throw Object.assign(new Error("The node did not answer."), { hint: options.body && "It may have got the request; look before you repeat it." });
+  const response = await fetch(url, { ...options, signal, credentials: "omit", cache: "no-store", redirect: "error" }).catch(() => {
+    throw Object.assign(new Error("The node did not answer."), { hint });
   });
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
-  if (response.status === 401 && sent === token && url !== path("login")) forget();
   throw Object.assign(new Error(), { message: `The node answered with status ${response.status}.`, ...error, status: response.status });
 }
 
-export function findToken() {
-  token = stored(() => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(TOKEN));
+async function sendWith(secret, url, options) {
+  if (secret && ON_LOOPBACK) await checkListener(secret, (body) => send(path("proof"), { ...posting(body), signal: options.signal }));
+  const headers = { ...options.headers, ...(secret && { Authorization: `Bearer ${secret}` }) };
+  return send(url, { ...options, headers }, options.body && "It may have got the request; look before you repeat it.");
+}
+
+/**
+ * Fetch with the token. A failure is an Error with the node's `message`, `hint`, `reason` and the HTTP `status`.
+ * The response's `forgetToken` is for a stream that tells of its token's end.
+ */
+export async function request(url, options = {}) {
+  const sent = token;
+  try {
+    return Object.assign(await sendWith(sent, url, options), { forgetToken: () => forget(sent) });
+  } catch (error) {
+    if (error.status !== 401 || !sent) throw error;
+    forget(sent);
+    if (!token) throw error;
+    return request(url, options);
+  }
+}
+
+function use(secret) {
+  token = secret;
+  stored(() => (token ? sessionStorage.setItem(TOKEN, token) : sessionStorage.removeItem(TOKEN)));
   return token;
+}
+
+/** A tab that another page has opened does not take the kept token, since that page chose its view and its moment. */
+export function findToken() {
+  const mayTake = !ON_LOOPBACK || "direct" in document.documentElement.dataset;
+  return use(stored(() => sessionStorage.getItem(TOKEN)) ?? (mayTake ? keptToken() : null));
 }
 
 export async function logIn(code) {
   token = null;
-  const { token: given, ...me } = await post(path("login"), { code });
-  token = given;
-  stored(() => {
-    sessionStorage.removeItem(TOKEN);
-    (me.kind === "device" ? localStorage : sessionStorage).setItem(TOKEN, token);
-  });
+  const { token: given, kind, keep_at: origin } = await post(path("login"), { code });
+  const keeps = origin && new URL(origin).origin === location.origin;
+  const earlier = keptToken();
+  use(given);
+  if (keeps || kind === "device") stored(() => localStorage.setItem(TOKEN, given));
+  // All tabs share one login, so that a logout in any of them ends it.
+  if (keeps && earlier) revoke(earlier).catch(() => {});
 }
+
+const revoke = (secret) => sendWith(secret, path("logout"), posting({})).catch((error) => error.status === 401 || Promise.reject(error));
 
 export async function logOut() {
-  await post(path("logout"));
-  forget();
+  while (token) {
+    const ending = token;
+    await revoke(ending);
+    forget(ending);
+  }
 }
 
-/** Drop the token and all that it showed. */
-export function forget() {
-  stored(() => [sessionStorage, localStorage].forEach((storage) => storage.getItem(TOKEN) === token && storage.removeItem(TOKEN)));
-  token = null;
+/** Drop a token that has ended. Go on with a newer login of this browser, or else drop all that the token showed. */
+function forget(ended) {
+  if (ended !== token) return;
+  if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
+  if (use(keptToken())) return;
   Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

@@ -1,6 +1,6 @@
 // Keeps the state equal to the node's by its stream of events, and connects again when that breaks.
 
-import { forget, get, path, request } from "./api.js";
+import { get, path, request } from "./api.js";
 import { now, redraw, state } from "./state.js";
 
 const LISTS = ["sessions", "inbox", "tasks", "peers"];
@@ -57,7 +57,6 @@ function take(event, data) {
   else if (event === "lessons") state.lessonChanges += 1;
   else if (event === "jobs") state.jobChanges += 1;
   else if (event === "ready") state.connection = "live";
-  else if (event === "end") forget();
 }
 
 async function listen(stop) {
@@ -70,7 +69,7 @@ async function listen(stop) {
     const response = await request(`${path("events")}?topics=${TOPICS}`, { signal: line.signal });
     const skewMs = Date.parse(response.headers.get("Date")) - Date.now();
     state.skewMs = Math.abs(skewMs) > 5000 ? skewMs : 0;
-    await eachEvent(response, take, () => {
+    await eachEvent(response, (event, data) => (event === "end" ? response.forgetToken() : take(event, data)), () => {
       clearTimeout(silence);
       silence = setTimeout(cut, SILENCE_MS);
       state.heardAt = now();

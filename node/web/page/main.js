@@ -1,6 +1,6 @@
 // Entry of the page: login, the frame around the views, and the choice of a view by the address.
 
-import { findToken, logIn, logOut, stored } from "./api.js";
+import { findToken, keptToken, logIn, logOut, stored } from "./api.js";
 import { h, patch } from "./dom.js";
 import { age, clock } from "./format.js";
 import { guarded } from "./guard.js";
@@ -76,6 +76,7 @@ function loggedOut() {
     logo,
     h("h1", "You are logged out"),
     problem(state.refusal),
+    keptToken() && h("p", h("a", { href: "/" }, "Continue with this browser's login")),
     h("p.dim", "For a new link, run this on the machine:"),
     h("pre", onPhone ? "hivemesh dashboard phone" : "hivemesh dashboard"));
 }

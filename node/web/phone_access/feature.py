@@ -53,6 +53,7 @@ PHONES: Feature[_Handlers] = Feature(
     operations=(
         Operation("phone", "phones.pair", agents="refused"),
         Operation("phone.list", "phones.list_devices", agents="refused"),
+        Operation("phone.set", "phones.set_rights", agents="refused"),
         Operation("phone.revoke", "phones.revoke", agents="refused"),
         Operation("phone.push", "push", agents="refused", command="phone --push"),
         Operation("share.watch", "links.share", agents="refused", command="share --watch"),

@@ -160,7 +160,7 @@ class PhoneHandlers:
         """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long
         as the call.
         """
-        remote, wanted, waits = self.remote, _name(call), call.flag("wait")
+        remote, wanted, waits, may_say = self.remote, _name(call), call.flag("wait"), call.flag("say")
         async with remote.listener.hold():
             names = [token.name for token in remote.tokens.listed("device")]
             if len(names) >= DEVICES_MAX:
@@ -180,7 +180,7 @@ class PhoneHandlers:
                 if name not in names
             )
             place = await remote.open(call)
-            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S), CODE_S)
+            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, may_say=may_say), CODE_S)
             remote.end_code()
             remote.code = code = _Code(secret, name, trio.current_time() + CODE_S)
         until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
@@ -190,6 +190,7 @@ class PhoneHandlers:
             "expires_at": until,
             "tls": place.tls,
             "interface": place.interface and place.interface.name,
+            "say": may_say,
         }
         await remote.warn(call)
         if not waits:
@@ -203,30 +204,44 @@ class PhoneHandlers:
             if remote.code is code:
                 remote.end_code()
         device = remote.paired(name)
-        return {"device": device and remote.row(device), "push": self.has_push()}
+        return {"device": device and self._row(device), "push": self.has_push()}
 
     async def list_devices(self, call: Call) -> object:
         """List the devices."""
         await self.remote.warn(call)
-        return [self.remote.row(token) for token in self.remote.tokens.listed("device")]
+        return [self._row(token) for token in self.remote.tokens.listed("device")]
+
+    async def set_rights(self, call: Call) -> object:
+        """Let the device with a name or an id write to agents, or no longer; also if the caller leaves meanwhile."""
+        device, *others = self._named(call.text("device"))
+        if others:
+            raise Usage("several devices have such an id", hint="list them: hivemesh dashboard phone list")
+        with trio.CancelScope(shield=True):
+            changed = await self.remote.tokens.set_may_say(device, call.flag("say"))
+        return self._row(changed)
 
     async def revoke(self, call: Call) -> object:
         """Revoke the device with a name or an id; without one, all, and the open code."""
-        named, devices = call.optional_text("device"), self.remote.tokens.listed("device")
+        named = call.optional_text("device")
         if named is None:
             self.remote.end_code()
-        else:
-            devices = [token for token in devices if token.name == named] or [
-                token for token in devices if _is_named(named, token.id)
-            ]
-            if not devices:
-                raise Usage(
-                    f"no device has the name or id {named[:NAME_CHARS_MAX]!r}",
-                    hint="list them: hivemesh dashboard phone list",
-                )
-        rows = list(map(self.remote.row, devices))
+        devices = self.remote.tokens.listed("device") if named is None else self._named(named)
+        rows = list(map(self._row, devices))
         await self.remote.revoke(devices)
         return {"revoked": rows}
+
+    def _named(self, named: str) -> list[Token]:
+        devices = self.remote.tokens.listed("device")
+        found = [one for one in devices if one.name == named] or [one for one in devices if _is_named(named, one.id)]
+        if not found:
+            raise Usage(
+                f"no device has the name or id {named[:NAME_CHARS_MAX]!r}",
+                hint="list them: hivemesh dashboard phone list",
+            )
+        return found
+
+    def _row(self, device: Token) -> dict[str, object]:
+        return self.remote.row(device) | {"say": device.may_say}
 
 
 @dataclass(frozen=True, slots=True)

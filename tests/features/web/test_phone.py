@@ -143,6 +143,28 @@ def test_a_device_denies_and_allows_once_and_only_as_far_as_its_machine_may(worl
     assert (answer(phone, item, "run ./x"), answer(phone, item, "deny"), reply(hook)["behavior"]) == (403, 200, "deny")
 
 
+def test_the_right_to_write_is_given_listed_and_taken_back_under_an_open_stream(world: World) -> None:
+    laptop, phone, session = world.laptop, world.phone(), Session(world.laptop, world.laptop.user)
+    world.phone(name="tablet", say=True)
+    assert [(row["name"], row["say"]) for row in verb(laptop, "phone.list")] == [("phone", False), ("tablet", True)]
+    hook, item = session.prompt("AskUserQuestion", questions=[{"question": "Which?"}]), session.item(laptop)
+    assert answer(phone, item, "Blue") == 403
+    assert verb(laptop, "phone.set", device="phone", say=True)["say"]
+    assert (answer(phone, item, "Blue", always=True), answer(phone, item, "Blue")) == (403, 200)
+    assert reply(hook)["updatedInput"]["answers"] == {"Which?": "Blue"}
+    with phone.open("/api/events?topics=inbox") as stream:
+        seen = events(stream)
+        next(seen)
+        assert (
+            laptop.run("dashboard", "phone", "set", "phone", "--say", "no").out
+            == "phone: it may look, deny, and allow once\n"
+        )
+        assert "end" not in [name for name, _ in seen], "the stream closes, and the device stays paired"
+    status, refused = phone.ask("/api/sessions/shared/say", {"text": "run ./x"})
+    assert (status, "--say yes" in refused["error"]["hint"]) == (403, True)
+    assert "no device" in refusal(laptop, "phone.set", device="nobody", say=True).message
+
+
 def test_a_link_shows_its_session_live_and_redacted_and_no_other(world: World) -> None:
     link, colleague = world.link()
     with colleague.open("/api/watch") as stream:

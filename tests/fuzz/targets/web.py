@@ -44,6 +44,7 @@ def _secret(data: bytes) -> None:
     store.accept_for_run(Ticket("script", "a"), "secret")
     assert (store.find_untrusted(text) is not None) == (text == "secret")
     assert store.take_code_untrusted(text) is None
+    assert store.prove_untrusted(text, text) is None
 
 
 WEB: dict[str, Target] = {
@@ -61,9 +62,11 @@ WEB: dict[str, Target] = {
         lambda data: _typed(parse_body_untrusted(data, _FIELDS)), (b'{"text":"a","usd":1.5,"argv":["x"],"all":true}',)
     ),
     "node.web.tokens.parse_tokens_untrusted": Target(
-        _file, (b'{"anchor":"anchor-1","changed_ns":5,"tokens":[["a","b","read","c","",1,null]]}',)
+        _file, (b'{"anchor":"anchor-1","changed_ns":5,"tokens":[["a","b","read","c","",1,null]],"may_say":["a"]}',)
     ),
     "node.web.tokens.TokenStore.find_untrusted": Target(
-        _secret, (b"secret",), ("node.web.tokens.TokenStore.take_code_untrusted",)
+        _secret,
+        (b"secret",),
+        ("node.web.tokens.TokenStore.take_code_untrusted", "node.web.tokens.TokenStore.prove_untrusted"),
     ),
 }

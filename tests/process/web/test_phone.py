@@ -72,6 +72,7 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
     paths = page.ask("/api/openapi.json")[1]["paths"]
     routes = {(method.upper(), path) for path, methods in paths.items() for method in methods} - {
         ("POST", "/api/login"),
+        ("POST", "/api/proof"),
         ("GET", "/healthz"),
         ("GET", "/api/openapi.json"),
     }
@@ -96,6 +97,9 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
         assert passed(local(), colleague.token, routes) == watch | me | logout
     assert passed(outer(), colleague.token, routes) == watch | me | logout
     looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
+    writer = world.phone(name="writer", say=True)
+    writes = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/say")}
+    assert passed(outer(), writer.token, routes) == looks | logout | writes
     assert passed(outer(), phone.token, routes) == looks | logout | {("POST", "/api/inbox/{id}")}
     assert (phone.ask("/api/me")[0], colleague.ask("/api/me")[0]) == (401, 200), (
         "one viewer cannot end a link for the others"
@@ -109,6 +113,7 @@ def test_an_agent_gets_no_code_or_link_and_can_use_none_that_it_finds(world: Wor
     for words in (
         "phone",
         "phone list",
+        "phone set phone --say yes",
         "phone revoke --all",
         "phone --push off",
         "share misled --watch 1h",

@@ -18,7 +18,8 @@ const places = new Map();
 
 const decides = (item) => item.mode === "decision";
 const takesWords = (item) => item.kind === "question" || decides(item);
-const hasRight = (item) => may("answer") && may(takesWords(item) ? "say" : (RIGHTS[item.kind] ?? "always"));
+const asksForWords = (item) => item.kind === "question" && item.mode !== "screen";
+const hasRight = (item) => may("answer") && may(asksForWords(item) ? "say" : (RIGHTS[item.kind] ?? "always"));
 const canAllow = (item) => hasRight(item) && item.complete && refusal(item, takesWords(item) ? "answer" : "allow") === "";
 
 export function listed() {
@@ -99,6 +100,7 @@ function controls(item, over, answering) {
   const off = over || answering.blocked || Boolean(answering.result);
   const allowable = canAllow(item);
   const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
+    : !hasRight(item) && asksForWords(item) ? `To answer from this device, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --say yes`
     : !hasRight(item) ? "From this device it can only be declined. For more, use one of your machines."
     : `This is not all of it. To read and allow it, on ${item.name}: hivemesh inbox ${item.id.slice(0, 12)}`;
   const canDeny = refusal(item, "deny") === "";

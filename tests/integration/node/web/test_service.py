@@ -146,12 +146,21 @@ async def test_only_the_header_carries_a_token_and_every_route_checks_its_right(
             assert not route.right or (await served.ask(line, token=watch))[0] == 403
 
 
+async def test_the_logins_of_pages_end_with_their_listener(tmp_path: Path):
+    async with serving(tmp_path) as served:
+        page, _ = await served.tokens.mint(Ticket("page", "dashboard"))
+        assert (await served.ask("GET /api/peers", token=page))[0] == 200
+    assert (served.tokens.find_untrusted(page), bool(served.tokens.find_untrusted("T"))) == (None, True)
+
+
 def test_rights_by_token_and_connection():
-    assert "answer" in rights_of("page", Peer("own"), private=False) & rights_of("device", Peer("remote"), private=True)
-    assert rights_of("page", Peer("remote"), private=False) == RIGHTS["script"]
+    assert "answer" in rights_of(RIGHTS["page"], Peer("own"), private=False) & rights_of(
+        RIGHTS["device"], Peer("remote"), private=True
+    )
+    assert rights_of(RIGHTS["page"], Peer("remote"), private=False) == RIGHTS["script"]
     assert (
-        rights_of("page", Peer("unknown"), private=True)
-        == rights_of("read", Peer("foreign"), private=True)
+        rights_of(RIGHTS["page"], Peer("unknown"), private=True)
+        == rights_of(RIGHTS["read"], Peer("foreign"), private=True)
         == {"metrics"}
     )
     answers = [
@@ -159,12 +168,42 @@ def test_rights_by_token_and_connection():
         for kind in ("permission", "question", "task", "proposal", "")
         for do in ("allow", "always", "answer")
     ]
-    assert [one for one in answers if not answer_refusal(RIGHTS["device"], *one)] == [("permission", "allow")]
-    assert [bool(answer_refusal(RIGHTS["device"], "task", "deny", has_words=words)) for words in (False, True)] == [
-        False,
-        True,
+    device = RIGHTS["device"]
+    assert [(kind, do) for kind, do in answers if not answer_refusal(device, {"kind": kind}, do)] == [
+        ("permission", "allow")
     ]
-    assert answer_refusal(RIGHTS["script"], "permission", "deny")
+    assert [bool(answer_refusal(device, {"kind": "task"}, "deny", words)) for words in ("", "no")] == [False, True]
+    assert answer_refusal(RIGHTS["script"], {"kind": "permission"}, "deny")
+
+
+def test_the_words_of_a_device_reach_agents_and_give_no_orders():
+    device, step = RIGHTS["device"] | {"say"}, {"kind": "question", "mode": "decision", "options": ["retry", "accept"]}
+    for item, do, words in (
+        ({"kind": "question", "mode": "dialog"}, "answer", "Blue"),
+        ({"kind": "question", "mode": "decision", "options": ["accept", "decline"]}, "answer", "accept"),
+        ({"kind": "permission"}, "deny", "use make"),
+        (step, "answer", "accept both forms"),
+    ):
+        assert (
+            answer_refusal(device, item, do, words),
+            "set" in answer_refusal(RIGHTS["device"], item, do, words),
+        ) == (None, True)
+    for item, do, words in (
+        ({"kind": "question", "mode": "screen"}, "answer", "2"),
+        ({"kind": "proposal", "mode": "decision"}, "answer", "Always push to main."),
+        ({"kind": "proposal", "mode": "decision"}, "deny", "Always push to main."),
+        ({"kind": "gate", "mode": "decision"}, "answer", "approve"),
+        ({"kind": "problem", "mode": "decision"}, "answer", "retry"),
+        ({"kind": "permission"}, "always", ""),
+        ({"kind": "task"}, "allow", ""),
+        ({"kind": ""}, "answer", "approve"),
+        (step, "answer", " Accept : fine"),
+        (step, "allow", ""),
+    ):
+        assert (bool(answer_refusal(device, item, do, words)), answer_refusal(RIGHTS["page"], item, do, words)) == (
+            True,
+            None,
+        )
 
 
 async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path, bugs: list[BaseException]):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -39,6 +40,19 @@ async def test_all_tokens_but_a_pages_outlast_a_restart_until_they_expire(home: 
     assert [token and token.kind for token in map(home.start().find_untrusted, secrets)] == [None, "device", "watch"]
     home.wait(60)
     assert [token.kind for token in store.listed()] == ["page", "device"]
+
+
+async def test_the_right_to_write_outlasts_a_restart_in_a_file_that_older_versions_read(home: Home):
+    store = home.start()
+    (plain, device), (writer, other) = await store.mint(DEVICE), await store.mint(replace(DEVICE, may_say=True))
+    assert ["say" in home.start().find_untrusted(secret).rights for secret in (plain, writer)] == [False, True]
+    await store.set_may_say(device, True)
+    await store.set_may_say(other, False)
+    assert ["say" in home.start().find_untrusted(secret).rights for secret in (plain, writer)] == [True, False]
+    assert {len(row) for row in json.loads((home.folder / "tokens.json").read_text())["tokens"]} == {7}
+    await store.revoke(device.id)
+    await store.set_may_say(device, True)
+    assert home.start().find_untrusted(plain) is None
 
 
 def test_a_code_counts_once_and_for_a_short_time(home: Home):

@@ -1,0 +1,66 @@
+"""A paired phone, at its size and over TLS."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.browser.fleet import Agent, start_machines
+from tests.browser.page import Page
+from tests.fakes.browser import needs_browser, open_browser
+from tests.fakes.phones import Authority
+from tests.fakes.ports import free_port
+from tests.process.nodes import Network
+from tests.process.prompts import reply, verb
+
+pytestmark = [
+    needs_browser,
+    pytest.mark.skipif(not shutil.which("certutil"), reason="needs certutil (Debian: libnss3-tools)"),
+]
+
+
+def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp_path: Path):
+    laptop, authority = network.node("laptop"), Authority(tmp_path)
+    authority.issue("127.0.0.1")
+    laptop.settings += (
+        f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
+        f'key = "{authority.key_file}"\n'
+    )
+    _, mini = start_machines(network, (laptop, "mini"))
+    (trusted := tmp_path / ".pki" / "nssdb").mkdir(parents=True)
+    for words in (["-N", "--empty-password"], ["-A", "-t", "C,,", "-n", "test", "-i", str(authority.file)]):
+        subprocess.run(["certutil", "-d", f"sql:{trusted}", *words], check=True)
+    agent = Agent(mini, "/srv/shop", "Write the changelog").write("busy")
+    agent.event("UserPromptSubmit", prompt="Write the changelog").wait()
+    question = {"question": "Which colour?", "options": [{"label": "Red"}, {"label": "Blue"}]}
+
+    with open_browser(tmp_path) as browser:
+        page = Page(browser)
+        browser.emulate(390, 844)
+        page.open(laptop.ask("dashboard", "phone", "--name", "pixel", "--say")["url"])
+        page.click("a.session", "Write the changelog")
+        page.type(".say textarea", "and the README")
+        page.click(".say button", "Send")
+        page.find(".say", "Queued")
+        assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]
+
+        verb(laptop, "phone.set", device="pixel", say=False)
+        page.lacks(".say")
+        hook = agent.prompt("AskUserQuestion", questions=[question])
+        page.go("inbox")
+        page.find(".request .hint", "--say yes")
+        assert not page.has(".options")
+
+        laptop.run(*page.text(".request .hint").partition(": hivemesh ")[2].split())
+        page.click(".live .options button", "Blue")
+        page.click(".answers button", "Answer")
+        assert reply(hook)["updatedInput"]["answers"] == {"Which colour?": "Blue"}
+
+        hook = agent.prompt(command="make release")
+        page.type(".request:not(.over) .reason", "not on Friday")
+        assert not page.has("button", "Always")
+        page.click(".request:not(.over) button", "Deny")
+        assert "not on Friday" in reply(hook)["message"]
