@@ -235,7 +235,7 @@ class TokenStore:
         """
         wanted = _digest(fingerprint)  # The time of a comparison of hashes tells nothing.
         token = next((one for one in self.listed() if _digest(_sign(one, "fingerprint")) == wanted), None)
-        return token and _sign(token, f"proof {challenge}")
+        return None if token is None else _sign(token, f"proof {challenge}")
 
     def listed(self, kind: str | None = None) -> list[Token]:
         """List the valid tokens, all or those of one kind, oldest first."""
