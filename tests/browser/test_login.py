@@ -90,6 +90,11 @@ def new_tab(page: Page, url: str) -> Iterator[None]:
         browser.call("/window", handle=first)
 
 
+def wait_lost(page: Page) -> None:
+    """Wait until the page has missed its listener, so that no request is between its proof and its sending."""
+    page.find(".banner", "Connection lost")
+
+
 def pages(node: Node) -> int:
     return sum(token["kind"] == "page" for token in verb(node, "api.tokens"))
 
@@ -125,7 +130,9 @@ def test_a_tab_that_another_page_opens_needs_a_click_and_loses_the_view_that_it_
 
 def test_the_next_listener_on_the_port_is_sent_no_token_and_reads_a_void_one(page: Page, machines: list[Node]):
     laptop, address, token = machines[0], page.browser.evaluate("location.host"), page.browser.evaluate(KEPT)
+    page.settle()
     laptop.end()
+    wait_lost(page)
     with listening(Impostor, int(address.rpartition(":")[2])) as impostor:
         page.find(".banner", "Another program answers")
         with new_tab(page, f"http://{address}/"):
@@ -146,7 +153,9 @@ def test_behind_a_forwarded_port_nothing_is_kept_and_its_next_listener_gets_noth
         assert Client(urlsplit(base).netloc).post("/api/login", code=code)["keep_at"] is None
         page.open(f"{base}#{url.fragment}")
         page.find(".live .heading")
+        page.settle()
         token = page.browser.evaluate(OF_TAB)
+    wait_lost(page)
     with listening(Impostor, forward.server_port) as impostor:
         page.find(".banner", "Another program answers")
         with new_tab(page, base):

@@ -10,9 +10,11 @@ export async function checkListener(token, ask) {
   const key = await subtle.importKey("raw", bytes(digest), { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
   const sign = async (text) => hex(await subtle.sign("HMAC", key, bytes(text)));
   const challenge = crypto.randomUUID();
+  // Computed first, so that the request follows the proof at once.
+  const expected = await sign(`proof ${challenge}`);
   const response = await ask({ fingerprint: await sign("fingerprint"), challenge });
   const reply = await response.json().catch(() => null);
-  if (reply?.proof !== (await sign(`proof ${challenge}`))) {
+  if (reply?.proof !== expected) {
     throw Object.assign(new Error("Another program answers at this address. Close this tab."), { status: response.status });
   }
 }
