@@ -78,6 +78,7 @@ class Route:
             (of texts).
         required: Fields that must be given.
         reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list of such.
+        is_typed: It is a POST for each key, so its caller is looked up once for each connection, as for a GET.
     """
 
     method: str
@@ -89,3 +90,4 @@ class Route:
     required: tuple[str, ...] = ()
     reply: str = "Object"
     status: int = 200
+    is_typed: bool = False

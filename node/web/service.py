@@ -258,8 +258,9 @@ class Service:
         if route.right and route.right not in token.rights:
             raise _no_right(token, route.right)
         args = await _arguments(route, in_path)
+        fresh = route.method == "POST" and not route.is_typed
         # Metrics are counts, and their reader is mostly another user's service.
-        peer = Peer("remote") if route.right == "metrics" else await connection.peer(fresh=route.method == "POST")
+        peer = Peer("remote") if route.right == "metrics" else await connection.peer(fresh=fresh)
         _refuse_unknown(peer)
         rights = rights_of(token.rights, peer, private=connection.entrance.private)
         if route.right and route.right not in rights:

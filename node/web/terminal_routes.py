@@ -129,6 +129,14 @@ def terminal_routes() -> list[Route]:
             tuple(size),
             "Events",
         ),
-        post("/api/views/{view}/keys", "terminal", views.type, "Type or paste.", keys | {"paste": bool}, tuple(keys)),
+        post(
+            "/api/views/{view}/keys",
+            "terminal",
+            views.type,
+            "Type or paste.",
+            keys | {"paste": bool},
+            tuple(keys),
+            is_typed=True,
+        ),
         post("/api/views/{view}/size", "terminal", views.resize, "Tell the viewer's new size.", size, tuple(size)),
     ]

@@ -95,6 +95,6 @@ function forget(ended) {
   if (ended !== token) return;
   if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
   if (use(keptToken())) return;
-  Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, tasks: null, peers: null, topology: null, hold: null });
+  Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, ready: [], tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

@@ -32,7 +32,7 @@ function contextMeter(percent) {
 }
 
 function sessionRow(row, chosen) {
-  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words;
+  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words?.replace(/\*\*|`|(?<!\S)#{2,6} /g, "");
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
       dot(row.stale ? "" : row.status),
