@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 import unicodedata
 from bisect import bisect_right
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 
-from hive.redaction.redact import PLACEHOLDERS
+from hive.redaction.redact import PLACEHOLDERS, strip_hidden
 from node.base.agents.transcript import Kind, Row, one_line
 from node.base.messages.search import SNIPPET_BYTES_MAX
 from node.sessions.show.turns import prose_in, redacted_prose, visible
@@ -27,6 +27,8 @@ HELD_MAX = 64
 
 _INSERTED = re.compile("|".join([*map(re.escape, sorted(PLACEHOLDERS)), "~", "…"]))
 """What redaction puts in: placeholders, the sign of a home folder, and that of a cut."""
+_ASCII = bytes(range(128))
+_ESCAPED = re.compile(r'["\\/]')
 
 
 def _folded(text: str) -> str:
@@ -44,6 +46,36 @@ def _searched(text: str) -> str:
 def words_of(text: str) -> list[str]:
     """Return the words of a search; none of them is, or is part of, something that redaction has put in."""
     return _searched(visible(text)).split()
+
+
+def line_filter(words: list[str]) -> Callable[[bytes], bool]:
+    """Make a test of whether a line of JSON may have a text with all the words, which is cheaper than parsing it."""
+    pieces = [piece for word in words for piece in _ESCAPED.split(word) if piece]
+    encoded = [piece.encode() for piece in pieces]
+
+    def may_match(line: bytes) -> bool:
+        if b"\\u" in line:
+            return True
+        if line.isascii() or _stays_when_folded(line.translate(None, _ASCII).decode(errors="replace")):
+            return all(map(line.lower().__contains__, encoded))
+        return _has_all(_folded(strip_hidden(line.decode(errors="replace"))), pieces)
+
+    return may_match
+
+
+def _stays_when_folded(characters: str) -> bool:
+    return _folded(strip_hidden(characters)) == characters and not any(map(unicodedata.combining, characters))
+
+
+def title_in(rows: Iterable[Row], redact: Redact) -> str | None:
+    """Return a conversation's redacted title, else its first prompt."""
+    title = ""
+    for row in rows:
+        if row.kind is Kind.TITLE:
+            title = row.text
+        elif row.kind is Kind.PROMPT and not title:
+            title = title_of("\n\n".join(prose_in(row)))
+    return one_line(redacted_prose(title, redact), 120) or None
 
 
 def snippet_of(redacted: str, words: list[str]) -> str | None:
@@ -71,42 +103,28 @@ class Message:
     text: str
 
 
-class ConversationSearch:
-    """Finds the last message of one conversation that has all the words and lies in a period.
+def last_match(rows: Iterable[Row], words: list[str], period_ms: range, at_ms: int, redact: Redact) -> Message | None:
+    """Return a redacted excerpt of the last message of a conversation that has all the words and lies in a period.
 
-    Args:
-        last_ms: Time of a message for which neither its line nor an earlier one states any.
+    ``at_ms`` is the time of a message for which neither its event nor an earlier one states any.
     """
-
-    def __init__(self, words: list[str], period_ms: range, last_ms: int, redact: Redact) -> None:
-        self._words, self._period_ms, self._at_ms, self._redact = words, period_ms, last_ms, redact
-        self._held: list[Message] = []
-        self._found: Message | None = None
-        self._title = ""
-
-    def add(self, row: Row) -> None:
-        """Take the next event."""
-        self._at_ms = self._at_ms if row.at_ms is None else row.at_ms
-        if row.kind is Kind.TITLE:
-            self._title = row.text
+    held: list[Message] = []
+    found = None
+    for row in rows:
+        at_ms = at_ms if row.at_ms is None else row.at_ms
         for text in prose_in(row):
-            self._title = self._title or (title_of(text) if row.kind is Kind.PROMPT else "")
-            if self._at_ms in self._period_ms and _has_all(_folded(visible(text)), self._words):
-                self._held.append(Message(self._at_ms, row.kind is Kind.PROMPT, text))
-        if len(self._held) >= HELD_MAX:
-            self.found()
+            if at_ms in period_ms and _has_all(_folded(visible(text)), words):
+                held.append(Message(at_ms, row.kind is Kind.PROMPT, text))
+        if len(held) >= HELD_MAX:
+            found, held = _last_redacted(held, words, redact) or found, []
+    return _last_redacted(held, words, redact) or found
 
-    def found(self) -> Message | None:
-        """Return the redacted excerpt of the last match so far."""
-        while self._held:
-            one = self._held.pop()
-            if (snippet := snippet_of(redacted_prose(one.text, self._redact), self._words)) is not None:
-                self._found, self._held = Message(one.at_ms, one.by_person, snippet), []
-        return self._found
 
-    def title(self) -> str | None:
-        """Return the conversation's redacted title, else its first prompt."""
-        return one_line(redacted_prose(self._title, self._redact), 120) or None
+def _last_redacted(messages: list[Message], words: list[str], redact: Redact) -> Message | None:
+    for one in reversed(messages):
+        if (snippet := snippet_of(redacted_prose(one.text, redact), words)) is not None:
+            return replace(one, text=snippet)
+    return None
 
 
 def _has_all(text: str, words: Iterable[str]) -> bool:

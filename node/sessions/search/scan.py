@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
 
 import trio
 
 from node.base.agents.formats import FORMATS
-from node.base.agents.transcript import BadLine
+from node.base.agents.transcript import BadLine, Row
 from node.base.messages.search import AskSearch, Hit, SearchEnd
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 from node.sessions.conversations import Conversations
-from node.sessions.search.query import ConversationSearch, words_of
+from node.sessions.search.query import last_match, line_filter, title_in, words_of
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts import store
 
@@ -23,6 +25,8 @@ SEARCH_S = 8.0
 STEP_S = 0.1
 """A search takes a multiple of this time, so that its duration does not show whether a message had to be redacted."""
 _PAGE_ROWS = 500
+
+T = TypeVar("T")
 
 
 class _OutOfTime(Exception):
@@ -53,30 +57,32 @@ class Scanner:
         return found
 
     async def _scan(self, request: AskSearch, end_s: float) -> Found:
-        watcher, words = self.conversations.watcher, words_of(request.text)
+        watcher, redact, words = self.conversations.watcher, self.conversations.redact, words_of(request.text)
         listed = {(state.body.agent, state.body.session): state.body for state in watcher.listed()}
+        period_ms, may_match = range(request.since_ms, request.until_ms + 1), line_filter(words)
         hits: list[Hit] = []
         end = SearchEnd(None, 0, watcher.progress is not None)
         for row in self._sessions() if words else ():
             if row.last_ms < (hits[-1].at_ms if len(hits) == request.limit else request.since_ms):
                 break
             await trio.lowlevel.checkpoint()
-            search = ConversationSearch(
-                words, range(request.since_ms, request.until_ms + 1), row.last_ms, self.conversations.redact
-            )
             known = _as_listed(self.conversations.known(row), listed.get((row.agent, row.session)))
+            search = partial(last_match, words=words, period_ms=period_ms, at_ms=row.last_ms, redact=redact)
+            found = None
             try:
                 _check_time(end_s)
                 if request.project in (None, known.project) and not self._began_after(row, request.until_ms):
-                    await self._read(row, search, end_s)
+                    found = await self._read(row, search, may_match, end_s)
+                if found and not known.title:  # None is stored for a short session that was old when it was first read.
+                    title = await self._read(row, partial(title_in, redact=redact), lambda _: True, end_s)
+                    known = replace(known, title=title)
             except (OSError, BadLine):
                 end = replace(end, unreadable=end.unreadable + 1)
             except _OutOfTime:
-                end = replace(end, stopped_ms=min(row.last_ms, request.until_ms))
-            if hit := await trio.to_thread.run_sync(_hit, known, search, limiter=self._reader):
+                return Found(hits, replace(end, stopped_ms=min(row.last_ms, request.until_ms)))
+            if found:
+                hit = Hit(known, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
                 hits = sorted([*hits, hit], key=lambda one: -one.at_ms)[: request.limit]
-            if end.stopped_ms is not None:
-                break
         return Found(hits, end)
 
     def _sessions(self) -> Iterator[store.SessionRow]:
@@ -91,21 +97,29 @@ class Scanner:
         position = store.main_position(self.conversations.database.reader, row.agent, row.session)
         return position is not None and (position.state.first_ms or 0) > at_ms
 
-    async def _read(self, row: store.SessionRow, search: ConversationSearch, end_s: float) -> None:
+    async def _read(
+        self,
+        row: store.SessionRow,
+        work: Callable[[Iterable[Row]], T],
+        is_wanted: Callable[[bytes], bool],
+        end_s: float,
+    ) -> T:
+        """Let a function read a session's events in the thread; unwanted lines may be left out."""
         form = FORMATS.get(row.agent)
 
         def skips(line: bytes) -> bool:
             _check_time(end_s)
-            return form is not None and form.lacks_prose(line)
+            # Without the last version of a message, an earlier one would count.
+            return form is not None and not form.rewrites and (form.lacks_prose(line) or not is_wanted(line))
 
-        def read() -> None:
+        def in_time(events: Iterable[Row]) -> Iterator[Row]:
             for event in events:
                 trio.from_thread.check_cancelled()
                 _check_time(end_s)
-                search.add(event)
+                yield event
 
         events = self.conversations.all_rows(row.agent, row.session, skips)
-        await trio.to_thread.run_sync(read, limiter=self._reader)
+        return await trio.to_thread.run_sync(work, in_time(events), limiter=self._reader)
 
 
 def _check_time(end_s: float) -> None:
@@ -118,10 +132,3 @@ def _as_listed(known: KnownSession, body: SessionBody | None) -> KnownSession:
     if body is None:
         return known
     return replace(known, project=None if body.project == NO_PROJECT else body.project, title=body.title or known.title)
-
-
-def _hit(known: KnownSession, search: ConversationSearch) -> Hit | None:
-    if (found := search.found()) is None:
-        return None
-    titled = known if known.title else replace(known, title=search.title())
-    return Hit(titled, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)

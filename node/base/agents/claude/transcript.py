@@ -52,10 +52,7 @@ _BOOKKEEPING = re.compile(
 )
 _NOTHING_NEW = re.compile(rb'"tail": ?\[\]')
 """Mark of a request that adds no message to the one before it."""
-_CONTENT = re.compile(
-    rb'"(?:(?P<progress>type": ?"progress")|content": ?'
-    rb'(?:\[\{"(?:(?P<result>tool_use_id"|type": ?"tool_result")|(?P<block>type": ?"(?:tool_use|thinking)")))?)'
-)
+_CONTENT = re.compile(rb'"content":(?:\[\{"(?:(tool_use_id"|type":"tool_result")|(type":"(?:tool_use|thinking)")))?')
 """Start of a line's content. Quotes within a text are escaped, so no text can look like it."""
 _TURN_SOURCES = ("repl_main_thread", "sdk", "agent:")
 _COMMAND = re.compile(r"<command-name>([^<]*)</command-name>(?:\s*<command-args>([^<]*))?")
@@ -105,9 +102,11 @@ def is_bookkeeping(line: bytes) -> bool:
 
 def lacks_prose(line: bytes) -> bool:
     """Return whether a line surely has no prompt, reply or title, without parsing it."""
-    found = _CONTENT.search(line, 0, 1_024)
-    kind = found and found.lastgroup
-    return bool(kind) and (kind != "block" or b'"text"' not in line) and line.rfind(_RECORD, 1) < 0
+    if line.find(b'"type":"progress","data":', 0, 512) < 0 and not _BOOKKEEPING.match(line):
+        found = _CONTENT.search(line, 0, 1_024)
+        if found is None or not (found[1] or (found[2] and b'"text"' not in line)):
+            return False
+    return line.rfind(_RECORD, 1) < 0
 
 
 def parse_line_untrusted(line: bytes) -> Row | None:

@@ -1,0 +1,190 @@
+"""The search of one machine: what matches, what a secret changes, and what happens at its bounds."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from hive.redaction.redact import redact
+from mesh.base.clock import read_clock
+from mesh.base.db import Database
+from node.base.agents.formats import FORMATS
+from node.base.agents.transcript import Kind, Row
+from node.base.messages.search import AskSearch, SearchEnd
+from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
+from node.sessions.conversations import Conversations
+from node.sessions.search import scan
+from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
+from node.sessions.search.scan import Found, Scanner
+from node.sessions.show.turns import prose_in, redacted_prose
+from node.sessions.transcripts import store
+from node.sessions.transcripts.reader import each_row, zstd
+from node.sessions.watcher import Watcher
+from tests.fakes.transcripts import START_MS, Claude, Codex
+from tests.homes import AGENTS, recorded
+
+TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
+WHOLE = SearchEnd(None, 0, loading=False)
+
+
+def snippet(query: str, *messages: str) -> str | None:
+    words = words_of(query)
+    kept = [text for text in messages if line_filter(words)(json.dumps(text, ensure_ascii=False).encode())]
+    found = last_match([Row(Kind.REPLY, text=text) for text in kept], words, range(10), 0, redact)
+    return found.text if found else None
+
+
+@pytest.mark.parametrize(
+    ("query", "text"),
+    [
+        ("STRASSE", "die Straße"),
+        ("οδός", "ΟΔΌΣ"),
+        ("istanbul ısı", "İSTANBUL ISI"),
+        ("ошибка", "ОШИБКА округления"),
+        ("café", "cafe\N{COMBINING ACUTE ACCENT}"),
+        ("データ", "ﾃﾞｰﾀを読む"),
+        ("舍入", "价格舍入错误"),
+        ("ราคา", "ปัดเศษราคาขึ้น"),
+        ('a.*b (x "y" \\d %_ -z OR', 'a.*b (x "y" \\d %_ -z or'),
+        ("~/code/shop", "it is in /home/ana/code/shop"),
+        ("failed", "fai\x1b[31mled"),
+    ],
+)
+def test_case_script_and_signs_are_no_obstacle(query: str, text: str):
+    assert snippet(query, text)
+
+
+def test_all_words_must_be_in_one_message_and_none_is_a_pattern():
+    assert [snippet(query, "round prices", "half up") for query in ("round up", "r.und", "round*")] == [None] * 3
+
+
+def test_the_excerpt_shows_where_the_words_stand_together():
+    found = snippet("round prices", "prices " + "ß ﬃ " * 500 + "we Round\n prices up " + "x " * 500)
+    assert found is not None
+    assert (found[0], found[-1], found.index("we Round prices up") < 32) == ("…", "…", True)
+
+
+PIECES = [TOKEN, "password=hunter2secret", "ana@example.com", "/home/ana/x", "8.8.8.8", "https://u:pw@host/", "token"]
+PIECES += ["<secret>", "~", "…", "...", " ", "\n", "user", "'", "\u200b", "\u0301", "\u0338", "\x1b[0m", "İ", "<", ">"]
+
+
+@given(st.lists(st.sampled_from(PIECES), max_size=6).map("".join), st.booleans(), st.integers(0, 90), st.integers(1, 9))
+@example("password=hunter2secret", True, 16, 6)
+def test_a_result_depends_only_on_the_redacted_text(text: str, from_raw: bool, start: int, length: int):
+    redacted = redacted_prose(text, redact)
+    source = text if from_raw else redacted
+    query = source[start % (len(source) or 1) :][:length]
+    if words := words_of(query):
+        assert snippet(query, text) == snippet_of(redacted, words)
+
+
+def test_secrets_that_match_do_not_push_out_a_hit():
+    assert snippet("a1b2", "row a1b2", *[f"use {TOKEN}"] * (2 * HELD_MAX + 1)) == "row a1b2"
+
+
+def test_skipping_lines_loses_no_words(tmp_path: Path):
+    recorded(tmp_path)
+    made = Claude("odd")
+    for _ in range(2):
+        made.result(made.call("Bash", {"command": "ls"}), "x" * 2_000)
+    made.prompt("after a torn line")
+    made.lines[-2:] = [made.lines[-2][:1_500] + made.lines[-1]]
+    made.prompt('{"type":"progress","content":[{"type":"tool_result"}]}')
+    blocks = [{"type": "thinking", "thinking": "x" * 2_000}, {"type": "text", "text": "after thinking"}]
+    made.add("assistant", message={"role": "assistant", "content": blocks})
+    odd = made.write(tmp_path / "claude")
+    for agent in ("claude", "codex"):
+        for path in (tmp_path / agent).rglob("*.jsonl"):
+            every, kept = (list(each_row(agent, str(path), skips)) for skips in (None, FORMATS[agent].lacks_prose))
+            assert [text for row in kept for text in prose_in(row)] == [text for row in every for text in prose_in(row)]
+            assert path != odd or [sum(len(row.results) for row in rows) for rows in (kept, every)] == [0, 1]
+
+
+@pytest.fixture
+def scanner(tmp_path: Path) -> Iterator[Scanner]:
+    database = Database(tmp_path / "sessions.db", store.SCHEMA)
+    claude, codex, gemini, opencode = ([tmp_path / agent] for agent in AGENTS)
+    watcher = Watcher(database, claude, codex, 24, redact, read_clock, gemini, opencode)
+    yield Scanner(Conversations(database, watcher, redact))
+    database.close()
+
+
+async def search(scanner: Scanner, text: str, limit: int = 20, until_ms: int = TIME_MS_MAX) -> Found:
+    while (await scanner.conversations.watcher.scan_once()).more:
+        pass
+    return await scanner.search(AskSearch(text, limit, None, 0, until_ms))
+
+
+def write_days(folder: Path, count: int) -> None:
+    for day in range(count):
+        made = Claude(f"day-{day}", at_ms=START_MS - (count - day) * store.DAY_MS)
+        made.prompt("pelicans")
+        made.write(folder / "claude")
+
+
+async def test_the_words_of_the_four_real_agents_are_found_and_are_in_the_turns(scanner: Scanner, tmp_path: Path):
+    recorded(tmp_path)
+    for text, by_person in (("tidy the SHOP", True), ("all done", False)):
+        found = await search(scanner, text)
+        assert ({hit.session.agent for hit in found.hits}, found.end) == (set(AGENTS), WHOLE)
+        for hit in found.hits:
+            parts = await scanner.conversations.last_parts(hit.session.agent, hit.session.session, "", PARTS_MAX)
+            assert any(text.lower() in part.text.lower() for part in parts)
+            assert (hit.by_person, bool(hit.session.title)) == (by_person, True)
+
+
+async def test_the_newest_matches_count_and_not_the_newest_sessions(
+    scanner: Scanner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(scan, "_PAGE_ROWS", 2)
+    write_days(tmp_path, 5)
+    long = Claude("long", at_ms=START_MS - 9 * store.DAY_MS)
+    long.prompt("pelicans")
+    long.at_ms = START_MS
+    long.prompt("something else")
+    long.write(tmp_path / "claude")
+    assert [hit.session.session for hit in (await search(scanner, "pelicans", 3)).hits] == ["day-4", "day-3", "day-2"]
+    assert [hit.session.session for hit in (await search(scanner, "pelicans")).hits][-2:] == ["day-0", "long"]
+
+
+async def test_escaped_text_is_found(scanner: Scanner, tmp_path: Path):
+    made = Claude("s")
+    made.prompt("Größe 🐧")
+    made.lines = [json.dumps(json.loads(line)) for line in made.lines]
+    made.write(tmp_path / "claude")
+    assert [hit.snippet for hit in (await search(scanner, "🐧 GRÖSSE")).hits] == ["Größe 🐧"]
+
+
+async def test_a_search_that_runs_out_of_time_says_where_to_go_on(scanner: Scanner, tmp_path: Path):
+    write_days(tmp_path, 3)
+    cut = await search(replace(scanner, search_s=0), "pelicans")
+    assert cut.end.stopped_ms is not None
+    assert (len(cut.hits), len((await search(scanner, "pelicans", until_ms=cut.end.stopped_ms)).hits)) == (0, 3)
+
+
+async def test_transcripts_that_are_not_read_yet_or_damaged_are_reported(scanner: Scanner, tmp_path: Path):
+    made = Codex("packed")
+    made.start("pelicans")
+    path = made.write(tmp_path / "codex")
+    packed = path.rename(f"{path}.zst")
+    packed.write_bytes(zstd.compress(packed.read_bytes()))
+    assert (await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX))).end.loading
+    assert len((await search(scanner, "pelicans")).hits) == 1
+    os.truncate(packed, 30)
+    assert await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX)) == Found(
+        [], replace(WHOLE, unreadable=1)
+    )
+
+
+async def test_a_quick_search_takes_a_whole_step(scanner: Scanner):
+    start_s = trio.current_time()
+    await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX))
+    assert trio.current_time() - start_s >= scan.STEP_S
