@@ -5,7 +5,7 @@ reported.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -20,7 +20,7 @@ from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
 from node.sessions.transcripts import opencode_db, store
-from node.sessions.transcripts.reader import each_row, last_rows
+from node.sessions.transcripts.reader import ReadLines, each_row, last_rows
 from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.watcher import Watcher
 
@@ -120,12 +120,12 @@ class Conversations:
         )
         return await trio.to_thread.run_sync(build)
 
-    def all_rows(self, agent: str, session: str, skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
+    def all_rows(self, agent: str, session: str, read: ReadLines | None = None) -> Iterator[Row]:
         """Return the events of a session's own conversation, oldest first; the iterator blocks while it reads them.
 
-        Lines of a file for which ``skips`` is true are not parsed.
+        Of an agent that writes files of lines, only those are parsed that ``read`` chooses.
         """
-        return _all_rows(agent, self._paths(agent, session), skips)
+        return _all_rows(agent, self._paths(agent, session), read)
 
     def _path(self, agent: str, session: str) -> str | None:
         position = store.main_position(self.database.reader, agent, session)
@@ -140,9 +140,9 @@ class Conversations:
         return [path for path in dict.fromkeys(paths) if path]
 
 
-def _all_rows(agent: str, paths: list[str], skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
+def _all_rows(agent: str, paths: list[str], read: ReadLines | None = None) -> Iterator[Row]:
     is_database = agent == opencode_db.AGENT
-    files = [opencode_db.each_row(path) if is_database else each_row(agent, path, skips) for path in paths]
+    files = [opencode_db.each_row(path) if is_database else each_row(agent, path, read) for path in paths]
     rows = (row for row in heapq.merge(*files, key=lambda row: row.at_ms or 0) if not row.helper)
     return _last_versions(rows) if agent in FORMATS and FORMATS[agent].rewrites else rows
 

@@ -6,6 +6,7 @@ Each folder holds transcripts of Claude Code, such as ``~/.claude/projects/NAME`
 from __future__ import annotations
 
 import argparse
+import itertools
 import shutil
 import statistics
 import subprocess
@@ -60,6 +61,14 @@ def main() -> None:
         assert node.process is not None
         process = psutil.Process(node.process.pid)
         before = process.memory_info().rss
+        cpu_s, first_s = sum(process.cpu_times()[:2]), 0.0
+        for count in itertools.count(1):
+            start = time.perf_counter()
+            is_whole = not node.ask("session", "search", "zebraquux")["partial"]
+            first_s += time.perf_counter() - start
+            if is_whole or count == 10:
+                break
+        print(f"first: {first_s:.2f} s ({sum(process.cpu_times()[:2]) - cpu_s:.2f} s of the node's CPU), {count} tries")
         for query in QUERIES:
             compare(node, process, query)
         print(f"the node grew by {(process.memory_info().rss - before) / 1e6:.0f} MB")

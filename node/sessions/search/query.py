@@ -50,21 +50,19 @@ def words_of(text: str) -> list[str]:
 
 def line_filter(words: list[str]) -> Callable[[bytes], bool]:
     """Make a test of whether a line of JSON may have a text with all the words, which is cheaper than parsing it."""
-    pieces = [piece for word in words for piece in _ESCAPED.split(word) if piece]
-    encoded = [piece.encode() for piece in pieces]
+    pieces = [piece.encode() for word in words for piece in _ESCAPED.split(word) if piece]
 
     def may_match(line: bytes) -> bool:
-        if b"\\u" in line:
+        if all(map(line.lower().__contains__, pieces)) or b"\\u" in line:
             return True
-        if line.isascii() or _stays_when_folded(line.translate(None, _ASCII).decode(errors="replace")):
-            return all(map(line.lower().__contains__, encoded))
-        return _has_all(_folded(strip_hidden(line.decode(errors="replace"))), pieces)
+        return not line.isascii() and _may_change(line.translate(None, _ASCII).decode(errors="replace"))
 
     return may_match
 
 
-def _stays_when_folded(characters: str) -> bool:
-    return _folded(strip_hidden(characters)) == characters and not any(map(unicodedata.combining, characters))
+def _may_change(characters: str) -> bool:
+    """Return whether the characters beyond ASCII of a text can make it fold to more than its lower case in ASCII."""
+    return _folded(strip_hidden(characters)) != characters or any(map(unicodedata.combining, characters))
 
 
 def title_in(rows: Iterable[Row], redact: Redact) -> str | None:

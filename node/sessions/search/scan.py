@@ -16,6 +16,7 @@ from node.base.agents.transcript import BadLine, Row
 from node.base.messages.search import AskSearch, Hit, SearchEnd
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 from node.sessions.conversations import Conversations
+from node.sessions.search.prose_lines import ProseLines
 from node.sessions.search.query import last_match, line_filter, title_in, words_of
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts import store
@@ -47,6 +48,7 @@ class Scanner:
 
     conversations: Conversations
     search_s: float = SEARCH_S
+    _lines: ProseLines = field(default_factory=ProseLines)
     _reader: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(1))
 
     async def search(self, request: AskSearch) -> Found:
@@ -105,12 +107,17 @@ class Scanner:
         end_s: float,
     ) -> T:
         """Let a function read a session's events in the thread; unwanted lines may be left out."""
-        form = FORMATS.get(row.agent)
 
-        def skips(line: bytes) -> bool:
+        def lacks_prose(line: bytes) -> bool:
             _check_time(end_s)
-            # Without the last version of a message, an earlier one would count.
-            return form is not None and not form.rewrites and (form.lacks_prose(line) or not is_wanted(line))
+            return FORMATS[row.agent].lacks_prose(line)
+
+        def read(path: str) -> Iterator[bytes]:
+            for line in self._lines.read(path, lacks_prose):
+                _check_time(end_s)
+                # Without the last version of a message, an earlier one would count.
+                if FORMATS[row.agent].rewrites or is_wanted(line):
+                    yield line
 
         def in_time(events: Iterable[Row]) -> Iterator[Row]:
             for event in events:
@@ -118,7 +125,7 @@ class Scanner:
                 _check_time(end_s)
                 yield event
 
-        events = self.conversations.all_rows(row.agent, row.session, skips)
+        events = self.conversations.all_rows(row.agent, row.session, read)
         return await trio.to_thread.run_sync(work, in_time(events), limiter=self._reader)
 
 

@@ -14,7 +14,7 @@ import itertools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import BinaryIO, cast
@@ -66,6 +66,8 @@ BRIEF_BYTES_MAX = 256 << 10
 """
 
 PlaceOf = Callable[[str | None], Workspace]
+ReadLines = Callable[[str], Iterable[bytes]]
+"""Reads some lines of the transcript with a path."""
 _Freeze = Callable[[TranscriptReducer], TranscriptState]
 
 _START = ReadPosition("", "", "", False, 0, 0, 0, 0, 0, False, 0, b"", b"", 0, 0, 0, EMPTY)
@@ -242,26 +244,39 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     return list({row.message_id or at: row for at, row in enumerate(rows)}.values()) if form.rewrites else rows
 
 
-def each_row(agent: str, path: str, skips: Callable[[bytes], bool] | None = None) -> Iterator[Row]:
-    """Yield the events of a whole transcript file, not redacted; lines that are too long are left out, and those that
-    ``skips`` chooses.
+def each_line(path: str, offsets: Iterable[int] | None = None) -> Iterator[tuple[int, bytes]]:
+    """Yield the lines of a transcript file with their offsets, all or those at some ascending offsets; lines that are
+    too long are left out.
 
     Raises:
         OSError: The file cannot be read.
         BadLine: It is compressed, and damaged.
     """
-    parse, left, is_start = FORMATS[agent].parse, PACKED_BYTES_MAX, True
+    offset, is_start, end = 0, True, PACKED_BYTES_MAX if path.endswith(".zst") else sys.maxsize
     with open_transcript(path) as file:
-        lines = io.BufferedReader(cast("io.RawIOBase", file), BLOCK_BYTES) if file else io.BytesIO()
-        while left > 0 and (line := lines.readline(LINE_BYTES_MAX)):
-            left -= len(line) * path.endswith(".zst")
-            is_wanted = not (skips and skips(line)) and is_start and len(line) < LINE_BYTES_MAX
-            for one in line.splitlines() if is_wanted else ():
-                try:
-                    yield from parse(one)
-                except BadLine:
-                    yield from _salvaged(parse, one)
-            is_start = line.endswith(b"\n")
+        buffer_bytes = BLOCK_BYTES if offsets is None else io.DEFAULT_BUFFER_SIZE
+        lines = io.BufferedReader(cast("io.RawIOBase", file), buffer_bytes) if file else io.BytesIO()
+        if offsets is not None:
+            yield from ((lines.seek(one), lines.readline(LINE_BYTES_MAX)) for one in offsets)
+            return
+        while offset < end and (line := lines.readline(LINE_BYTES_MAX)):
+            if is_start and len(line) < LINE_BYTES_MAX:
+                yield offset, line
+            offset, is_start = offset + len(line), line.endswith(b"\n")
+
+
+def each_row(agent: str, path: str, read: ReadLines | None = None) -> Iterator[Row]:
+    """Yield the events of a whole transcript file, or of the lines that ``read`` chooses, not redacted.
+
+    It raises like :func:`each_line`.
+    """
+    parse = FORMATS[agent].parse
+    for line in read(path) if read else (line for _, line in each_line(path)):
+        for one in line.splitlines():
+            try:
+                yield from parse(one)
+            except BadLine:
+                yield from _salvaged(parse, one)
 
 
 def read_new(

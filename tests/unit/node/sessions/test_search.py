@@ -6,6 +6,7 @@ import json
 import os
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,7 @@ from node.base.messages.search import AskSearch, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
 from node.sessions.conversations import Conversations
 from node.sessions.search import scan
+from node.sessions.search.prose_lines import ProseLines
 from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
 from node.sessions.search.scan import Found, Scanner
 from node.sessions.show.turns import prose_in, redacted_prose
@@ -78,6 +80,7 @@ PIECES += ["<secret>", "~", "…", "...", " ", "\n", "user", "'", "\u200b", "\u0
 
 @given(st.lists(st.sampled_from(PIECES), max_size=6).map("".join), st.booleans(), st.integers(0, 90), st.integers(1, 9))
 @example("password=hunter2secret", True, 16, 6)
+@example("\n\u0301", False, 0, 2)
 def test_a_result_depends_only_on_the_redacted_text(text: str, from_raw: bool, start: int, length: int):
     redacted = redacted_prose(text, redact)
     source = text if from_raw else redacted
@@ -103,7 +106,9 @@ def test_skipping_lines_loses_no_words(tmp_path: Path):
     odd = made.write(tmp_path / "claude")
     for agent in ("claude", "codex"):
         for path in (tmp_path / agent).rglob("*.jsonl"):
-            every, kept = (list(each_row(agent, str(path), skips)) for skips in (None, FORMATS[agent].lacks_prose))
+            read = partial(ProseLines().read, lacks_prose=FORMATS[agent].lacks_prose)
+            every, kept, again = (list(each_row(agent, str(path), one)) for one in (None, read, read))
+            assert again == kept
             assert [text for row in kept for text in prose_in(row)] == [text for row in every for text in prose_in(row)]
             assert path != odd or [sum(len(row.results) for row in rows) for rows in (kept, every)] == [0, 1]
 
@@ -155,6 +160,16 @@ async def test_the_newest_matches_count_and_not_the_newest_sessions(
     assert [hit.session.session for hit in (await search(scanner, "pelicans")).hits][-2:] == ["day-0", "long"]
 
 
+async def test_a_transcript_that_grew_or_was_deleted_since_the_last_search(scanner: Scanner, tmp_path: Path):
+    made = Claude("s")
+    for text in ("one pelican", "two pelicans"):
+        made.prompt(text)
+        path = made.write(tmp_path / "claude")
+        assert [hit.snippet for hit in (await search(scanner, "pelican")).hits] == [text]
+    path.unlink()
+    assert await search(scanner, "pelican") == Found([], WHOLE)
+
+
 async def test_escaped_text_is_found(scanner: Scanner, tmp_path: Path):
     made = Claude("s")
     made.prompt("Größe 🐧")
@@ -177,7 +192,7 @@ async def test_transcripts_that_are_not_read_yet_or_damaged_are_reported(scanner
     packed = path.rename(f"{path}.zst")
     packed.write_bytes(zstd.compress(packed.read_bytes()))
     assert (await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX))).end.loading
-    assert len((await search(scanner, "pelicans")).hits) == 1
+    assert [len((await search(scanner, "pelicans")).hits) for _ in range(2)] == [1, 1]
     os.truncate(packed, 30)
     assert await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX)) == Found(
         [], replace(WHOLE, unreadable=1)
