@@ -128,8 +128,7 @@ class Conversations:
         return _all_rows(agent, self._paths(agent, session), read)
 
     def _path(self, agent: str, session: str) -> str | None:
-        position = store.main_position(self.database.reader, agent, session)
-        return None if position is None or position.helper else position.path
+        return store.main_path(self.database.reader, agent, session)
 
     def _paths(self, agent: str, session: str) -> list[str]:
         """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other

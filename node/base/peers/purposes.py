@@ -106,9 +106,7 @@ PURPOSE_KEEPER = Purpose(257, "exclusive claims", BRAKE, role="member")
 PURPOSE_RECORD = Purpose(260, "conversations and skills", READ, role="member", at_once=8, serve_s=600)
 PURPOSE_MEMORY = Purpose(261, "notes on projects", READ, role="member", at_once=16, serve_s=60)
 PURPOSE_PUBLISH = Purpose(262, "published index", own_only=False, serve_s=1_800)
-PURPOSE_SEARCH = Purpose(
-    265, "search in conversations", READ, at_once=8, serve_s=15, failure_words="refused", done_words="done"
-)
+PURPOSE_SEARCH = Purpose(265, "search in conversations", READ, at_once=8, serve_s=15)
 
 PURPOSES = tuple(one for one in globals().values() if isinstance(one, Purpose))
 

@@ -64,26 +64,30 @@ class Scanner:
         period_ms, may_match = range(request.since_ms, request.until_ms + 1), line_filter(words)
         hits: list[Hit] = []
         end = SearchEnd(None, 0, watcher.progress is not None)
+
+        def known(row: store.SessionRow) -> KnownSession:
+            return _as_listed(self.conversations.known(row), listed.get((row.agent, row.session)))
+
         for row in self._sessions() if words else ():
             if row.last_ms < (hits[-1].at_ms if len(hits) == request.limit else request.since_ms):
                 break
             await trio.lowlevel.checkpoint()
-            known = _as_listed(self.conversations.known(row), listed.get((row.agent, row.session)))
             search = partial(last_match, words=words, period_ms=period_ms, at_ms=row.last_ms, redact=redact)
-            found = None
+            found, title = None, None
             try:
                 _check_time(end_s)
-                if request.project in (None, known.project) and not self._began_after(row, request.until_ms):
+                is_chosen = request.project is None or request.project == known(row).project
+                if is_chosen and not self._began_after(row, request.until_ms):
                     found = await self._read(row, search, may_match, end_s)
-                if found and not known.title:  # None is stored for a short session that was old when it was first read.
+                # No title is stored for a short session that was old when it was first read.
+                if found and not (title := known(row).title):
                     title = await self._read(row, partial(title_in, redact=redact), lambda _: True, end_s)
-                    known = replace(known, title=title)
             except (OSError, BadLine):
                 end = replace(end, unreadable=end.unreadable + 1)
             except _OutOfTime:
                 return Found(hits, replace(end, stopped_ms=min(row.last_ms, request.until_ms)))
             if found:
-                hit = Hit(known, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
+                hit = Hit(replace(known(row), title=title), min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
                 hits = sorted([*hits, hit], key=lambda one: -one.at_ms)[: request.limit]
         return Found(hits, end)
 

@@ -310,6 +310,16 @@ def main_position(connection: Connection, agent: str, session: str) -> ReadPosit
     return _position(row) if row else None
 
 
+def main_path(connection: Connection, agent: str, session: str) -> str | None:
+    """Return the path of a session's own transcript, chosen like its position, whose state takes long to decode."""
+    path = connection.execute(
+        "SELECT path FROM files WHERE agent=? AND session=? AND NOT helper ORDER BY gone_ms IS NULL DESC, last_ms DESC "
+        "LIMIT 1",
+        (agent, session),
+    ).get
+    return _restored(path) if path else None
+
+
 def helper_positions(connection: Connection, agent: str, session: str) -> Iterator[ReadPosition]:
     """Yield the read positions of the transcripts of a session's sub-agents."""
     query = f"SELECT {_POSITION_COLUMNS} FROM files WHERE agent=? AND session=? AND helper"
