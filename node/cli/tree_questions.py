@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     _Result = TypeVar("_Result")
 
-_QUESTIONS = {
+QUESTIONS = {
     "untracked": ("may_send", "Send it?"),
     "needs_yes": ("may_share", "Send it?"),
     "setup": ("may_set_up", "Run it?"),
@@ -63,7 +63,7 @@ def with_questions(
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
                 args["may_install" if _agrees_to_install(refusal.message, console) else "must_not_install"] = True
                 continue
-            agreed, question = _QUESTIONS.get(str(refusal.reason), ("", ""))
+            agreed, question = QUESTIONS.get(str(refusal.reason), ("", ""))
             if (
                 not agreed
                 or agreed in args

@@ -148,6 +148,23 @@ def task(command: str, state: str = "running", **more: Any) -> dict[str, Any]:
     } | more
 
 
+def ready(kind: str, id_: str, title: str) -> dict[str, Any]:
+    """Make a row of ``ready``."""
+    place = {"node": "mini-id", "name": "mini", "project": "shop"}
+    return {"kind": kind, "id": id_, "title": title, "since": ago(30), "files_changed": 2} | place
+
+
+def part(text: str, tool: str | None = None, **more: Any) -> dict[str, Any]:
+    """Make a part of a turn."""
+    empty = dict.fromkeys(("at", "input", "diff", "result", "agent"))
+    return empty | {"kind": "call" if tool else "text", "text": text, "tool": tool, "ok": True} | more
+
+
+def turns(prompt: str, *parts: dict[str, Any]) -> list[dict[str, Any]]:
+    """Make a result of ``session.turns``."""
+    return [{"role": "user", "parts": [part(prompt)]}, {"role": "assistant", "parts": list(parts)}]
+
+
 def git(branch: str, **counts: int) -> dict[str, Any]:
     return {
         "branch": branch,
@@ -245,6 +262,9 @@ class RecordingClient(NodeClient):
         self.endless = {"terminal.view", "logs", "move"}
         self.answers: dict[str, Any] = {
             "job.list": {"jobs": []},
+            "ready": lambda _: state.ready,
+            "terminal.screen": {"cols": 80, "lines": []},
+            "task": lambda args: state.all_tasks().get(args["task"]) or task("gone", "done"),
             "tasks": lambda _: state.tasks,
             "peers": lambda _: state.peers,
             "hold.status": lambda _: {"holds": state.holds},

@@ -4,76 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from mesh.base.errors import MeshError
-from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.table import machine
-from node.cli.tui.client import NodeClient
-from node.cli.tui.dialogs import Confirmation, Dialog, Field, Form, Menu, MenuItem, Refusal
-from node.cli.tui.keys import Key, first_key
-from node.cli.tui.options import Options
-from node.cli.tui.state import FleetState, Row
-from node.cli.tui.tree import Entry, actions_of
+from node.cli.tui.calls import Host
+from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem, Refusal
+from node.cli.tui.keys import first_key
+from node.cli.tui.state import Row
+from node.cli.tui.task_actions import TaskActions
+from node.cli.tui.tree import Entry, actions_of, is_task
 from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", "claude", "codex")
 GOAL_ROWS = 10
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 _WITH_TEXT = ("say", "deny", "rename", "role")
-_LONG = {"move": "moving", "terminal.new": "opening"}
-"""Operations that may wait for a turn or a person, with their word in the bottom line."""
 _MOVE_QUESTIONS = {
     "untracked": ("untracked", "Send them?"),
     "unfinished": ("abandon", "Move it anyway?"),
     "needs_yes": ("merge", "Merge them?"),
 }
-
-
-class Host(Protocol):
-    """The parts of the app that actions use; they are described there."""
-
-    client: NodeClient
-    state: FleetState
-    options: Options
-    folder: str
-    inputs: int
-
-    @property
-    def list_keys(self) -> tuple[Key, ...]:
-        """The keys of the list or the overview."""
-
-    @property
-    def pane_size(self) -> tuple[int, int]:
-        """Columns and rows of the main pane."""
-
-    def tell(self, text: str, *, error: bool = False) -> None:
-        """Show a notice."""
-
-    async def ask(self, dialog: Dialog, then: Callable[[Any], object] | None = None) -> None:
-        """Show a dialog."""
-
-    async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
-        """Fill the main pane."""
-
-    def start(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Run something in the background."""
-
-    def expect(self, key: str, inputs: int) -> None:
-        """Enter a terminal or session, unless the user has gone on."""
-
-    def leave(self, entry: Entry) -> None:
-        """Close the pane if it shows an entry."""
-
-    def show_job(self, job: str, step: str = "", *, menu: bool = False) -> None:
-        """Open the page of a job."""
-
-    def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
-        """Return the request that the inspector shows in full, and whether there was time to read it."""
 
 
 def _id(row: Mapping[str, Any]) -> str:
@@ -89,11 +42,11 @@ def _why_not(do: str, entry: Entry) -> str:
     return f"{entry.name} has no action '{do}' now; . lists those that it has"
 
 
-class Actions:
+class Actions(TaskActions):
     """The actions. Each is bound to the row as it was when its key was pressed, whatever the list does meanwhile."""
 
     def __init__(self, app: Host) -> None:
-        self._app, self._state = app, app.state
+        super().__init__(app)
         self._goal = Field("text", "goal", needed=True, rows=GOAL_ROWS)
         """It outlives its form, so that a draft is kept until a job has it."""
 
@@ -129,51 +82,6 @@ class Actions:
         else:
             self._app.tell(reason, error=True)
 
-    def _named(self, entry: Entry) -> str:
-        return f"{entry.name} on {self._state.machine_name(entry.row)}"
-
-    def _call(
-        self,
-        operation: str,
-        args: Mapping[str, object],
-        then: str | Callable[[Any, int], object],
-        questions: Mapping[str, tuple[str, str]] = _QUESTIONS,
-    ) -> None:
-        """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
-        ``inputs`` at its start.
-        """
-        app, inputs = self._app, self._app.inputs
-
-        async def work() -> None:
-            try:
-                result = await self._exchange(operation, args)
-            except (MeshError, OSError) as error:
-                question = questions.get(error.reason) if isinstance(error, NodeError) else None
-                # A question must not appear under the fingers of someone who has gone on typing.
-                if question and question[0] not in args and app.inputs == inputs:
-                    await app.ask(
-                        Confirmation("Confirm", f"{str(error).rstrip('.')}. {question[1]}"),
-                        lambda _: self._call(operation, {**args, question[0]: True}, then, questions),
-                    )
-                else:
-                    app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
-                return
-            app.tell(then) if isinstance(then, str) else then(result, inputs)
-
-        app.start(work)
-
-    async def _exchange(self, operation: str, args: Mapping[str, object]) -> Any:
-        under_way = self._state.under_way if operation in _LONG else []
-        under_way.append(word := _LONG.get(operation, operation))
-        try:
-            async with self._app.client.open(operation, args) as exchange:
-                async for event, _ in exchange.events():
-                    if event.get("kind") in ("note", "warning"):
-                        self._app.tell(str(event.get("text")))
-            return exchange.result
-        finally:
-            under_way.remove(word)
-
     async def _do_open(self, entry: Entry) -> None:
         if entry.row.get("terminal"):
             await self._app.open_pane("terminal", entry)
@@ -206,9 +114,12 @@ class Actions:
             self._app.expect(entry.key, inputs)
 
     async def _do_show(self, entry: Entry) -> None:
-        await self._app.open_pane(
-            "task" if entry.row.get("task") and not entry.row.get("terminal") else "conversation", entry
-        )
+        if entry.kind == "item":
+            await self._app.open_pane("inbox", entry)
+        elif entry.kind == "ready" and not entry.row.get("task"):
+            self._app.show_job(entry.row["job"])
+        else:
+            await self._app.open_pane("task" if is_task(entry) else "conversation", entry)
 
     async def _do_diff(self, entry: Entry) -> None:
         await self._app.open_pane("diff", entry)
@@ -250,6 +161,10 @@ class Actions:
         await self._app.ask(Form(f"Record {self._named(entry)}", "record", fields, about), start)
 
     async def _do_say(self, entry: Entry) -> None:
+        if is_task(entry):
+            await self._say_to_task(entry)
+            return
+
         def said(found: Row, _: int) -> None:
             text = f"{found['state']}: your message to {self._named(entry)}" + (
                 f": {found['reason']}" if found["reason"] else ""
@@ -400,9 +315,7 @@ class Actions:
     async def _do_kill(self, entry: Entry) -> None:
         row = entry.row
         operation, args = (
-            ("cancel", {"task": row["task"]})
-            if row.get("task") and not row.get("terminal")
-            else ("terminal.kill", {"terminal": _id(row)})
+            ("cancel", {"task": row["task"]}) if is_task(entry) else ("terminal.kill", {"terminal": _id(row)})
         )
         question = Confirmation("End", f"End {self._named(entry)} with all its processes?", "x")
         await self._app.ask(
@@ -413,6 +326,10 @@ class Actions:
         )
 
     async def _do_rm(self, entry: Entry) -> None:
+        if entry.kind == "ready":
+            self._dismiss(entry)
+            return
+
         def removed(found: Row, _: int) -> None:
             self._app.leave(entry)
             aside = (
@@ -490,20 +407,11 @@ class Actions:
         ]
         self._app.tell(text + (f"; not heard of: {', '.join(missing)}" if missing else ""))
 
-    def _machines(self) -> dict[str, Row]:
-        """Return this machine and the user's live ones by their shown names."""
-        state = self._state
-        live = sorted(
-            (peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"]
-        )
-        return {state.machine_name(row): row for row in ({"node": state.me["id"], "name": state.me["name"]}, *live)}
-
     async def new(self, entry: Entry | None) -> None:
         """Ask for a new terminal; it starts in the folder of the chosen session if that is on this machine, else in the
         current one.
         """
-        machines, row = self._machines(), entry.row if entry else {}
-        folder = (row.get("node") == self._state.me["id"] and row.get("cwd")) or self._app.folder
+        machines, folder = self._machines(), self._folder(entry)
         here, *others = machines
         agent = "agent", AGENTS[1:]
         fields = [
@@ -533,11 +441,7 @@ class Actions:
                 "node": None if values["node"] == here else machine(machines[values["node"]]),
                 "there": values["there"].startswith("that"),
             }
-            args |= {
-                "cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))),
-                "cols": cols,
-                "rows": rows,
-            }
+            args |= {"cwd": self._path(values["cwd"]), "may_ask": True, "cols": cols, "rows": rows}
             self._app.tell(f"opening a terminal on {values['node']}")
             self._call("terminal.new", args, created)
 
@@ -565,7 +469,7 @@ class Actions:
                 self._app.show_job(job["job"])
 
         def start(values: dict[str, str]) -> None:
-            values["cwd"] = os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"])))
+            values["cwd"] = self._path(values["cwd"])
             self._call("job.start", {name: value for name, value in values.items() if value}, started)
 
         await self._app.ask(

@@ -30,20 +30,23 @@ from node.cli.tui.messages import ClosePane, Notice, ShowPane
 from node.cli.tui.navigation import Navigation
 from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
-from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_watch
+from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_ready, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
 
 if TYPE_CHECKING:
     from node.cli.tui.actions import Actions
     from node.cli.tui.dialogs import Dialog
     from node.cli.tui.panes.pane import Act
+    from node.cli.tui.preview import Preview
 
 DRAW_S = 1.0
 """Shortest time between two drawings of the list that no key has caused."""
 READ_S = 0.5
 """Time for which a request must have been on the screen before a key allows it, so that it is the one that was read."""
-RECENT_WAIT_S = 0.15
-"""Time for which the cursor rests on a session before its last events are fetched."""
+PREVIEW_WAIT_S = 0.15
+"""Time for which the cursor rests on an entry before its conversation, picture or output is fetched."""
+BESIDE_FROM = 110
+"""Columns from which the list stays beside a pane; on a narrower screen the pane gets all of them."""
 NOTICE_LINES_MAX = 4
 LOW_ROWS = 10
 """Least height of the inspector below the graph, with its border and the line of hints."""
@@ -124,13 +127,15 @@ class FleetApp(App[None], inherit_bindings=False):
         self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
         self._notice: Notice | None = None
         self._changed = asyncio.Event()
-        self._after_prefix = self._list_hidden = self._inspector_hidden = self._overview = False
+        self._after_prefix = self._details = self._inspector_hidden = self._overview = False
+        self._list_hidden: bool | None = None
         self._list_width: int | None = None
         self._title = ""
         self._inspected: str | None = None
         self._expected: tuple[str, int] | None = None
         self._request: tuple[Row, float] | None = None
-        self._recent: tuple[str | None, object, list[Row]] = None, None, []
+        self._previewed: str | None = None
+        self._preview: Preview | None = None
 
     def compose(self) -> ComposeResult:
         """Lay out the three places."""
@@ -166,6 +171,7 @@ class FleetApp(App[None], inherit_bindings=False):
         self.start(partial(run_watch, self.client, "fleet", {"all": True}, self._take_rows), "node")
         self.start(partial(run_watch, self.client, "inbox", INBOX_ARGS, self._take_inbox), "node")
         self.start(partial(run_poll, self.client, self.state, self._polled), "node")
+        self.start(partial(run_ready, self.client, self.state, self.draw), "node")
         if self.looks_nearby:
             self.start(partial(run_watch, self.client, "pair.nearby", {}, self._take_nearby), "node")
 
@@ -201,11 +207,24 @@ class FleetApp(App[None], inherit_bindings=False):
         if accent != self.options.accent:
             self.sidebar.refresh()
 
-    async def _fetch_recent(self, key: str, mark: object, session: str) -> None:
-        await asyncio.sleep(RECENT_WAIT_S)
-        with suppress(MeshError, OSError):
-            self._recent = key, mark, await self.client.call("session.recent", {"session": session})
-            self._draw_inspector()
+    def _follow_preview(self, entry: Entry | None) -> None:
+        """Read only what the inspector shows."""
+        if (key := entry.key if entry else None) != self._previewed:
+            self._previewed, self._preview = key, None
+            self.workers.cancel_group(self, "preview")
+            if key is not None:
+                self.call_after_refresh(self.start, partial(self._run_preview, key), "preview")
+
+    async def _run_preview(self, key: str) -> None:
+        await asyncio.sleep(PREVIEW_WAIT_S)
+        from node.cli.tui.preview import Preview
+
+        if key == self._previewed:
+            preview = self._preview = Preview(self.client)
+            await preview.run(lambda: self.sidebar.chosen if preview is self._preview else None, self._draw_inspector)
+
+    def _preview_lines(self, columns: int, rows: int) -> list[Line]:
+        return self._preview.lines(columns, rows) if self._preview else []
 
     # Drawing
 
@@ -224,18 +243,26 @@ class FleetApp(App[None], inherit_bindings=False):
                 self.call_later(self._enter_expected)
 
     @property
+    def _hides_list(self) -> bool:
+        return self.size.width < BESIDE_FROM if self._list_hidden is None else self._list_hidden
+
+    @property
     def _columns(self) -> int:
         """Width of the list with its border; 0 while it is hidden, which it is only behind a pane."""
+        return 0 if self.pane and self._hides_list else self._list_columns
+
+    @property
+    def _list_columns(self) -> int:
         wanted = max(
             WIDTH_MIN,
             min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4))),
         )
-        return 0 if self.pane and self._list_hidden else min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
+        return min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
 
     @property
     def pane_size(self) -> tuple[int, int]:
-        """Columns and rows of the main pane."""
-        return max(1, self.size.width - self._columns), max(1, self.size.height - 1)
+        """Columns and rows that a pane has or would get."""
+        return max(1, self.size.width - (0 if self._hides_list else self._list_columns)), max(1, self.size.height - 1)
 
     @property
     def _shows_graph(self) -> bool:
@@ -282,7 +309,7 @@ class FleetApp(App[None], inherit_bindings=False):
         size = (
             (self.size.width - 2, self._low_rows - 2)
             if self._overview
-            else (self.pane_size[0] - 2, self.pane_size[1] - 1)
+            else (max(1, self.size.width - self._columns) - 2, max(1, self.size.height - 1) - 1)
         )
         items = (
             self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
@@ -296,6 +323,8 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._inspected != self.sidebar.cursor:
             self._inspected = self.sidebar.cursor
             self.inspector.scroll_to(y=0, animate=False, immediate=True)
+        has_preview = not (self.pane or self._details or self._overview or self._inspector_hidden)
+        self._follow_preview(entry if has_preview and entry and entry.kind not in ("group", "item") else None)
         if self.pane is not None:
             return
         if entry is None or entry.kind == "group":
@@ -303,20 +332,8 @@ class FleetApp(App[None], inherit_bindings=False):
                 overview_lines(entry, self.sidebar.entries, self.view, size[0], away_names(self.state.peers))
             )
             return
-        row, (key, mark, recent) = entry.row, self._recent
-        if (
-            entry.kind == "session"
-            and row["session"]
-            and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"]))
-        ):
-            self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
-            self.workers.cancel_group(self, "recent")
-            self.start(partial(self._fetch_recent, key, mark, row["session"]), "recent")
-        self.inspector.show(
-            inspector_lines(
-                entry, self.state, recent if key == entry.key else [], size, self._now(), low=self._overview
-            )
-        )
+        preview = self._preview_lines if has_preview else None
+        self.inspector.show(inspector_lines(entry, self.state, preview, size, self._now(), low=self._overview))
 
     def _draw_bottom(self) -> None:
         entry, columns = self.sidebar.chosen, self.size.width
@@ -362,8 +379,15 @@ class FleetApp(App[None], inherit_bindings=False):
                     columns,
                 )
             ]
-        allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]] if entry else []
-        return [keys.list_hints(["show"] if entry and entry.kind == "job" else allowed, columns, self.list_keys)]
+        return [keys.list_hints(self._allowed(entry), columns, self.list_keys)]
+
+    def _allowed(self, entry: Entry | None) -> list[str]:
+        """List the actions of an entry for hints and help, which do not suggest allowing a dangerous call."""
+        if entry is None or entry.kind == "job":
+            return ["show"] * bool(entry)
+        allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]]
+        items = self.state.items_of(entry.row) if "allow" in allowed else []
+        return [do for do in allowed if do != "allow" or not (items and items[0].get("dangerous"))]
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a notice until the next key."""
@@ -386,12 +410,9 @@ class FleetApp(App[None], inherit_bindings=False):
         await self._fill(kind, subject, (kind, entry))
 
     async def on_show_pane(self, wish: ShowPane) -> None:
-        """Go from one pane of jobs to the next."""
-        await self._fill(
-            wish.kind,
-            wish.subject,
-            (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge", "models") else "jobs", None),
-        )
+        """Go from one pane to the next; Esc in the list later leads to the page that it belongs to."""
+        page = {"job": "jobs", "worker": "jobs", "conversation": "search"}.get(wish.kind, wish.kind)
+        await self._fill(wish.kind, wish.subject, (page, None))
 
     async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
         create, entry = (
@@ -426,8 +447,9 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def on_act(self, act: Act) -> None:
         """Do what a pane asks for with a session or task, whether the list shows it or not."""
-        entry = find_entry(self.state, act.subject)
-        if entry is None:
+        if act.do == "help":
+            await self._press_help("")
+        elif (entry := find_entry(self.state, act.subject)) is None:
             self.tell("no session or task in the fleet belongs to this", error=True)
         elif act.do == "actions":
             await self.actions.menu(entry)
@@ -441,6 +463,8 @@ class FleetApp(App[None], inherit_bindings=False):
         allowed = {one["do"] for one in actions_of(entry, self.state) if not one["refused"]}
         if entry.kind == "job":
             self.show_job(entry.row["job"], entry.row["step"])
+        elif entry.kind == "ready" and "diff" in allowed:
+            await self.open_pane("diff", entry)
         elif "open" in allowed and entry.row.get("terminal"):
             await self.open_pane("terminal", entry)
         elif entry.status == "needs_you" and entry.kind != "subagent" and self.state.items_of(entry.row):
@@ -457,6 +481,18 @@ class FleetApp(App[None], inherit_bindings=False):
         """
         self._expected = key, inputs
         self.call_later(self._enter_expected)
+
+    def show_task(self, task: Row, inputs: int) -> None:
+        """Show the output of a new task, unless the user has gone on to something else since ``inputs``."""
+
+        async def show() -> None:
+            if inputs == self.inputs and not self._dialog:
+                await self.open_pane("task", find_entry(self.state, task))
+            else:
+                self.tell(f"started on {task['name']}")
+                self.draw()
+
+        self.call_later(show)
 
     async def _enter_expected(self) -> None:
         if self._expected is None or self._expected[1] != self.inputs:
@@ -635,6 +671,15 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _press_new(self, _: str) -> None:
         await self.actions.new(self.sidebar.chosen)
 
+    async def _press_run(self, _: str) -> None:
+        await self.actions.run(self.sidebar.chosen)
+
+    async def _press_delegate(self, _: str) -> None:
+        await self.actions.delegate(self.sidebar.chosen)
+
+    async def _press_details(self, _: str) -> None:
+        self._details = not self._details
+
     async def _press_goal(self, _: str) -> None:
         await self.actions.goal(self.sidebar.chosen, self.sidebar.entries)
 
@@ -656,7 +701,7 @@ class FleetApp(App[None], inherit_bindings=False):
         await self.actions.hold()
 
     async def _press_sidebar(self, _: str) -> None:
-        self._list_hidden = not self._list_hidden
+        self._list_hidden = not self._hides_list
         if self.pane is None:
             self.tell(f"the list {'is hidden' if self._list_hidden else 'stays'} beside a pane")
 
@@ -666,21 +711,21 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def _press_reconnect(self, _: str) -> None:
         self._connect()
-        self._recent = None, None, []
+        self._follow_preview(None)
         if self.pane is not None and self._opened is not None:
             await self.open_pane(self._opened[0], self._opened[1] and (self.sidebar.chosen or self._opened[1]))
 
     async def _press_help(self, _: str) -> None:
         from node.cli.tui.dialogs import Help
 
-        pane = (
-            (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
-        )
-        await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.list_keys)))
+        name = type(self.pane).__name__.removesuffix("Pane").lower()
+        pane = (f"In the {name} pane", getattr(self.pane, "HELP", ())) if self.pane else None
+        prefix, allowed = self.options.prefix.name, [] if self.pane else self._allowed(self.sidebar.chosen)
+        await self.ask(Help(lambda columns: keys.help_lines(prefix, pane, columns, self.list_keys, allowed)))
 
     async def _press_pair(self, _: str) -> None:
         if self.state.under_way:
-            self.tell(f"the screen is still {self.state.under_way[0]} a session; add the machine afterwards")
+            self.tell(f"the screen is still {self.state.under_way[0]}; add the machine afterwards")
             return
         self.wants_pairing = True
         self.exit()
@@ -692,7 +737,7 @@ class FleetApp(App[None], inherit_bindings=False):
         from node.cli.tui.dialogs import Confirmation
 
         text = (
-            f"The screen is still {' and '.join(sorted(set(self.state.under_way)))} a session; "
+            f"The screen is still {' and '.join(sorted(set(self.state.under_way)))}; "
             "leaving interrupts that as Ctrl-C would. Leave?"
         )
         await self.ask(Confirmation("Leave", text), lambda _: self.exit())

@@ -31,7 +31,7 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
         return spread(
             [(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns
         )
-    right[:0] = [(f"{state.under_way[0]}…", "yellow"), _GAP] if state.under_way else []
+    right[:0] = [(f"{state.under_way[0].split()[0]}…", "yellow"), _GAP] if state.under_way else []
     right[:0] = [(f" {held} ", "bold yellow reverse"), _GAP] if (held := state.held()) else []
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1

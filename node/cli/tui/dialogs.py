@@ -17,6 +17,7 @@ from textual.content import Content
 from textual.screen import ModalScreen
 
 from mesh.base.printable import escaped
+from node.cli.tui.keys import spelled
 from node.cli.tui.lines import Line, LinesView, Span, accent_of, border_colour, clipped, folded, spread, width_of_line
 
 COLUMNS = 80
@@ -105,12 +106,14 @@ def _paragraph(text: str, columns: int) -> list[Line]:
 
 class Confirmation(Dialog):
     """A question that ``y`` confirms, or the key that asked it; arrows scroll, and every other key
-    declines, Enter too.
+    declines, Enter too. With ``takes_no``, ``n`` is an answer of its own, False.
     """
 
-    def __init__(self, heading: str, text: str, again: str = "") -> None:
-        super().__init__(heading, f"y{f' or {again}' * bool(again)} yes · Esc no")
-        self._text, self._yes = text, {"y", again}
+    def __init__(self, heading: str, text: str, again: str = "", *, takes_no: bool = False) -> None:
+        no = "n no · Esc cancel" if takes_no else "Esc no"
+        super().__init__(heading, f"y{f' or {again}' * bool(again)} yes · {no}")
+        self._text = text
+        self._answers = {"y": True, again: True} | ({"n": False} if takes_no else {})
 
     def lines(self, columns: int) -> list[Line]:
         """Show the question in full."""
@@ -121,7 +124,7 @@ class Confirmation(Dialog):
         if key in ("down", "up"):
             self.view.scroll_relative(y=_STEPS[key], animate=False, immediate=True)
         else:
-            self.close(key in self._yes or None)
+            self.close(self._answers.get(key))
 
 
 class Refusal(Dialog):
@@ -361,9 +364,10 @@ class Menu(Dialog):
     def lines(self, columns: int) -> list[Line]:
         """Show the actions, and below them why the chosen one is refused."""
         lines: list[Line] = []
+        width = max(len(item.key) for item in self._items) + 2
         for at, item in enumerate(self._items):
             line = spread(
-                [(f" {item.key:<4}", "cyan"), (item.label, "dim" if item.refused else "")],
+                [(f" {item.key:<{width}}", "cyan"), (item.label, "dim" if item.refused else "")],
                 [("not now " * bool(item.refused), "dim")],
                 columns,
             )
@@ -374,7 +378,7 @@ class Menu(Dialog):
 
     def press(self, key: str) -> None:
         """Move, or choose."""
-        by_key = [at for at, item in enumerate(self._items) if item.key == {"tab": "Tab"}.get(key, key)]
+        by_key = [at for at, item in enumerate(self._items) if item.key == spelled(key)]
         if key == "enter" or by_key:
             self.click(by_key[0] if by_key else self._at)
         elif key in ("q", "."):

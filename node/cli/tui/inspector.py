@@ -1,10 +1,10 @@
-"""Lines of the inspector, which fills the main pane while the list has the keys: all that is known of the
-chosen entry.
+"""Lines of the inspector, which fills the main pane while the list has the keys: what the chosen entry asks, its
+figures, and its conversation, picture or output.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import accumulate, zip_longest
 from typing import Any
@@ -26,6 +26,9 @@ TWO_COLUMNS_FROM = 72
 VALUE_LINES_MAX = 4
 REQUEST_LINES_MAX = 8
 """Lines of a request that the inspector shows; a longer one is read and allowed in the inbox pane."""
+
+_WARNINGS = ("stale", "health", "quota", "reason")
+"""Details that stand above the preview."""
 
 Field = tuple[str, str | None]
 
@@ -52,41 +55,94 @@ def fits(item: Mapping[str, Any], columns: int, rows: int) -> bool:
     return bool(item["complete"]) and len(request_lines(item, columns)) <= min(REQUEST_LINES_MAX, rows - 3)
 
 
+def figures(row: Mapping[str, Any]) -> list[str]:
+    """Return those of cost, context and model that are known."""
+    cost, context = row.get("cost_usd"), row.get("context_pct")
+    known = cost is not None and cost_text(cost), context is not None and f"context {context_text(context)}"
+    return [text for text in (*known, row.get("model")) if text]
+
+
 def inspector_lines(
-    entry: Entry, state: FleetState, recent: Sequence[Row], size: tuple[int, int], now_s: float, *, low: bool = False
+    entry: Entry,
+    state: FleetState,
+    preview: Callable[[int, int], list[Line]] | None,
+    size: tuple[int, int],
+    now_s: float,
+    *,
+    low: bool = False,
 ) -> list[Line]:
-    """Format an entry for a place of some columns and rows, if it is ``low`` in two columns; ``recent`` has the last
-    events of a session.
+    """Format an entry for a place of some columns and rows, if it is ``low`` in two columns.
+
+    ``preview`` formats its conversation, picture or output for the room that is left. The details follow as far as
+    they fit; without a preview all of them.
     """
     columns, rows = size
     row, glyph, table = entry.row, glyph_of(entry), _two_tables if low and columns >= TWO_COLUMNS_FROM else _table
     if entry.kind == "job":
         return [clipped([glyph, (" " + entry.name, "bold")], columns), (), *table(row["fields"], columns)]
-    status = (
-        task_report.state(row)
-        if entry.kind == "task"
-        else f"{entry.status if entry.subagent else status_of(row)} {_ago((entry.subagent or row)['since'], now_s)}"
-    )
-    lines = [spread([glyph, (" " + entry.name, "bold")], [(status, glyph[1])], columns), ()]
-    if entry.subagent is not None:
-        return lines + table(_of_subagent(entry.subagent, row), columns)
-    if items := state.items_of(row):
-        lines += request_lines(items[0], columns)[:REQUEST_LINES_MAX]
-        lines += [((part, "yellow"),) for part in folded(_how(items, columns, rows), columns)] + [()]
-    elif row.get("waiting_for"):
-        lines += [((part, "bold"),) for part in folded(row["waiting_for"], columns)[:VALUE_LINES_MAX]] + [()]
+    lines = [spread([glyph, (" " + entry.name, "bold")], [(_status(entry, now_s), glyph[1])], columns)]
+    if preview is not None:
+        facts = [state.machine_name(row), *figures(row), row.get("project")]
+        lines.append(clipped([(" · ".join(filter(None, facts)), "dim")], columns))
+    asked = _asked(entry, state, columns, rows)
+    lines += [(), *asked] if asked else []
+    fields = list(_fields(entry, state, now_s))
+    if preview is None:
+        return [*lines, (), *table(fields, columns)]
+    warnings = _table([one for one in fields if one[0] in _WARNINGS], columns)
+    shown_lines = preview(columns, rows - len(lines) - len(warnings))
+    if not shown_lines:
+        return [*lines, (), *table(fields, columns)]
+    lines += warnings + shown_lines
+    rest = (one for one in fields if one[0] not in (*_WARNINGS, "last said", "what", "message"))
+    details = (_two_tables if columns >= TWO_COLUMNS_FROM else _table)(rest, columns)
+    return [*lines, _rule("details", columns), *details] if len(lines) + len(details) < rows else lines
+
+
+def _rule(title: str, columns: int) -> Line:
+    return ((f"─ {title} ".ljust(columns, "─")[:columns], "dim"),)
+
+
+def titled(title: str, lines: list[Line], columns: int, rows: int) -> list[Line]:
+    """Put the last lines that fit below a rule with a title; nothing if there are none."""
+    return [_rule(title, columns), *lines[1 - rows :]] if lines else []
+
+
+def _status(entry: Entry, now_s: float) -> str:
     if entry.kind == "task":
-        fields = task_report.details(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
-        return lines + table(
-            [one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"], columns
-        )
-    lines += table(_of_session(row, state, now_s), columns)
-    events = [
-        [(f"{_ago(event['at'], now_s):>3} {event['kind']:<{LABEL_COLUMNS - 5}} ", "dim"), (event["text"], "")]
-        for event in recent
-        if event["kind"] != "ended"
-    ]
-    return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
+        return "applied" if entry.row.get("applied_in") else task_report.state(entry.row)
+    word = {"item": entry.status, "ready": "ready", "subagent": entry.status}.get(entry.kind)
+    if word is None:
+        word = status_of(entry.row) if entry.status == entry.row["status"] else entry.status
+    return f"{word} {_ago((entry.subagent or entry.row)['since'], now_s)}"
+
+
+def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Line]:
+    """Format what an entry waits for, and the keys that answer it."""
+    row = entry.row
+    if entry.subagent is not None:
+        return []
+    if entry.kind == "ready":
+        changed = f"{counted(row['files_changed'], 'file')} changed. " if row["files_changed"] else ""
+        how = "Enter reviews, Y applies, X dismisses" if row.get("task") else "Enter opens the job; there d reviews, A accepts"
+        return [((part, "yellow"),) for part in folded(changed + how, columns)]
+    if items := state.items_of(row):
+        how = "Enter shows all of it, to answer it" if entry.kind == "item" else _how(items, columns, rows)
+        style = "bold red" if items[0].get("dangerous") else "yellow"
+        return request_lines(items[0], columns)[:REQUEST_LINES_MAX] + [((one, style),) for one in folded(how, columns)]
+    return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
+
+
+def _fields(entry: Entry, state: FleetState, now_s: float) -> Iterable[Field]:
+    row = entry.row
+    if entry.subagent is not None:
+        return _of_subagent(entry.subagent, row)
+    if entry.kind == "session":
+        return _of_session(row, state, now_s)
+    if "transitions" not in row:
+        return [("what", row.get("title")), ("machine", state.machine_name(row)), ("project", row.get("project"))]
+    fields = task_report.details(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
+    return [one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"]
 
 
 def overview_lines(
@@ -95,8 +151,8 @@ def overview_lines(
     """Format a group, or say what to do with an empty list, unless some machines are away."""
     if group is None:
         empty = shown(unheard_note(away, "sessions")) or (
-            "No sessions yet.\n\nn opens a terminal with a shell or an agent. "
-            "Agents that you start elsewhere appear by themselves."
+            "No sessions yet.\n\nn opens a terminal with a shell or an agent.\nD hands a prompt to another machine, "
+            "! a command.\nG starts a job from a goal.\n\nAgents that you start elsewhere appear by themselves."
         )
         return [
             ((part, ""),)
@@ -107,7 +163,8 @@ def overview_lines(
     total = (
         f"{group.hidden} folded away"
         if group.hidden
-        else totals_line(sessions) or counted(len(below), "job" if group.key == "group/jobs" else "task")
+        else totals_line(sessions)
+        or counted(len(below), {"group/jobs": "job", "group/tasks": "task"}.get(group.key, "item"))
     )
     return [
         spread([(group.name, "bold")], [(group.aside, "cyan")], columns),
@@ -122,7 +179,8 @@ def _how(items: Sequence[Row], columns: int, rows: int) -> str:
         return str(item.get("how") or "this cannot be answered on this machine")
     if item["kind"] == "question":
         return f"y answers, N declines{more}"
-    return ("y allows, N denies" if fits(item, columns, rows) else "y shows all of it, N denies") + more
+    yes = "y allows" if fits(item, columns, rows) else "y shows all of it"
+    return (f"Dangerous: N denies, {yes}" if item.get("dangerous") else f"{yes}, N denies") + more
 
 
 def _table(fields: Iterable[Field], columns: int) -> list[Line]:
@@ -152,7 +210,7 @@ def _two_tables(fields: Iterable[Field], columns: int) -> list[Line]:
 
 def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iterator[Field]:
     yield "stale", f"{state.machine_name(row)} was last heard {age(row['age_s'])} ago" if row["stale"] else None
-    yield "title", row.get("title") if row.get("terminal_name") or row.get("role") else None
+    yield "title", row.get("title") if row.get("title") != name_of(row) else None
     yield "role", row.get("role")
     yield "doing", row.get("doing")
     yield "last said", row.get("last_words") if row["status"] != "needs_you" else None

@@ -46,17 +46,23 @@ KEYS: tuple[Key, ...] = (
     Key("do:compact", "c", "", "compact the conversation"),
     Key("do:show", "m", "m", "read the conversation"),
     Key("do:diff", "d", "D", "read the diff"),
+    Key("do:apply", "Y", "", "apply the changes to your work tree"),
+    Key("do:undo", "u", "", "undo that"),
+    Key("details", "=", "", "details in place of the conversation, or back"),
     Key("do:record", "R", "", "record the session's highlights"),
     Key("new", "n", "c", "new terminal"),
+    Key("delegate", "D", "A", "hand a prompt to an agent on another machine"),
+    Key("run", "!", "!", "run a command on another machine"),
     Key("goal", "G", "g", "start a job from a goal"),
     Key("do:rename", ",", ",", "rename the terminal"),
     Key("do:role", "ctrl+r", "ctrl+r", "set the session's role"),
     Key("do:restart", "", "R", "restart it; an agent resumes"),
     Key("do:kill", "x", "x", "end it; x again confirms"),
-    Key("do:rm", "X", "X", "remove it"),
+    Key("do:rm", "X", "X", "remove it, or dismiss a result"),
     Key("close_all", "", "Q", "end all terminals of this machine"),
     Key("hold", "h", "H", "put the fleet on hold, or end the hold; y confirms"),
-    Key("search", "/", "", "search"),
+    Key("search", "/", "", "search the list"),
+    Key("page:search", "F", "F", "find words in the conversations of all machines"),
     Key("group", "g", "", "group by project, machine or status"),
     Key("sort", "s", "", "sort by name, status, activity, cost or context"),
     Key("status", "f", "", "only one status"),
@@ -74,7 +80,7 @@ KEYS: tuple[Key, ...] = (
     Key("page:profile", "P", "P", "profile of this folder's repository"),
     Key("page:lessons", "L", "L", "lessons of this folder's repository"),
     Key("page:models", "O", "O", "models of jobs"),
-    Key("sidebar", "", "s", "hide or show the list"),
+    Key("sidebar", "", "s", "hide or show the list beside a pane"),
     Key("inspector", "I", "", "hide or show the inspector"),
     Key("width", "< >", "< >", "make the list narrower or wider"),
     Key("reconnect", "r", "r", "reconnect now"),
@@ -107,7 +113,7 @@ MEANINGS = (
     ("context", "share of the model's window that is used"),
     ("cost", "estimate from list prices, in US dollars"),
     ("12 ms", "round trip to the session's machine"),
-    ("2 wait", "inbox items, and sessions that need you without one"),
+    ("2 wait", "inbox items, jobs to accept and results to apply"),
     ("HELD", "nothing new starts here, or of the named project"),
 )
 STATUS_MEANINGS = {
@@ -137,7 +143,18 @@ PREFIX_HINTS = (
     ("menu", "actions"),
     ("help", "help"),
 )
-_LIST_HINTS = (("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave"))
+_LIST_HINTS = (
+    ("new", "new"),
+    ("delegate", "delegate"),
+    ("run", "run"),
+    ("goal", "goal"),
+    ("page:inbox", "inbox"),
+    ("page:search", "find"),
+    ("quit", "leave"),
+)
+_STARTING = ("new", "delegate", "run", "goal")
+_FIRST = ("allow", "deny", "say", "apply", "undo", "show", "diff")
+"""Actions whose keys lead the help, if the chosen row has them."""
 _OVERVIEW_HINTS = (("pan", "pan"), ("inspector", "inspector"), ("fold", "fold"), ("search", "search"), ("back", "back"))
 
 
@@ -171,34 +188,48 @@ def hint_line(
 
 def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key]) -> Line:
     """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
-    of_row = [
-        ("enter", "go there"),
-        *((f"do:{do}", do) for do in ("allow", "deny", "say") if do in allowed),
-        ("menu", "actions"),
-    ]
+    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in allowed if do in _FIRST[:5]), ("menu", "actions")]
     return hint_line(
         [*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table
     )
 
 
 def help_lines(
-    prefix: str, pane: tuple[str, Sequence[tuple[str, str]]] | None, columns: int, table: Sequence[Key] = KEYS
+    prefix: str,
+    pane: tuple[str, Sequence[tuple[str, str]]] | None,
+    columns: int,
+    table: Sequence[Key] = KEYS,
+    allowed: Sequence[str] = (),
 ) -> list[Line]:
-    """Format the help, first the keys of what has the focus: a pane, given by its title and keys, or the list."""
-    of_list = (
-        "In the overview" if table is OVERVIEW else "In the list",
-        [(spelled(key.in_list), key.meaning) for key in table if key.in_list],
-    )
+    """Format the help, first the few keys of what has the focus: a pane, given by its title and keys, or the chosen
+    row, given by the actions that it allows.
+    """
+    of_row = ["enter", *(f"do:{do}" for do in allowed if do in _FIRST), "menu"] * bool(allowed)
+    pans = ["pan"] * (table is OVERVIEW)
+    first = [*of_row, *_STARTING, *pans]
+
+    def rows(commands: Sequence[str]) -> list[tuple[str, str]]:
+        found = (key for command in dict.fromkeys(commands) for key in table if key.command == command)
+        return [(spelled(key.in_list), key.meaning) for key in found if key.in_list]
+
+    of_list = [
+        ("For the chosen row", rows(of_row)),
+        ("Start something", rows(_STARTING)),
+        (
+            "In the overview" if table is OVERVIEW else "In the list",
+            rows([*pans, *(key.command for key in table if key.command not in first)]),
+        ),
+    ]
     prefixed = [(spelled(key.prefixed), key.meaning) for key in KEYS if key.prefixed]
     anywhere = (f"Anywhere, after {prefix}", [*prefixed, (prefix, f"send {prefix} itself")])
     statuses = [(f"{GLYPHS[status][0]} {status}", meaning) for status, meaning in STATUS_MEANINGS.items()]
     sections = [
-        *([pane, anywhere, of_list] if pane else [of_list, anywhere]),
+        *([pane, anywhere, *of_list] if pane else [*of_list, anywhere]),
         ("Mouse", MOUSE),
         ("Glyphs", statuses),
         ("Numbers", MEANINGS),
     ]
-    return [line for title, rows in sections for line in _section(title, rows, columns)][:-1]
+    return [line for title, listed in sections if listed for line in _section(title, listed, columns)][:-1]
 
 
 def _section(title: str, rows: Sequence[tuple[str, str]], columns: int) -> Iterator[Line]:

@@ -18,7 +18,7 @@ class Notice(Message):
 
 @dataclass
 class ShowPane(Message):
-    """Request of a job's pane to fill the main pane with the widget of another module of ``panes``."""
+    """Request of a pane to fill the main pane with the widget of another module of ``panes``."""
 
     kind: str
     subject: dict[str, Any]

@@ -62,6 +62,8 @@ def entry_lines(entry: Entry, columns: int, now_s: float) -> list[Line]:
             )
         ]
     left = [(f"{entry.number or ' '} ", "dim"), glyph, (" " + entry.name, quiet)]
+    if entry.kind in ("item", "ready"):
+        return [spread(left, [time], columns), spread([("    " + entry.aside, "cyan")], [], columns)]
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
     right = [fold, (" " * bool(entry.hidden) + ("stale" if row["stale"] else row["agent"][:6]), "dim"), time]

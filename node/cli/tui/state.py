@@ -18,6 +18,8 @@ POLL_S = 3.0
 """Time between two questions for tasks and round trips, which have no stream."""
 INBOX_ARGS = {"whole_bytes": 0}
 """Long items stay cut, so that only the inbox pane, which shows them in full, can allow them."""
+HANDLED_MAX = 20
+"""Tasks that stay listed because the user has acted on them; the earliest one leaves."""
 HOLD_ARGS = {"brief": True}
 
 Row = dict[str, Any]
@@ -32,7 +34,9 @@ class FleetState:
         holds: The holds that are in force on this machine.
         gone_s: Time at which the node was lost; None while it answers.
         jobs: The result of ``job list``, which only the overview reads.
-        under_way: A word for each long operation that this screen waits for.
+        ready: The jobs that can be accepted and the results that can be applied.
+        handled: Tasks that were started, applied or undone on this screen, by id; they stay listed.
+        under_way: Words for each long operation that this screen waits for.
     """
 
     me: Row
@@ -44,9 +48,25 @@ class FleetState:
     under_way: list[str] = field(default_factory=list)
     holds: list[Row] = field(default_factory=list)
     jobs: list[Row] = field(default_factory=list)
+    ready: list[Row] = field(default_factory=list)
+    handled: dict[str, Row] = field(default_factory=dict)
+
+    def all_tasks(self) -> dict[str, Row]:
+        """Return the tasks by id, the newest first."""
+        listed = {task["task"]: task for task in self.tasks}
+        return listed | {id_: task for id_, task in self.handled.items() if id_ not in listed}
+
+    def keep(self, task: Row) -> None:
+        """Take the present state of a task that the user has acted on, without waiting for the next poll."""
+        id_ = task["task"]
+        self.handled = dict([*self.handled.items(), (id_, task)][-HANDLED_MAX:])
+        self.tasks = [task if one["task"] == id_ else one for one in self.tasks]
+        self.ready = [one for one in self.ready if one["id"] != id_ or not task.get("applied_in")]
 
     def items_of(self, row: Mapping[str, Any]) -> list[Row]:
-        """List the inbox items for which a session or task waits, the oldest first."""
+        """List the inbox items for which a session or task waits, the oldest first; an item stands for itself."""
+        if "digest" in row:
+            return [item for item in self.inbox if (item["node"], item["id"]) == (row["node"], row["id"])]
         ids = {row.get("session"), row.get("task"), row.get("terminal")} - {None}
         own = (
             item
@@ -56,11 +76,8 @@ class FleetState:
         return [item for item in own if item["kind"] in ("permission", "question", "task")]
 
     def waiting(self) -> int:
-        """Count the inbox items, and the user's sessions that wait without one."""
-        rows = (
-            row for row in self.rows if row["status"] == "needs_you" and "shared_by" not in row and not row["stale"]
-        )
-        return len(self.inbox) + sum(not self.items_of(row) for row in rows)
+        """Count the inbox items, the jobs to accept and the results to apply."""
+        return len(self.inbox) + len(self.ready)
 
     def held(self) -> str:
         """Return the word for the bottom line: ``HELD``, with the project if only some are; empty if tasks start."""
@@ -119,6 +136,16 @@ async def run_watch(
             pass
         take(None)
         await asyncio.sleep(RETRY_S)
+
+
+async def run_ready(client: NodeClient, state: FleetState, changed: Callable[[], None]) -> None:
+    """Keep current what is ready. It may wait for other machines, so neither the first picture nor the poll does it."""
+    while True:
+        with suppress(MeshError, OSError):
+            if (found := await client.call("ready")) != state.ready:
+                state.ready = found
+                changed()
+        await asyncio.sleep(POLL_S)
 
 
 async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], None]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -14,7 +15,7 @@ from node.cli.tui.state import FleetState, Row
 GROUPS = ("project", "machine", "status")
 SORTS = ("name", "status", "activity", "cost", "context")
 NUMBERS = range(1, 10)
-NEEDS_YOU, TASKS = "Needs you", "Tasks"
+NEEDS_YOU, READY, TASKS = "Needs you", "Ready for you", "Tasks"
 _TASK_STATUS = {
     "asking": "needs_you",
     "starting": "working",
@@ -38,6 +39,8 @@ _SEARCHED = (
     "doing",
     "last_words",
     "prompt",
+    "what",
+    "command",
 )
 
 
@@ -48,14 +51,15 @@ class Entry:
     Attributes:
         key: Stays the same while the thing is listed.
         row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group. A job or step
-            has its ids and ``fields``.
+            has its ids and ``fields``. An item has that of ``inbox``; what is ready that of ``ready``, and a result's
+            task too.
         aside: Machine of a group; project or machine of a session whose group does not name it.
         branches: Connectors before a sub-agent.
         hidden: Number of entries that are folded away below this one.
     """
 
     key: str
-    kind: Literal["group", "session", "subagent", "task", "job"]
+    kind: Literal["group", "session", "subagent", "task", "job", "item", "ready"]
     name: str
     status: str = ""
     row: Mapping[str, Any] = field(default_factory=dict)
@@ -120,9 +124,27 @@ def key_of(row: Mapping[str, Any]) -> str:
 
 
 def name_of(row: Mapping[str, Any]) -> str:
-    """Return the name by which people know a session."""
-    return str(
-        row.get("terminal_name") or row.get("role") or row.get("title") or (row["session"] or "")[:8] or row["agent"]
+    """Return the name by which people know a session. A terminal that nobody has named is called like its agent."""
+    terminal = row.get("terminal_name")
+    given = None if re.fullmatch(rf"{re.escape(row['agent'])}(-\d+)?", terminal or "") else terminal
+    return str(given or row.get("role") or row.get("title") or terminal or (row["session"] or "")[:8] or row["agent"])
+
+
+def task_name(task: Mapping[str, Any]) -> str:
+    """Return the command or prompt of a task, or the title of a job's step."""
+    argv = task["argv"]
+    return first_line(task.get("title") or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else what(task)))
+
+
+def is_task(entry: Entry) -> bool:
+    """Tell whether an entry is a task, its result, or the session of a delegated agent."""
+    return bool(entry.row.get("task")) and not entry.row.get("terminal")
+
+
+def has_changes(task: Mapping[str, Any]) -> bool:
+    """Tell whether a task has a result that this machine can apply by itself."""
+    return (
+        bool((task.get("result") or {}).get("files_changed")) and not task.get("job") and task.get("side") != "worked"
     )
 
 
@@ -147,7 +169,8 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
     def is_recent(*times: str | None) -> bool:
         return any(now_s - (seconds(one) or 0) < keep_s for one in times)
 
-    rows = keyed(state.rows)
+    results = {one["id"] for one in state.ready}
+    rows = keyed([row for row in state.rows if row["task"] not in results or row.get("terminal")])
     current = {
         key
         for key, row in rows.items()
@@ -168,9 +191,9 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         current,
         [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row],
     )
-    found: list[Entry] = []
+    built: dict[tuple[str, str], list[Entry]] = {(NEEDS_YOU, ""): [], (READY, ""): []}
     for (_, title, aside), members in groups.items():
-        group, below = f"group/{title}/{aside}", []
+        group, below = f"group/{title}/{aside}", built.setdefault((title, aside), [])
         for key, row in members:
             subagents = list(_subagents(key, row, view.folded, is_recent))
             hidden = len(subagents) * (key in view.folded)
@@ -180,24 +203,34 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
                     key,
                     "session",
                     name_of(row),
-                    row["status"],
+                    "needs_you" if title == NEEDS_YOU else row["status"],
                     row,
                     group,
-                    aside=place,
+                    aside=f"{count} requests · {place}" if (count := len(state.items_of(row))) > 1 else place,
                     number=view.numbers.get(key),
                     hidden=hidden,
                 )
             )
             below += [] if hidden else subagents
-        found += _group(view, group, title, aside, below)
-    of_sessions = {row["task"] for _, row in listed}
-    tasks = (
-        task
-        for task in state.tasks
-        if task["task"] not in of_sessions and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"]))
-    )
-    below = [entry for task in tasks if _selects(view, (entry := _task(state, task)).key, task, entry.status)]
-    return found + _group(view, "group/tasks", TASKS, "", below)
+    of_sessions = {row["task"] for _, row in listed} | results
+    tasks = [
+        _task(state, task)
+        for id_, task in state.all_tasks().items()
+        if id_ not in of_sessions
+        and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"]) or id_ in state.handled)
+    ]
+    asking = [entry.row for entry in tasks] + [row for key, row in rows.items() if key in current]
+    owned = {id(item) for row in asking for item in state.items_of(row)} if state.inbox else set()
+    items = (_item(state, item) for item in state.inbox if id(item) not in owned)
+    others: dict[str | None, list[Entry]] = {}
+    for entry in (*tasks, *items, *(_ready(state, one) for one in state.ready)):
+        if _selects(view, entry.key, entry.row, entry.status):
+            others.setdefault(entry.parent, []).append(entry)
+    found: list[Entry] = []
+    for (title, aside), below in built.items():
+        group = f"group/{title}/{aside}"
+        found += _group(view, group, title, aside, below + others.get(group, []))
+    return found + _group(view, "group/tasks", TASKS, "", others.get("group/tasks", []))
 
 
 def _group(view: View, key: str, title: str, aside: str, below: list[Entry]) -> list[Entry]:
@@ -223,7 +256,7 @@ def _grouped(
     for key, row in listed:
         if "shared_by" in row:
             group = 20, f"shared by {row['shared_by']}", ""
-        elif row["status"] == "needs_you" and not row["stale"]:
+        elif (row["status"] == "needs_you" and not row["stale"]) or state.items_of(row):
             group = 0, NEEDS_YOU, ""
         elif view.group == "status":
             group = 1 + STATUSES.index(row["status"]), row["status"], ""
@@ -289,24 +322,48 @@ def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[st
 
 
 def _task(state: FleetState, task: Row) -> Entry:
-    status = "needs_you" if task.get("asks") else _TASK_STATUS.get(task["state"], "ended")
+    asks = bool(state.items_of(task))
+    status = "needs_you" if asks or task.get("asks") else _TASK_STATUS.get(task["state"], "ended")
     return Entry(
         f"task/{task['task']}",
         "task",
-        first_line(what(task)),
+        task_name(task),
         status,
         task,
-        "group/tasks",
+        f"group/{NEEDS_YOU}/" if asks else "group/tasks",
         aside=state.machine_name(task),
     )
+
+
+def _item(state: FleetState, item: Row) -> Entry:
+    key, place = f"item/{item['node']}/{item['id']}", f"{item['kind']} · {state.machine_name(item)}"
+    return Entry(key, "item", first_line(item["what"]), "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
+
+
+def _ready(state: FleetState, ready: Row) -> Entry:
+    """Make the entry of a job or result. A result has the key of its task, so that the cursor stays on it."""
+    id_, is_job = ready["id"], ready["kind"] == "job"
+    row = ready | {"job": id_} if is_job else state.all_tasks().get(id_, {}) | ready | {"task": id_}
+    place = " · ".join(filter(None, ("to accept" if is_job else "to apply", ready["project"], state.machine_name(row))))
+    key = f"{'ready' if is_job else 'task'}/{id_}"
+    return Entry(key, "ready", first_line(ready["title"] or id_[:12]), "your_turn", row, f"group/{READY}/", aside=place)
+
+
+def _task_labels(task: Mapping[str, Any]) -> dict[str, str]:
+    labels = {"diff": "Show the changes"} if task["result"] else {}
+    if has_changes(task):
+        labels |= {"undo": "Undo its changes"} if task.get("applied_in") else {"apply": "Apply its changes"}
+    if task.get("agent") and not task.get("job") and task.get("side") != "worked":
+        labels["say"] = "Send a message"
+    return labels | ({} if task["ended_at"] else {"kill": "Cancel"})
 
 
 def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     """Return the actions of an entry. Those of a session come from the node; a sub-agent can only be read."""
     listed = entry.row["actions"] if entry.kind == "session" else []
-    labels = {"show": "Show it"} if entry.kind in ("subagent", "task") else {}
+    labels = {"show": "Show it"} if entry.kind in ("subagent", "task", "item", "ready") else {}
     # A request can be in the inbox before its session's status says so.
-    if entry.kind in ("session", "task") and state.items_of(entry.row) and all(one["do"] != "deny" for one in listed):
+    if entry.kind in ("session", "task", "item") and state.items_of(entry.row):
         labels |= {"allow": "Allow", "deny": "Deny"}
     if (
         entry.kind == "session"
@@ -314,18 +371,29 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
         and not entry.row.get("task")
         and any(one["do"] == "show" and not one["refused"] for one in listed)
     ):
-        labels["record"] = "Record its highlights"
-    if entry.kind == "task":
-        labels |= {"diff": "Show the changes"} if entry.row["result"] else {}
-        labels |= {} if entry.row["ended_at"] else {"kill": "Cancel"}
-    return [*listed, *({"do": do, "label": label, "refused": None} for do, label in labels.items())]
+        labels |= {"diff": "Show the changes", "record": "Record its highlights"}
+    if any(one["do"] == "diff" and not one["refused"] for one in listed):
+        labels |= {"apply": "Apply its changes", "undo": "Undo its changes"}
+    elif entry.kind == "task":
+        labels |= _task_labels(entry.row)
+    elif entry.kind in ("session", "ready") and (task := state.all_tasks().get(entry.row.get("task") or "")):
+        labels |= _task_labels(task)
+    elif entry.kind == "ready" and entry.row.get("task"):
+        labels |= {"diff": "Show the changes", "apply": "Apply its changes"}
+    if entry.kind == "ready" and entry.row.get("task"):
+        labels["rm"] = "Dismiss it; it can still be applied"
+    own = (do for do in labels if all(one["do"] != do for one in listed))
+    return [*listed, *({"do": do, "label": labels[do], "refused": None} for do in own)]
 
 
 def find_entry(state: FleetState, subject: Mapping[str, Any]) -> Entry | None:
     """Return the entry of the task or session that an inbox item or the like names."""
-    for task in state.tasks:
-        if task["task"] == subject.get("task"):
-            return _task(state, dict(subject) if "state" in subject else task)
+    if task := state.all_tasks().get(subject.get("task") or ""):
+        # A pane may have seen the end of the task before the poll has.
+        return _task(state, dict(subject) if subject.get("ended_at") and not task["ended_at"] else task)
+    for ready in state.ready:
+        if ready["id"] == subject.get("task"):
+            return _ready(state, ready)
     for key, row in keyed(state.rows).items():
         if row["node"] == subject["node"] and any(
             row.get(name) and row[name] == subject.get(name) for name in ("terminal", "session", "task")

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+import re
+from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping, Sequence
+from itertools import takewhile
 from typing import Any, ClassVar
 
 from textual import events
@@ -12,14 +14,27 @@ from textual import events
 from mesh.base.errors import OurFault
 from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
+from node.cli.tui.inspector import figures
+from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView, diff_style
-from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Pane
+from node.cli.tui.panes.markdown import markdown_lines
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane
+from node.cli.tui.tree import name_of, seconds
 
 READ_S_MIN = 1.0
 """Shortest time between two readings of the conversation."""
 DIFF_LINES = 6
 """Lines of the diff that a folded call shows."""
-_CHANGING = ("session", "status", "since", "last_active", "doing", "last_words", "tokens", "subagents", "stale")
+FAILURE_LINES = 2
+"""Last lines of the output that a folded call shows if it has failed."""
+EARLIER_PARTS = 2_000
+"""Prompts, replies and calls that are added each time the top is reached."""
+PARTS_MAX = 20_000
+"""Those that are kept; for earlier ones the pane names the command that exports all."""
+_PASTED = re.compile(r'</?pasted_content(?: id="\w*")?>\n?')
+"""Claude Code's marks around a paste, which the person has not typed."""
+_ACTS = {"i": "say", "o": "open", "d": "diff", ".": "actions"}
+CHANGING = ("session", "status", "since", "last_active", "doing", "last_words", "tokens", "subagents", "stale")
 
 Part = dict[str, Any]
 Key = tuple[object, ...]
@@ -37,7 +52,7 @@ def keyed_parts(turns: Sequence[Mapping[str, Any]]) -> dict[Key, Part]:
     return found
 
 
-def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key]) -> Iterator[Line]:
+def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key], columns: int) -> Iterator[Line]:
     """Format a conversation. Every line of it is behind a margin, so that none can pass for a heading."""
     for at, (key, part) in enumerate(parts.items()):
         if part["role"] == "user":
@@ -45,11 +60,13 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key]) -> I
             yield Line(f"prompt  {local_time(part['at'])}", CYAN, item=key)
         if part["tool"] is not None:
             yield from _call_lines(key, part, unfolded=key in unfolded)
-            continue
-        head, style = (
-            ("> ", BOLD) if part["role"] == "user" else ("  ", "") if part["kind"] == "text" else ("! ", YELLOW)
-        )
-        yield from (Line(text, style, head, head, item=key) for text in part["text"].strip("\r\n").splitlines())
+        elif part["role"] == "user":
+            texts = _PASTED.sub("", part["text"]).strip("\r\n").splitlines()
+            yield from (Line(text, BOLD, "> ", "> ", item=key) for text in texts)
+        elif part["kind"] == "text":
+            yield from (line._replace(item=key) for line in markdown_lines(part["text"], columns))
+        else:
+            yield from (Line(text, YELLOW, "! ", "! ", item=key) for text in part["text"].strip("\r\n").splitlines())
 
 
 def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
@@ -69,6 +86,8 @@ def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
         changed = [text for text in diff if text[:1] in "+-" and not text.startswith(("--- ", "+++ "))]
         yield from (Line(text, diff_style(text), "    ", item=key, one_row=True) for text in changed[:DIFF_LINES])
         yield from [Line(f"… {len(changed) - DIFF_LINES} more", DIM, "    ", item=key)] * (len(changed) > DIFF_LINES)
+        failure = (part["result"] or "").strip().splitlines()[-FAILURE_LINES:] if part["ok"] is False else []
+        yield from (Line(text, DIM, "  | ", item=key, one_row=True) for text in failure)
         return
     yield from (Line(text, DIM, "    ", item=key) for text in further)
     for name, value in ({} if diff else part["input"] or {}).items():
@@ -79,14 +98,21 @@ def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
 
 
 class ConversationPane(Pane):
-    """The conversation of a row of ``fleet``, or of the sub-agent whose id is its ``subagent``."""
+    """The conversation of a row of ``fleet``, or of the sub-agent whose id is its ``subagent``.
+
+    For a hit of a search, ``search`` has the subject of the pane to go back to, and ``at`` the time of the hit.
+    """
 
     HELP: ClassVar[Any] = (
-        *MOVE_KEYS,
+        ("i", "say something to the agent"),
         ("Enter", "unfold a call, or open a sub-agent"),
         ("Space", "fold or unfold a call"),
+        ("o", "enter its terminal"),
+        ("d", "its changes"),
+        (".", "all actions of the session"),
+        *MOVE_KEYS,
         *SEARCH_KEYS,
-        ("Esc", "back from a sub-agent"),
+        ("Esc", "back from a sub-agent, or to the search"),
         *CLOSE_KEYS,
     )
 
@@ -99,11 +125,15 @@ class ConversationPane(Pane):
         self._callers: list[tuple[str | None, dict[Key, Part] | None, Key]] = []
         self._parts: dict[Key, Part] | None = None
         self._unfolded: set[Key] = set()
+        self._search: dict[str, Any] | None = subject.get("search")
+        self._wanted_s = seconds(subject.get("at")) if self._search else None
+        self._has_start = self._reads_earlier = False
 
     async def follow(self) -> None:
         """Read the conversation now and after each change of its row."""
         await self._read()
-        changed, state = asyncio.Event(), [self.subject.get(name) for name in _CHANGING]
+        await self._show_hit()
+        changed, state = asyncio.Event(), [self.subject.get(name) for name in CHANGING]
 
         async def watch() -> None:
             nonlocal state
@@ -113,7 +143,7 @@ class ConversationPane(Pane):
                 async for event, _ in exchange.events():
                     row = next(filter(self._is_subject, event.get("fleet", ())), None)
                     # A sub-agent writes without a change of the row.
-                    if row and (state != (now := [row.get(name) for name in _CHANGING]) or row["status"] == "working"):
+                    if row and (state != (now := [row.get(name) for name in CHANGING]) or row["status"] == "working"):
                         self.subject, state = row, now
                         changed.set()
             raise OurFault("the node stopped")
@@ -134,26 +164,77 @@ class ConversationPane(Pane):
         name = "terminal" if self.subject.get("terminal") else "session"
         return bool(row.get(name) == self.subject[name])
 
+    def _named(self) -> dict[str, Any]:
+        return {name: self.subject[name] for name in ("node", "agent", "session")}
+
     async def _read(self) -> None:
-        session = self.subject["session"]
-        self._parts = keyed_parts(
-            await self.client.call("session.turns", {"session": session, "subagent": self._subagent}) if session else []
-        )
+        args = self._named() | {"subagent": self._subagent}
+        new = keyed_parts(await self.client.call("session.turns", args) if args["session"] else [])
+        old, first = self._parts or {}, next(iter(new), None)
+        # Parts that are no longer among the last ones stay, unless a gap would lie between.
+        earlier = list(takewhile(lambda one: one[0] != first, old.items())) if first in old else []
+        self._has_start &= first in old
+        self._parts = dict(earlier[-PARTS_MAX:]) | new
         self._unfolded.intersection_update(self._parts)
         self.set_trouble("")
         self.draw()
 
+    async def _read_earlier(self) -> None:
+        """Put the parts in front that precede the first one."""
+        first = next(iter(self._parts or ()), None)
+        until_s = seconds(self._parts[first]["at"]) if self._parts and first else None
+        if until_s is None or self._has_start or self._subagent or self._reads_earlier:
+            return
+        found: deque[Part] = deque(maxlen=EARLIER_PARTS)
+        self._reads_earlier = True
+        self.draw()
+        try:
+            args = self._named() | {"until_ms": round(1000 * until_s)}
+            async with self.client.open("session.conversation", args) as exchange:
+                async for event, _ in exchange.events():
+                    found.extend([event["part"]] if "part" in event else ())
+        finally:
+            self._reads_earlier, self._has_start = False, True
+            self.draw()
+        if not self._parts or next(iter(self._parts)) != first:
+            self._has_start = False
+        elif exchange.result["cut"] or len(self._parts) >= PARTS_MAX:
+            self.tell(f"for the earlier turns: hivemesh session export {self.subject['session'][:8]}")
+        else:
+            read = keyed_parts([{"role": part["role"], "parts": [part]} for part in found])
+            earlier = dict(takewhile(lambda one: one[0] != first, read.items()))
+            self._parts, self._has_start = earlier | self._parts, len(found) < EARLIER_PARTS or not earlier
+            self.draw()
+
+    async def _show_hit(self) -> None:
+        wanted_s, self._wanted_s = self._wanted_s, None
+        if wanted_s is None or self._search is None:
+            return
+
+        def times() -> dict[Key, float]:
+            return {key: at_s for key, part in (self._parts or {}).items() if (at_s := seconds(part["at"]))}
+
+        while (known := times()) and wanted_s < min(known.values()):
+            await self._read_earlier()
+            if times().keys() == known.keys():
+                break
+        if known:
+            self._sought = self._search["text"]
+            self.view.mark(self._sought)
+            self.view.go_to(min(known, key=lambda key: abs(known[key] - wanted_s)))
+            self.view.show_below(self.view.size.height // 2)
+
+    def moved(self) -> None:
+        """Read further back at the top."""
+        if not round(self.view.scroll_y):
+            self.start(self._read_earlier)
+
     def draw(self) -> None:
         """Show the conversation."""
         row = self.subject
-        name = row.get("terminal_name") or row.get("title") or (row["session"] or "")[:8]
-        where = f"{row['agent']} on {row['name']}, {row['status']}"
-        self.set_title(
-            f"sub-agent {self._subagent[:8]}"
-            if self._subagent
-            else cut(name, max(12, self.size.width - len(where) - 4)),
-            where,
-        )
+        where = " · ".join([f"{row['agent']} on {row['name']}", *filter(None, [row.get("status")]), *figures(row)])
+        name = f"sub-agent {self._subagent[:8]}" if self._subagent else name_of(row)
+        self.set_title(cut(name, max(24, self.size.width - len(where) - 4)), where)
         empty = (
             "reading…"
             if self._parts is None
@@ -161,8 +242,11 @@ class ConversationPane(Pane):
             if row["session"]
             else "no agent's session runs in this terminal"
         )
-        self.view.show(list(conversation_lines(self._parts or {}, self._unfolded)) or [Line(empty, DIM)])
-        self.set_keys(f"Enter unfold  / search  G end  Esc {'back' if self._callers else 'close'}")
+        lines = list(conversation_lines(self._parts or {}, self._unfolded, self.view.columns))
+        self.view.show(lines or [Line(empty, DIM)])
+        back = "back" if self._callers or self._search else "close"
+        keys = f"i say  Enter unfold  / search  Esc {back}  o terminal  d changes  ? keys"
+        self.set_keys("reading earlier turns…" if self._reads_earlier else keys)
 
     def press(self, key: str, event: events.Key) -> bool:
         """Fold, unfold, and go to sub-agents and back."""
@@ -171,6 +255,10 @@ class ConversationPane(Pane):
             subagent, parts, at = self._callers.pop()
             self._go_to(subagent, parts)
             self.view.go_to(at)
+        elif key in ("q", "escape") and self._search:
+            self.post_message(ShowPane("search", self._search))
+        elif key in _ACTS:
+            self.post_message(Act(_ACTS[key], self._named() | {"terminal": self.subject.get("terminal")}))
         elif key not in ("enter", " "):
             return False
         elif isinstance(at, tuple) and self._parts and (part := self._parts[at])["tool"] is not None:
@@ -184,7 +272,7 @@ class ConversationPane(Pane):
         return True
 
     def _go_to(self, subagent: str | None, parts: dict[Key, Part] | None) -> None:
-        self._subagent, self._parts = subagent, parts
+        self._subagent, self._parts, self._has_start = subagent, parts, False
         self.view.rewind()
         self.draw()
         self.reload()

@@ -1,4 +1,4 @@
-"""Main pane with the changes of a task, or of a terminal that has a tree of its own."""
+"""Main pane with the changes of a task, of a terminal that has a tree of its own, or in a session's work tree."""
 
 from __future__ import annotations
 
@@ -10,18 +10,20 @@ from typing import Any, ClassVar
 
 from textual import events
 
-from mesh.base.errors import MeshError, OurFault
+from mesh.base.errors import OurFault
 from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.tasks.diff_and_apply import DIFF_S
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView, diff_style
-from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Pane, explained
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, explained
+from node.cli.tui.tree import name_of, task_name
 
 DIFF_BYTES_MAX = 1 << 20
 DIFF_LINES_MAX = 20_000
 """Bytes and lines of a diff that are shown; of a longer one, the start and the command that prints all."""
 _FILE = "diff --git "
+_ACTS = {"a": "apply", "u": "undo", "s": "say", ".": "actions"}
 
 
 async def read_diff(found: Mapping[str, Any]) -> bytes:
@@ -96,9 +98,12 @@ class DiffPane(Pane):
     """The changes of a task or of a row of ``fleet``, as they were when it was opened."""
 
     HELP: ClassVar[Any] = (
-        *MOVE_KEYS,
+        ("a u", "apply them to your work tree, undo that"),
+        ("s", "say something to the agent"),
         ("] [", "next, previous file"),
         ("r", "read the changes again"),
+        (".", "all actions of the session or task"),
+        *MOVE_KEYS,
         *SEARCH_KEYS,
         *CLOSE_KEYS,
     )
@@ -107,42 +112,48 @@ class DiffPane(Pane):
         self.view = LineView(classes="text")
         super().__init__(client, self.view)
         self.subject = subject
-        self._task_id: str = subject.get("task") or subject.get("terminal") or ""
+        has_tree = any(one["do"] == "diff" for one in subject.get("actions", ())) or not subject.get("session")
+        self._task_id: str = subject.get("task") or (has_tree and subject.get("terminal")) or ""
         self._lines = [Line("reading…", DIM)]
         self._files: int | None = None
 
     async def follow(self) -> None:
         """Read the changes once; a refusal is not tried again."""
         try:
-            if not self._task_id:
-                raise MeshError("only a task, or a terminal that got a tree from this machine, has changes to show")
-            found = await self.client.call("diff", {"task": self._task_id}, timeout_s=DIFF_S)
-        except MeshError as error:
-            if self._task_id and not isinstance(error, NodeError):
-                raise
+            await (self._read_result() if self._task_id else self._read_work_tree())
+        except NodeError as error:
             self._lines, self._files = [Line(explained(error), YELLOW)], None
-        else:
-            self._lines, self._files = (
-                list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)],
-                len(found["files"]),
-            )
         self.set_trouble("")
         self.draw()
 
+    async def _read_result(self) -> None:
+        found = await self.client.call("diff", {"task": self._task_id}, timeout_s=DIFF_S)
+        self._lines = list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)]
+        self._files = len(found["files"])
+
+    async def _read_work_tree(self) -> None:
+        session = self.subject["session"]
+        found = await self.client.call("session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
+        notes = [*found["notes"], *["the diff is cut off"] * found["cut"]]
+        self._lines = list(diff_lines(found["diff"].encode(errors="replace"), session))
+        self._lines = self._lines or [Line("its work tree has no uncommitted changes", DIM)]
+        self._lines += [Line(note, YELLOW) for note in notes]
+
     def draw(self) -> None:
         """Show the changes."""
-        name = self.subject.get("terminal_name") or self._task_id[:12]
-        self.set_title(
-            "Changes",
-            f"{name} on {self.subject['name']}" + ("" if self._files is None else f", {counted(self._files, 'file')}"),
-        )
+        row = self.subject
+        name = task_name(row) if "argv" in row else name_of(row) if "status" in row else row["title"]
+        count = "" if self._files is None else f"{counted(self._files, 'file')} "
+        self.set_title("Changes", f"{count}on {row['name']}: {name}")
         self.view.show(self._lines)
-        self.set_keys("] [ file  / search  r read again  q close")
+        self.set_keys("a apply  u undo  " * bool(self._task_id) + "s say  ] [ file  q close  / search  ? keys")
 
     def press(self, key: str, event: events.Key) -> bool:
-        """Go from file to file, or read again."""
+        """Go from file to file, read again, or ask for an action."""
         if key == "r":
             self.reload()
+        elif key in _ACTS:
+            self.post_message(Act(_ACTS[key], self.subject))
         elif key in ("]", "[") and isinstance(file := self.view.item, int):
             self.view.go_to(file + 1 if key == "]" else max(1, file - 1))
         else:

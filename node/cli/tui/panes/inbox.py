@@ -24,7 +24,7 @@ from node.cli.console import age, counted, shown
 from node.cli.table import Column, machine, table_lines
 from node.cli.tasks.inbox import answer_elsewhere, item_notes
 from node.cli.tui.client import NodeClient
-from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, diff_style
+from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, diff_style
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
 
 SETTLE_S = 0.7
@@ -70,6 +70,8 @@ def numbered_options(item: Item) -> list[dict[int, str]]:
 def item_lines(item: Item, now: datetime) -> Iterator[Line]:
     """Format all of an item. Each row of its text has a mark in front, so that none can pass for HiveMesh's own."""
     yield Line(item["what"], BOLD)
+    if item.get("dangerous"):
+        yield Line("This call is dangerous.", f"{BOLD} {RED}")
     folder = item.get("cwd")
     fields = (
         ("machine", machine(item)),
@@ -113,7 +115,6 @@ class InboxPane(ListPane):
     """The items that wait for the user. The subject, an item or a row of ``fleet``, names the one to choose."""
 
     HELP: ClassVar[Any] = (
-        *ListPane.DETAIL_KEYS,
         ("y", "allow"),
         ("A", "allow, and the same in future"),
         ("N", "deny, with a reason"),
@@ -122,6 +123,7 @@ class InboxPane(ListPane):
         ("o", "open its session or task"),
         ("m", "send its session a message"),
         (".", "all actions of its session"),
+        *ListPane.DETAIL_KEYS,
         *CLOSE_KEYS,
     )
 
@@ -217,6 +219,8 @@ class InboxPane(ListPane):
             return which + f"1-{count} choose  " * bool(count) + "Enter type  N deny  Space more"
         if modes := item.get("modes"):
             return f"y allow, then {modes[0]} mode  A other mode  N deny  Space more"
+        if item.get("dangerous"):
+            return "N deny  y allow  o open  Space more"
         return "y allow  A always  N deny  o open  Space more"
 
     def _chosen(self) -> Item | None:

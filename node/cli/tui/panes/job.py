@@ -48,6 +48,8 @@ ORDER_S = 180.0
 """Time in which the node must answer an action."""
 _BY_KEY = {key: do for do, key in ACTION_KEYS.items()}
 _OPERATIONS = {"cancel": "job.cancel", "discard": "job.discard", "accept": "job.accept"}
+_CONFIRMED_BY = {"runs_later": "yes_executes", "claimed": "ignore_claims", "stale_token": "ignore_claims"}
+"""By the reason for which a job is not accepted: the argument that confirms it."""
 _WITH_REASON = ("reject", "retry", "override", "discard")
 
 
@@ -300,9 +302,20 @@ class JobPane(ListPane):
             )
 
     def _send(self, operation: str, args: Mapping[str, Any]) -> None:
+        self._page = None
+
         async def send() -> None:
             try:
                 found = await self.client.call(operation, args, timeout_s=ORDER_S)
+            except NodeError as refusal:
+                name = _CONFIRMED_BY.get(refusal.reason) if operation == "job.accept" else None
+                if name is None or name in args:
+                    raise
+                self._page = "Accept", [Line(refusal.message, YELLOW)]
+                self.ask_key(
+                    "Accept it all the same? Y yes", {"Y": partial(self._send, operation, {**args, name: True})}
+                )
+                return
             finally:
                 self.reload()
             self.tell(f"accepted into {found['branch']}" if operation == "job.accept" else f"{args['verb']}: done")

@@ -19,7 +19,7 @@ from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
 READ_S = 3.0
 """Time between two readings of the list."""
 _HEADS = (Column("STATE"), Column("DONE", 1), Column("PROJECT", 3, 8), Column("HOME", 2, 8), Column("JOB", 0, 16))
-_EMPTY = ("No jobs yet. Start one in a repository:", "", 'hivemesh job start "TEXT"', "hivemesh job start --file FILE")
+_EMPTY = ("No jobs yet. G in the list starts one from a goal.", "", "From a task file: hivemesh job start --file FILE")
 
 
 class JobsPane(Pane):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import accumulate, chain, takewhile
+from itertools import accumulate, chain, pairwise, takewhile
 from typing import NamedTuple
 
 from rich.cells import cell_len, get_character_cell_size
@@ -24,6 +24,7 @@ DIM, BOLD, GREEN, RED, YELLOW, CYAN = "dim", "bold", "green", "red", "yellow", "
 _FOUND = Style(color="black", bgcolor="yellow", dim=False)
 _CHARS_A_COLUMN = 4
 _WIDTH_MIN = 8
+_WHEEL_ROWS = 3
 
 
 class Line(NamedTuple):
@@ -87,6 +88,31 @@ def _rows(line: Line, columns: int) -> Iterator[_Row]:
         start, head = start + len(piece), hang
         if start >= len(text):
             return
+
+
+def _body(row: _Row) -> Text:
+    body = Text(row.text, row.line.style)
+    for span in row.line.spans:
+        if span.end > row.start:
+            body.stylize(span.style, max(0, span.start - row.start), span.end - row.start)
+    return body
+
+
+def styled_rows(line: Line, columns: int) -> Iterator[tuple[tuple[str, str], ...]]:
+    """Break a line into rows of texts with their styles, for the views outside the panes."""
+    for row in _rows(line, columns):
+        spans = _body(row).spans
+        edges = sorted({0, len(row.text), *(edge for span in spans for edge in span[:2])})
+        yield (
+            (row.head, line.head_style),
+            *(
+                (
+                    row.text[start:end],
+                    " ".join([line.style, *(str(s.style) for s in spans if s.start <= start < s.end)]),
+                )
+                for start, end in pairwise(edges)
+            ),
+        )
 
 
 class LineView(ScrollView, can_focus=False, inherit_bindings=False):
@@ -195,6 +221,15 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
         else:
             self._scroll(round(self.scroll_y) + rows)
 
+    def show_below(self, rows: int) -> None:
+        """Scroll so that some rows below the cursor are in view."""
+        self._scroll(min(self._cursor, max(round(self.scroll_y), self._cursor + rows - self.size.height + 1)))
+
+    def mark(self, words: str) -> None:
+        """Mark a text in any letter case."""
+        self._sought = re.compile(re.escape(words), re.IGNORECASE) if words else None
+        self.refresh()
+
     def go_to(self, item: Hashable) -> None:
         """Move to the first row of an item."""
         place = next((at for at, row in enumerate(self._rows) if row.line.item == item), None)
@@ -222,9 +257,8 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
 
     def find(self, words: str, step: int) -> bool:
         """Mark a text in any letter case, and go to its next (1) or previous (-1) place; False if it has none."""
-        self._sought = sought = re.compile(re.escape(words), re.IGNORECASE) if words else None
-        self.refresh()
-        if sought is None:
+        self.mark(words)
+        if (sought := self._sought) is None:
             return True
         places = []
         for at, row in enumerate(self._rows):
@@ -244,6 +278,22 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
             self._put(round(self.scroll_y) + offset.y, 1)
             self.post_message(self.Moved())
 
+    def on_mouse_scroll_up(self, event: events.MouseScrollUp) -> None:
+        """Handle the wheel."""
+        self._wheel(event, -_WHEEL_ROWS)
+
+    def on_mouse_scroll_down(self, event: events.MouseScrollDown) -> None:
+        """Handle the wheel."""
+        self._wheel(event, _WHEEL_ROWS)
+
+    def _wheel(self, event: events.MouseEvent, rows: int) -> None:
+        """Take the cursor along in a text that grows, or the next line would bring the view back to its end."""
+        if self._has_cursor and self._tail:
+            event.stop().prevent_default()
+            self._scroll(round(self.scroll_y) + rows)
+            self.move(rows)
+            self.post_message(self.Moved())
+
     def render_line(self, y: int) -> Strip:
         """Render one row of the view."""
         at, width = round(self.scroll_y) + y, self.size.width
@@ -251,10 +301,7 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
             return Strip.blank(width, self.rich_style)
         self.end_drawn |= at == len(self._rows) - 1
         row, marked = self._rows[at], self._has_cursor and at == self._cursor
-        body = Text(row.text, row.line.style)
-        for span in row.line.spans:
-            if span.end > row.start:
-                body.stylize(span.style, max(0, span.start - row.start), span.end - row.start)
+        body = _body(row)
         if self._sought is not None:
             body.highlight_regex(self._sought, _FOUND)
         text = Text.assemble(

@@ -40,7 +40,7 @@ class Act(Message):
     """Request to the screen to do something with a session or task.
 
     Attributes:
-        do: ``open``, ``say``, ``diff``, or ``actions`` for the menu of all.
+        do: An action of a row, ``actions`` for the menu of all, or ``help``.
         subject: Has ``node``, and ``session`` or ``task``.
     """
 
@@ -235,6 +235,8 @@ class Pane(Widget, can_focus=True):
         if key in ("q", "escape"):
             self._is_closing = True
             self.app.post_message(ClosePane())
+        elif key == "?":
+            self.post_message(Act("help", {}))
         elif key == "/" and SEARCH_KEYS[0] in self.HELP:
             self.ask_text("search:", partial(self.search, step=1))
         elif key in ("n", "N") and SEARCH_KEYS[0] in self.HELP:

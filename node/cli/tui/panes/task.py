@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
@@ -13,25 +13,32 @@ from textual import events
 from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
 from node.cli.console import shown
 from node.cli.table import machine
-from node.cli.tasks.task_report import answer_text, details, first_line, result, state, what
+from node.cli.tasks.task_report import answer_text, details, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
-from node.cli.tui.panes.line_view import DIM, YELLOW, Line, LineView
+from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
+from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
+from node.cli.tui.tree import has_changes, task_name
 
 TAIL_BYTES = 512 << 10
 """Bytes at the end of the output with which the pane begins."""
 LINES_MAX = 2_000
 LINE_CHARS_MAX = 2_000
 """Lines that are kept, the newest ones, and characters of each; the rest is cut off."""
+PROSE_CHARS_MAX = 16_000
+"""Characters of a message that are read as Markdown; the rest is shown as it was typed."""
 DRAW_S = 0.2
 """Shortest time between two drawings of the output."""
+TABLE_COLUMNS = 76
+"""Width up to which a table of an agent is aligned; its lines are kept, whatever the width of the pane."""
+_ACTS = {"d": "diff", "s": "say", "a": "apply", "u": "undo", ".": "actions"}
 
 
 class OutputTail:
     """The last lines of a task's output: a command's with its colours, an agent's as its messages and calls."""
 
-    def __init__(self, agent: str | None) -> None:
+    def __init__(self, agent: str | None, prompt: str | None = None) -> None:
         self._events = EventParser(agent) if agent else None
         self._filters = {"stdout": TerminalFilter(), "stderr": TerminalFilter()}
         self._open = {"stdout": "", "stderr": ""}
@@ -40,6 +47,7 @@ class OutputTail:
         self._colours = AnsiDecoder()
         self._count, self._said = 0, ""
         self.cut = False
+        self.note(prompt or "", BOLD, "> ")
 
     def take(self, stream: str, data: bytes) -> None:
         """Add a piece of output."""
@@ -49,7 +57,8 @@ class OutputTail:
                     self.note(event.text, DIM, "▸ ")
                 elif isinstance(event, AgentText) or (isinstance(event, AgentFinished) and event.text != self._said):
                     self._said = event.text
-                    self.note(event.text, "", "  ")
+                    self._add(markdown_lines(event.text[:PROSE_CHARS_MAX], TABLE_COLUMNS))
+                    self.note(event.text[PROSE_CHARS_MAX:], "", "  ")
             return
         *ended, rest = (self._open[stream] + self._filters[stream].take(data)).split("\n")
         self._open[stream] = _last_written(rest) + "\r" * rest.endswith("\r")
@@ -58,9 +67,12 @@ class OutputTail:
 
     def note(self, text: str, style: str = YELLOW, head: str = "! ") -> None:
         """Add lines that are not a command's output."""
-        for line in text.splitlines()[-LINES_MAX:]:
+        self._add([Line(line[:LINE_CHARS_MAX], style, head) for line in text.splitlines()[-LINES_MAX:]])
+
+    def _add(self, lines: Sequence[Line]) -> None:
+        for line in lines:
             self._count += 1
-            self._done.append(Line(line[:LINE_CHARS_MAX], style, head, item=self._count))
+            self._done.append(line._replace(item=self._count))
 
     def lines(self) -> list[Line]:
         """Return the lines; the item of each is its number."""
@@ -91,9 +103,12 @@ class TaskPane(Pane):
     """A task, named by the subject's ``task``."""
 
     HELP: ClassVar[Any] = (
-        *MOVE_KEYS,
-        ("i", "details, or output again"),
         ("d", "its changes"),
+        ("a u", "apply them to your work tree, undo that"),
+        ("s", "say something to its agent"),
+        ("i", "details, or output again"),
+        (".", "all actions of the task"),
+        *MOVE_KEYS,
         *SEARCH_KEYS,
         *CLOSE_KEYS,
     )
@@ -112,7 +127,8 @@ class TaskPane(Pane):
         args = {"task": self.subject["task"]}
         task = await self.client.call("task", args)
         if self._known is None or self._known["attempt"] != task["attempt"]:
-            self._output, self._offset = OutputTail(task.get("agent")), max(0, (task["output_bytes"] or 0) - TAIL_BYTES)
+            self._offset = max(0, (task["output_bytes"] or 0) - TAIL_BYTES)
+            self._output = OutputTail(task.get("agent"), None if self._offset or task.get("job") else task["prompt"])
             self._output.cut = self._offset > 0
         self._known = task
         self.set_trouble("")
@@ -142,12 +158,13 @@ class TaskPane(Pane):
     def draw(self) -> None:
         """Show the output or the details."""
         self._due, task = False, self._known
-        self.set_keys(f"i {'output' if self._details else 'details'}  d changes  / search  q close")
+        keys = ["d changes  a apply"] * has_changes(task or {}) + ["s say"] * bool(task and task.get("agent"))
+        self.set_keys("  ".join([*keys, f"i {'output' if self._details else 'details'}  q close  / search  ? keys"]))
         if task is None:
             self.set_title("Task", self.subject["task"][:12])
             return
         end = [state(task), f"exit {task['exit_code']}" if task["exit_code"] else None, result(task.get("result"))]
-        self.set_title(f"{', '.join(filter(None, end))} on {task['name']}", first_line(what(task)))
+        self.set_title(f"{', '.join(filter(None, end))} on {task['name']}", task_name(task))
         if self._details:
             self.view.show(field_lines(details(task, datetime.now(UTC), machine(task))))
             return
@@ -156,14 +173,14 @@ class TaskPane(Pane):
         self.view.show(earlier + lines or [Line("no output", DIM)])
 
     def press(self, key: str, event: events.Key) -> bool:
-        """Change between output and details, or ask for the changes."""
+        """Change between output and details, or ask for an action."""
         if key == "i":
             self._details = not self._details
             self.view.rewind()
             self.draw()
             self.view.navigate("g" if self._details else "G")
-        elif key == "d":
-            self.post_message(Act("diff", self._known or self.subject))
+        elif key in _ACTS:
+            self.post_message(Act(_ACTS[key], self._known or self.subject))
         else:
             return self.view.navigate({" ": "pagedown", "b": "pageup"}.get(key, ""))
         return True

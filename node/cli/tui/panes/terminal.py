@@ -313,11 +313,12 @@ def _age_s(event: events.Event) -> float:
 
 @lru_cache(512)
 def _strip(line: str) -> Strip:
-    return Strip([Segment(text, _rich_style(style)) for style, text in runs_untrusted(line) if text])
+    return Strip([Segment(text, rich_style(style)) for style, text in runs_untrusted(line) if text])
 
 
 @lru_cache(1024)
-def _rich_style(style: Style) -> RichStyle:
+def rich_style(style: Style) -> RichStyle:
+    """Convert a style of a picture."""
     attributes: dict[str, Any] = {_ATTRIBUTES[code]: True for code in style.attributes}
     return RichStyle(color=_colour(style.foreground), bgcolor=_colour(style.background), **attributes)
 

@@ -12,8 +12,8 @@ class WorkerPane(TaskPane):
     """A task whose subject also names its ``job`` and ``step``, to which closing leads back."""
 
     def press(self, key: str, event: events.Key) -> bool:
-        """Go back to the job."""
+        """Go back to the job, whose page has the actions."""
         if key in ("q", "escape"):
             self.post_message(ShowPane("job", self.subject))
             return True
-        return super().press(key, event)
+        return key not in ("s", "a", "u", ".") and super().press(key, event)

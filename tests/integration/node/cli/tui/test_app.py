@@ -27,6 +27,7 @@ from tests.fakes.fleet_screen import (
     subagent,
     task,
     text_of,
+    turns,
     until,
 )
 
@@ -99,7 +100,7 @@ async def test_orders_ask_first_and_stay_with_their_row():
     async with screen(state_of(*rows)) as app:
         app.client.answers["terminal.rm"] = {"kept": None}
         await press(app, B, "x", "enter", B, "R", "n", B, "Q", "escape", B, "X", "escape")
-        assert not [verb for verb, _ in app.client.calls if verb.startswith("terminal.")]
+        assert {verb for verb, _ in app.client.calls if verb.startswith("terminal.")} <= {"terminal.screen"}
         await press(app, B, ",", "ctrl+u", *"new", "enter", B, "R", "R", B, "X", "f", "enter", B, "Q", "y", "x")
         await shows(app, "End a on mini with all its processes?")
         app.client.push("fleet", rows[1:])
@@ -114,11 +115,13 @@ async def test_orders_ask_first_and_stay_with_their_row():
 
 @on_asyncio
 async def test_bell_and_title_once_a_change_also_across_a_restart():
-    async with screen(state_of(row("old", "needs_you"), row("a"))) as app:
+    old = row("old", "needs_you")
+    async with screen(state_of(old, row("a"), inbox=(item(old, "ls"),))) as app:
         said: list[str] = []
         app.bell, app.write_title = lambda: said.append("bell"), said.append
         waiting = [row("old", "needs_you"), row("a", "needs_you")]
         app.client.push("fleet", waiting)
+        app.client.push("inbox", [item(one, one["session"]) for one in waiting])
         await until("the bell", lambda: "bell" in said)
         app.client.push("fleet", None)
         await shows(app, "no node for 0s; reconnecting")
@@ -151,7 +154,7 @@ async def test_a_click_enters_and_the_list_can_be_hidden_and_sized():
 async def test_tree_mode_with_the_inspector():
     lead = row("lead", subagents=[subagent("outer"), subagent("inner", "outer")], git=git("fix", changed=2))
     async with screen(state_of(lead, row("other", parent="session-lead"))) as app:
-        app.client.answers["session.recent"] = [{"at": None, "kind": "prompt", "text": "add a limit"}]
+        app.client.answers["session.turns"] = turns("add a limit")
         await press(app, "enter", B, "t")
         await shows(
             app, "claude, claude-opus-4-5", "working 5m", "branch     fix", "2 changed", "checkout   /home/ana/shop"
@@ -172,10 +175,11 @@ async def test_tree_mode_with_the_inspector():
 @on_asyncio
 async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused():
     one = row("a", refused={"compact": "it is in the middle of a turn"})
+    one["actions"].append({"do": "role", "label": "Set the role", "needs": "text", "refused": None})
     one["actions"].append({"do": "of a later version", "label": "unheard of", "needs": None, "refused": None})
     async with screen(state_of(one, tasks=(task("pytest"),))) as app:
         await press(app, ".", "c")
-        await shows(app, "not now", "it is in the middle of a turn")
+        await shows(app, "not now", "it is in the middle of a turn", "Ctrl-r  Set the role")
         assert "unheard of" not in text_of(app)
         await press(app, "j", "j", "enter", "m", "enter")
         assert await asked(app, "move") == {"session": "session-a", "node": "mini~mini"}
@@ -193,12 +197,13 @@ async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused()
 async def test_text_for_a_form_that_is_refused_never_becomes_commands():
     early = row("b")
     async with screen(state_of(row("a", refused={"say": "mini is away"}), early, inbox=(item(early, "ls"),))) as app:
+        await press(app, "end")
         for key, reason in (("i", "mini is away"), ("N", "a asks for nothing")):
             await press(app, key, *"xxq")
             await shows(app, reason)
             await press(app, "enter")
         assert not app.client.asked("terminal.kill")
-        await press(app, "j", "N", *"no", "enter")
+        await press(app, "home", "j", "N", *"no", "enter")
         assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
 
 
@@ -209,6 +214,7 @@ async def test_compact_types_only_into_an_empty_box(draft: str):
         app.client.answers["terminal.screen"] = {
             "lines": ["\u2500" * 9, f"\u276f {draft}", "\u2500" * 9],
             "cursor": [2, 1],
+            "cols": 9,
         }
         await press(app, "c", "y")
         await shows(app, "has an unsent draft" if draft else "typed /compact")
@@ -220,7 +226,7 @@ async def test_compact_types_no_enter_into_a_session_that_has_begun_to_ask():
     async with screen(state_of(row("a", "your_turn"))) as app:
         await press(app, "c")
         app.client.push("fleet", [row("a", "needs_you")])
-        await until("it asks", lambda: app.state.waiting())
+        await until("it asks", lambda: app.state.rows[0]["status"] == "needs_you")
         await press(app, "y")
         await shows(app, "when its turn has ended")
         assert not app.client.asked("terminal.type")
@@ -308,7 +314,8 @@ async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
             "name": None,
             "model": None,
             "prompt": "one\ntwo",
-            "cols": 48,
+            "may_ask": True,
+            "cols": 80,
             "rows": 23,
             "may_set_up": True,
         }
@@ -334,7 +341,7 @@ async def test_tab_follows_the_way_that_open_finds_to_a_session_outside_our_term
 
 @on_asyncio
 async def test_a_late_result_never_takes_the_keys():
-    async with screen(state_of(row("a"))) as app:
+    async with screen(state_of(row("a")), (120, 24)) as app:
         app.client.answers["terminal.new"] = {
             "terminal": "terminal-b",
             "node": "laptop-id",
@@ -354,11 +361,17 @@ async def test_a_late_result_never_takes_the_keys():
 async def test_help_opens_at_the_keys_of_what_has_the_focus():
     async with screen(state_of(row("a"))) as app:
         await press(app, "?")
-        await shows(app, "In the list", "move down")
-        await press(app, *["space"] * 6)
+        await shows(app, "For the chosen row", "say something", "Start something", "In the list", "move down")
+        assert (
+            text_of(app).index("say something") < text_of(app).index("new terminal") < text_of(app).index("move down")
+        )
+        assert "allow the request" not in text_of(app)
+        await press(app, *["space"] * 7)
         await shows(app, "Numbers", "round trip to the session's machine")
         await press(app, "escape", "enter", B, "?")
         await shows(app, "In the terminal pane", app.pane.HELP[0][1], "Anywhere, after Ctrl-b")
+        await press(app, "escape", B, "m", "?")
+        await shows(app, "In the conversation pane")
 
 
 @on_asyncio

@@ -10,7 +10,7 @@ from tests.fakes.fleet_screen import row, state_of
 def test_the_inspector_shows_the_score_with_its_parts():
     findings = [{"check": "loop", "score": 30, "since": None, "text": "`make [b]` failed 3 times with the same error"}]
     one = row("a", health=["loop"], findings=findings)
-    lines = inspector_lines(Entry("a", "session", "a", "working", one), state_of(one), [], (50, 24), time.time())
+    lines = inspector_lines(Entry("a", "session", "a", "working", one), state_of(one), None, (50, 24), time.time())
     shown = ["".join(text for text, _ in line).rstrip() for line in lines]
     at = shown.index("health     loop; score 30 of 100 (0 is best)")
     assert (

@@ -142,7 +142,7 @@ def test_numbers_have_the_form_of_the_command_line_and_unknown_is_never_0():
         (unknown, ["tokens -, context -", "cost -", "working -"]),
     ):
         state = state_of(one)
-        shown = "\n".join(plain(*inspector_lines(entries(state, View(), NOW_S, 300)[1], state, [], (60, 22), NOW_S)))
+        shown = "\n".join(plain(*inspector_lines(entries(state, View(), NOW_S, 300)[1], state, None, (60, 22), NOW_S)))
         assert all(number in shown for number in numbers)
         assert one is unknown or set(numbers) <= set(pipe_lines([one], NOW_S)[1].split())
     assert not re.search(r"\b0", shown)

@@ -1,0 +1,180 @@
+"""Calls an operation for an action in the background, and asks the questions that its refusals raise."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Protocol
+
+from mesh.base.errors import MeshError
+from node.cli.client import NodeError
+from node.cli.console import counted, shown
+from node.cli.tree_questions import QUESTIONS
+from node.cli.tui.client import NodeClient
+from node.cli.tui.dialogs import Confirmation, Dialog
+from node.cli.tui.keys import Key
+from node.cli.tui.options import Options
+from node.cli.tui.state import FleetState, Row
+from node.cli.tui.tree import Entry
+
+NAMED_MAX = 8
+"""Files that a question or notice names; further ones are counted."""
+_LONG = {"move": "moving a session", "terminal.new": "opening a session"} | dict.fromkeys(
+    ("run", "delegate", "say"), "sending a task"
+)
+"""Operations that may wait for a turn, a person or a large tree; the first word stands in the bottom line."""
+
+Questions = Mapping[str, tuple[str, str]]
+"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
+
+
+class Host(Protocol):
+    """The parts of the app that actions use; they are described there."""
+
+    client: NodeClient
+    state: FleetState
+    options: Options
+    folder: str
+    inputs: int
+
+    @property
+    def list_keys(self) -> tuple[Key, ...]:
+        """The keys of the list or the overview."""
+
+    @property
+    def pane_size(self) -> tuple[int, int]:
+        """Columns and rows of the main pane."""
+
+    def tell(self, text: str, *, error: bool = False) -> None:
+        """Show a notice."""
+
+    async def ask(self, dialog: Dialog, then: Callable[[Any], object] | None = None) -> None:
+        """Show a dialog."""
+
+    async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
+        """Fill the main pane."""
+
+    def start(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run something in the background."""
+
+    def expect(self, key: str, inputs: int) -> None:
+        """Enter a terminal or session, unless the user has gone on."""
+
+    def show_task(self, task: Row, inputs: int) -> None:
+        """Show the output of a new task, unless the user has gone on."""
+
+    def draw(self) -> None:
+        """Draw the list."""
+
+    def leave(self, entry: Entry) -> None:
+        """Close the pane if it shows an entry."""
+
+    def show_job(self, job: str, step: str = "", *, menu: bool = False) -> None:
+        """Open the page of a job."""
+
+    def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
+        """Return the request that the inspector shows in full, and whether there was time to read it."""
+
+
+def some(names: list[str], more: int = 0) -> str:
+    """Name the first files, and count the others."""
+    more += len(names[NAMED_MAX:])
+    return ", ".join(map(shown, names[:NAMED_MAX])) + f" and {more} more" * bool(more)
+
+
+class Calls:
+    """Base of the actions."""
+
+    def __init__(self, app: Host) -> None:
+        self._app, self._state = app, app.state
+
+    def _named(self, entry: Entry) -> str:
+        return f"{entry.name} on {self._state.machine_name(entry.row)}"
+
+    def _machines(self) -> dict[str, Row]:
+        """Return this machine and the user's live ones by their shown names."""
+        state = self._state
+        live = sorted(
+            (peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"]
+        )
+        return {state.machine_name(row): row for row in ({"node": state.me["id"], "name": state.me["name"]}, *live)}
+
+    def _folder(self, entry: Entry | None) -> str:
+        """Return the folder of the chosen session if that is on this machine, else the current one."""
+        row = entry.row if entry else {}
+        return str((row.get("node") == self._state.me["id"] and row.get("cwd")) or self._app.folder)
+
+    def _path(self, typed: str) -> str:
+        return os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(typed)))
+
+    def _call(
+        self,
+        operation: str,
+        args: Mapping[str, object],
+        then: str | Callable[[Any, int], object],
+        questions: Questions = QUESTIONS,
+    ) -> None:
+        """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
+        ``inputs`` at its start.
+        """
+        app, inputs = self._app, self._app.inputs
+
+        async def work() -> None:
+            plan: Row = {}
+            try:
+                result = await self._exchange(operation, args, plan)
+            except (MeshError, OSError) as error:
+                asked = _question(error, args, plan, questions) if isinstance(error, NodeError) else None
+                # A question must not appear under the fingers of someone who has gone on typing.
+                if asked and app.inputs == inputs:
+                    await app.ask(
+                        asked[0], lambda yes: self._call(operation, {**args, **asked[1][yes]}, then, questions)
+                    )
+                else:
+                    app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
+                return
+            app.tell(then) if isinstance(then, str) else then(result, inputs)
+
+        app.start(work)
+
+    async def _exchange(self, operation: str, args: Mapping[str, object], plan: Row) -> Any:
+        under_way = self._state.under_way if operation in _LONG else []
+        under_way.append(words := _LONG.get(operation, operation))
+        notes: list[str] = []
+        try:
+            async with self._app.client.open(operation, args) as exchange:
+                async for event, _ in exchange.events():
+                    if event.get("kind") == "plan":
+                        plan.update(event)
+                    elif note := _note(event):
+                        notes.append(note)
+                        self._app.tell("; ".join(notes[-2:]))
+            return exchange.result
+        finally:
+            under_way.remove(words)
+
+
+def _note(event: Row) -> str:
+    if event.get("kind") == "untracked" and event["files"]:
+        names = some([one["path"] for one in event["files"]], event["more"])
+        return f"sending {counted(event['count'], 'untracked file')}, for the first time: {names}"
+    return str(event.get("text")) if event.get("kind") in ("note", "warning") else ""
+
+
+def _question(
+    refusal: NodeError, args: Mapping[str, object], plan: Row, questions: Questions
+) -> tuple[Confirmation, dict[bool, dict[str, object]]] | None:
+    """Return the question for a refusal, with the arguments that each answer adds; None if no answer mends it."""
+    text = str(refusal).rstrip(".")
+    if refusal.reason == "auto_setup" and args.get("may_ask"):
+        dialog = Confirmation("Dependencies", f"{text}. Do that from now on?", takes_no=True)
+        return dialog, {
+            yes: {"may_ask": False, "may_install" if yes else "must_not_install": True} for yes in (True, False)
+        }
+    name, question = questions.get(refusal.reason, ("", ""))
+    # A yes to a merge holds only for the changes that were shown.
+    value = plan.get("tree") if name == "seen" else True
+    if not name or args.get(name) == value:
+        return None
+    files = some([f"{one['change']} {one['path']}" for one in plan["files"]]) if name == "seen" else ""
+    return Confirmation("Confirm", f"{text}. {question}" + f"\n\n{files}" * bool(files)), {True: {name: value}}

@@ -1,0 +1,98 @@
+"""Main pane that searches the conversations of all own machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Any, ClassVar
+
+from textual import events
+
+from node.base.operations.unheard import unheard_note
+from node.cli.console import counted
+from node.cli.table import local_time
+from node.cli.tui.client import NodeClient
+from node.cli.tui.messages import ShowPane
+from node.cli.tui.panes.line_view import BOLD, DIM, Line, LineView
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
+from node.cli.tui.tree import name_of
+
+HITS_MAX = 50
+"""Hits that are asked for; the title says when there may be more."""
+SEARCH_S = 60.0
+"""Time in which the node must answer."""
+
+
+def hit_lines(at: int, hit: Mapping[str, Any]) -> Iterator[Line]:
+    """Format a hit; the cursor stands on its first line."""
+    facts = (local_time(hit["at"]), hit["name"], hit["project"], "you" if hit["role"] == "user" else hit["agent"])
+    yield Line(name_of(hit), BOLD, item=at, one_row=True)
+    yield Line(" · ".join(filter(None, facts)), DIM, "  ", one_row=True)
+    yield Line(" ".join(hit["snippet"].split()), "", "  | ", "  | ")
+    yield Line()
+
+
+class SearchPane(Pane):
+    """Asks for words and lists their places. A subject is the state in which the pane was left for a conversation."""
+
+    HELP: ClassVar[Any] = (("Enter", "open the conversation there"), ("/", "other words"), *MOVE_KEYS, *CLOSE_KEYS)
+
+    def __init__(self, client: NodeClient, subject: dict[str, Any] | None = None) -> None:
+        self.view = LineView(cursor=True, blanks=False)
+        super().__init__(client, self.view)
+        self._state = subject or {"text": "", "found": None, "chosen": 0}
+
+    def on_mount(self) -> None:
+        """Ask for the words, or return to the hit."""
+        if self._state["text"]:
+            self.call_after_refresh(self.view.go_to, self._state["chosen"])
+        else:
+            self._ask()
+
+    def _ask(self) -> None:
+        self.ask_text("find in conversations:", self._begin, self._state["text"])
+
+    def _begin(self, text: str) -> None:
+        if text.strip():
+            self._state = state = {"text": text.strip(), "found": None, "chosen": 0}
+            self.view.rewind()
+            self.draw()
+            self.start(partial(self._search, state))
+
+    async def _search(self, state: dict[str, Any]) -> None:
+        try:
+            args = {"text": state["text"], "limit": HITS_MAX}
+            state["found"] = await self.client.call("session.search", args, timeout_s=SEARCH_S)
+        finally:
+            state["failed"] = state["found"] is None
+            self.draw()
+
+    def draw(self) -> None:
+        """Show the hits."""
+        text, found = self._state["text"], self._state["found"]
+        hits = found["hits"] if found else []
+        count = f"{'the first ' * (len(hits) >= HITS_MAX)}{counted(len(hits), 'hit')} for " * bool(found)
+        self.set_title("Find", count + text)
+        self.set_trouble(unheard_note(found["unheard"], "conversations") if found else "")
+        if found:
+            empty = "no conversation has these words"
+        elif text:
+            empty = "the search has failed" if self._state.get("failed") else "searching…"
+        else:
+            empty = "Each of your machines searches its own conversations, also those that have ended."
+        self.view.show([line for at, hit in enumerate(hits) for line in hit_lines(at, hit)] or [Line(empty, DIM)])
+        self.view.mark(text if hits else "")
+        self.set_keys("Enter open  / other words  q close")
+
+    def moved(self) -> None:
+        """Bring the whole hit into view."""
+        self.view.show_below(4)
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Open a hit, or ask again."""
+        if key == "/":
+            self._ask()
+        elif key == "enter" and isinstance(at := self.view.item, int):
+            hit = self._state["found"]["hits"][at]
+            self.post_message(ShowPane("conversation", hit | {"search": self._state | {"chosen": at}}))
+        return key in ("/", "enter")

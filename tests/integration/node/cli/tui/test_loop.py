@@ -1,0 +1,141 @@
+"""Tests of the first view, the preview and the questions of tasks, on a fixed fleet; ``test_tui_day.py`` has the way
+through them with real nodes.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from node.cli.client import NodeError
+from node.cli.tui.task_actions import command_words
+from node.cli.tui.tree import View, entries
+from tests.fakes.fleet_screen import (
+    NOW_S,
+    ago,
+    app_of,
+    item,
+    on_asyncio,
+    part,
+    press,
+    ready,
+    row,
+    shows,
+    state_of,
+    task,
+    text_of,
+    turns,
+    until,
+)
+
+RESULT = {"files_changed": 2, "commits": 1}
+
+
+def refusal(reason: str, text: str) -> NodeError:
+    return NodeError(text, kind="refused", hint="", exit_code=5, reason=reason)
+
+
+def test_all_that_is_counted_stands_first_under_the_names_that_people_gave():
+    pushing, moved = row("push", "your_turn"), row("claude-2", title="Round the prices")
+    plan = item(pushing, "plan", kind="gate", session=None, what="Approve the plan")
+    step = task("make check", job="xlt2awkztlowabcd", step="notes", title="Write the notes")
+    state = state_of(moved, pushing, inbox=(item(pushing, "git push -f"), plan), tasks=(step, task("fmt", "done")))
+    state.ready = [ready("job", "j1", "Rate limit"), ready("result", "task-fmt", "fmt")]
+    assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == [
+        *("Needs you", "push", "Approve the plan"),
+        *("Ready for you", "Rate limit", "fmt"),
+        *("shop", "Round the prices"),
+        *("Tasks", "Write the notes"),
+    ]
+    assert state.waiting() == 4
+
+
+@on_asyncio
+async def test_no_hint_suggests_allowing_a_dangerous_call():
+    one = row("a", "needs_you")
+    app = app_of(state_of(one, inbox=(item(one, "git push -f", dangerous=True),)))
+    async with app.run_test(size=(80, 24)):
+        await shows(app, "Dangerous: N denies, y allows", "N deny")
+        assert "y allow " not in text_of(app)
+
+
+@on_asyncio
+async def test_a_terminal_shows_its_picture_where_it_fits_and_else_its_conversation():
+    app = app_of(state_of(row("a")))
+    app.client.answers["terminal.screen"] = {"cols": 80, "lines": ["\x1b[31mpicture\x1b]52;c;aGk=\x07", "", ""]}
+    app.client.answers["session.turns"] = turns(
+        '<pasted_content id="a1">\nmy words\n</pasted_content id="a1">', part("**Done**, " + "really " * 12 + "done.")
+    )
+    async with app.run_test(size=(80, 24)) as pilot:
+        await shows(app, "laptop · $1.50 · context 42%", "> my words", "Done, really", "really done.")
+        assert "pasted" not in text_of(app)
+        assert "picture" not in text_of(app)
+        await pilot.resize_terminal(160, 48)
+        await shows(app, "─ terminal ─", "picture", "> my words", "checkout")
+        assert text_of(app).replace("\n", "").isprintable()
+        assert not app.client.asked("terminal.view")
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [("pytest -k 'a b'", ["pytest", "-k", "a b"]), *((one, ["sh", "-c", one]) for one in ("a | b", "X=1 a", "it's"))],
+)
+def test_only_a_command_that_needs_a_shell_gets_one(text: str, words: list[str]):
+    assert command_words(text) == words
+
+
+@on_asyncio
+async def test_a_run_asks_what_the_command_asks_and_keeps_its_text_until_it_has_started():
+    def run(args: dict[str, Any]) -> dict[str, Any]:
+        if not args.get("may_send"):
+            raise refusal("untracked", "dump.sql has 90 MB.")
+        if args["may_ask"]:
+            raise refusal("auto_setup", "uv sync would install the dependencies")
+        return task("pytest -q")
+
+    app = app_of(state_of())
+    app.client.answers["run"] = run
+    async with app.run_test(size=(80, 24)):
+        await press(app, "!", *"pytest -q", "tab", "m", "enter")
+        await shows(app, "dump.sql has 90 MB. Send it?")
+        await press(app, "enter", "!", "tab", "m", "enter")
+        await shows(app, "Send it?")
+        await press(app, "y")
+        await shows(app, "Do that from now on?")
+        await press(app, "n")
+        await shows(app, "running on mini  pytest -q")
+    assert [bool(args.get("may_send")) for args in app.client.asked("run")] == [False, False, True, True]
+    assert app.client.asked("run")[-1] == {
+        "node": "mini~mini",
+        "cwd": "/home/ana/here",
+        "argv": ["pytest", "-q"],
+        **dict.fromkeys(("tree", "detach", "may_send", "must_not_install"), True),
+        "may_ask": False,
+    }
+
+
+@on_asyncio
+async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be_undone():
+    old = task("fmt", "done", result=RESULT, ended_at=ago(200_000))
+    state = state_of()
+    state.ready = [ready("result", old["task"], "fmt")]
+
+    def apply(args: dict[str, Any]) -> dict[str, Any]:
+        if not (args["undo"] or args.get("yes_executes")):
+            raise refusal("runs_later", "programs run these later: Makefile")
+        old["applied_in"] = None if args["undo"] else "/shop"
+        return {"files": [{"path": "Makefile", "change": "M"}], "top": "/shop", "undone": args["undo"]}
+
+    app = app_of(state)
+    app.client.answers |= {"apply": apply, "task": lambda _: dict(old)}
+    async with app.run_test(size=(80, 24)):
+        await press(app, "Y", "enter")
+        assert not app.client.asked("apply")
+        await press(app, "Y", "y")
+        await shows(app, "Makefile. Have you checked them")
+        await press(app, "y")
+        await shows(app, "applied: 1 file in /shop", "none waits")
+        await press(app, "u", "y")
+        await until("it is undone", lambda: not old["applied_in"])
+        await shows(app, "undone: 1 file")
