@@ -262,6 +262,7 @@ class RecordingClient(NodeClient):
         self.endless = {"terminal.view", "logs", "move"}
         self.answers: dict[str, Any] = {
             "job.list": {"jobs": []},
+            "job.diff": {"diff": ""},
             "ready": lambda _: state.ready,
             "terminal.screen": {"cols": 80, "lines": []},
             "task": lambda args: state.all_tasks().get(args["task"]) or task("gone", "done"),

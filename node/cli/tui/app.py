@@ -382,12 +382,14 @@ class FleetApp(App[None], inherit_bindings=False):
         return [keys.list_hints(self._allowed(entry), columns, self.list_keys)]
 
     def _allowed(self, entry: Entry | None) -> list[str]:
-        """List the actions of an entry for hints and help, which do not suggest allowing a dangerous call."""
-        if entry is None or entry.kind == "job":
-            return ["show"] * bool(entry)
-        allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]]
-        items = self.state.items_of(entry.row) if "allow" in allowed else []
-        return [do for do in allowed if do != "allow" or not (items and items[0].get("dangerous"))]
+        """List the actions of an entry that hints and help suggest: no yes to a dangerous call, and no applying of a
+        terminal's changes, of which it is not known whether it has any.
+        """
+        if entry is None or entry.kind in ("job", "group"):
+            return ["show"] if entry and entry.kind == "job" else []
+        left_out = ["apply", "undo"] if entry.row.get("terminal") else []
+        left_out += ["allow" for item in self.state.items_of(entry.row)[:1] if item.get("dangerous")]
+        return [one["do"] for one in actions_of(entry, self.state) if not one["refused"] and one["do"] not in left_out]
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a notice until the next key."""

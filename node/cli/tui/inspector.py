@@ -124,7 +124,11 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
         return []
     if entry.kind == "ready":
         changed = f"{counted(row['files_changed'], 'file')} changed. " if row["files_changed"] else ""
-        how = "Enter reviews, Y applies, X dismisses" if row.get("task") else "Enter opens the job; there d reviews, A accepts"
+        how = (
+            "Enter reviews, Y applies, X dismisses"
+            if row.get("task")
+            else "Enter opens the job; there d reviews, A accepts"
+        )
         return [((part, "yellow"),) for part in folded(changed + how, columns)]
     if items := state.items_of(row):
         how = "Enter shows all of it, to answer it" if entry.kind == "item" else _how(items, columns, rows)

@@ -188,7 +188,7 @@ def hint_line(
 
 def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key]) -> Line:
     """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
-    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in allowed if do in _FIRST[:5]), ("menu", "actions")]
+    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in _FIRST[:5] if do in allowed), ("menu", "actions")]
     return hint_line(
         [*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table
     )
@@ -204,7 +204,7 @@ def help_lines(
     """Format the help, first the few keys of what has the focus: a pane, given by its title and keys, or the chosen
     row, given by the actions that it allows.
     """
-    of_row = ["enter", *(f"do:{do}" for do in allowed if do in _FIRST), "menu"] * bool(allowed)
+    of_row = ["enter", *(f"do:{do}" for do in _FIRST if do in allowed), "menu"] * bool(allowed)
     pans = ["pan"] * (table is OVERVIEW)
     first = [*of_row, *_STARTING, *pans]
 

@@ -1,4 +1,6 @@
-"""The lower part of the inspector: the picture of the chosen terminal, or the end of its conversation or output."""
+"""The lower part of the inspector: the picture of the chosen terminal, the end of its conversation or output, or
+the start of a ready job's changes.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +15,7 @@ from node.cli.tui.inspector import titled
 from node.cli.tui.lines import Line, clipped
 from node.cli.tui.panes import line_view
 from node.cli.tui.panes.conversation import CHANGING, conversation_lines, keyed_parts
+from node.cli.tui.panes.diff import diff_lines
 from node.cli.tui.panes.task import OutputTail
 from node.cli.tui.panes.terminal import rich_style
 from node.cli.tui.tree import Entry, is_task
@@ -34,17 +37,18 @@ class Preview:
         self._picture: Mapping[str, Any] | None = None
         self._turns: Sequence[Mapping[str, Any]] = ()
         self._output: list[line_view.Line] = []
+        self._changes: list[line_view.Line] = []
         self._mark: object = None
         self._drawn: tuple[tuple[int, int], list[Line]] | None = None
 
     async def run(self, chosen: Callable[[], Entry | None], changed: Callable[[], None]) -> None:
         """Keep it current while an entry is chosen; while its machine is away, the last reading stays."""
         while entry := chosen():
-            before = self._picture, self._turns, self._output
+            before = self._picture, self._turns, self._output, self._changes
             for read in () if entry.row.get("stale") else (self._read_text, self._read_picture):
                 with suppress(MeshError, OSError):
                     await read(entry)
-            if before != (self._picture, self._turns, self._output):
+            if before != (self._picture, self._turns, self._output, self._changes):
                 self._drawn = None
                 changed()
             await asyncio.sleep(READ_S)
@@ -59,12 +63,15 @@ class Preview:
         mark = [row.get(name) for name in (*CHANGING, "state", "output_bytes")]
         if mark == self._mark and entry.status != "working":
             return
-        self._mark = mark
         if is_task(entry):
             await self._read_output(row["task"])
+        elif entry.kind == "ready":
+            found = await self._client.call("job.diff", {"job": row["job"]})
+            self._changes = list(diff_lines(found["diff"].encode(errors="replace"), row["job"]))
         elif row.get("session"):
             args = {"session": row["session"], "subagent": entry.subagent and entry.subagent["id"], "count": PARTS}
             self._turns = await self._client.call("session.turns", args)
+        self._mark = mark
 
     async def _read_output(self, id_: str) -> None:
         task = await self._client.call("task", {"task": id_})
@@ -83,6 +90,9 @@ class Preview:
         return self._drawn[1]
 
     def _formatted(self, columns: int, rows: int) -> list[Line]:
+        if self._changes:
+            start = [row for line in self._changes[:rows] for row in line_view.styled_rows(line, columns)]
+            return titled("changes", start[: rows - 1], columns, rows)
         picture: list[Line] = []
         # A picture that would be cut at its side says less than the conversation, which is broken to the width.
         if self._picture and (self._picture["cols"] <= columns + 2 or not self._turns):
@@ -97,4 +107,4 @@ def _picture_lines(texts: Sequence[str], columns: int) -> list[Line]:
     lines = [[(text, str(rich_style(style))) for style, text in runs_untrusted(line)] for line in texts]
     while lines and not any(text.strip() for text, _ in lines[-1]):
         lines.pop()
-    return [clipped(line, columns + 1) for line in lines]
+    return [clipped(line, columns) for line in lines]

@@ -15,7 +15,6 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, Line, LineView
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
-from node.cli.tui.tree import name_of
 
 HITS_MAX = 50
 """Hits that are asked for; the title says when there may be more."""
@@ -26,7 +25,7 @@ SEARCH_S = 60.0
 def hit_lines(at: int, hit: Mapping[str, Any]) -> Iterator[Line]:
     """Format a hit; the cursor stands on its first line."""
     facts = (local_time(hit["at"]), hit["name"], hit["project"], "you" if hit["role"] == "user" else hit["agent"])
-    yield Line(name_of(hit), BOLD, item=at, one_row=True)
+    yield Line(hit["title"] or hit["session"][:8], BOLD, item=at, one_row=True)
     yield Line(" · ".join(filter(None, facts)), DIM, "  ", one_row=True)
     yield Line(" ".join(hit["snippet"].split()), "", "  | ", "  | ")
     yield Line()
@@ -94,5 +93,6 @@ class SearchPane(Pane):
             self._ask()
         elif key == "enter" and isinstance(at := self.view.item, int):
             hit = self._state["found"]["hits"][at]
-            self.post_message(ShowPane("conversation", hit | {"search": self._state | {"chosen": at}}))
+            session = {name: hit[name] for name in ("node", "name", "agent", "session", "title", "at")}
+            self.post_message(ShowPane("conversation", session | {"search": self._state | {"chosen": at}}))
         return key in ("/", "enter")

@@ -7,18 +7,23 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.fleet_screen import app_of, press, sample, shows
+from tests.fakes.fleet_screen import app_of, part, press, ready, sample, shows, turns, until
 
 SCENES = {
-    "list": ("", "y allows, N denies"),
+    "list": ("", "Shall I"),
     "form": ("nc", "New terminal"),
-    "menu": ("j" * 12 + ".jj", "its agent has ended"),
-    "overview": ("Tjj", "Rate limit the login"),
-    "help": ("?", "In the list"),
+    "menu": ("j" * 14 + ".jj", "its agent has ended"),
+    "overview": ("Tjjjj", "Rate limit the login"),
+    "help": ("?", "For the chosen row"),
 }
 """Keys, and a text that they bring. The cursor only moves down: on a way back, the list's scroll depends on which steps
 were drawn.
 """
+CONVERSATION = turns(
+    "Move orders to the new schema",
+    part("migrations/0042_orders.sql", "Write", diff="+alter table orders add total int;"),
+    part("The migration is **ready**:\n\n- `total` is new\n- nothing is dropped\n\nShall I run it?"),
+)
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +41,13 @@ def _own_loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.mark.parametrize("scene", SCENES)
 def test_each_scene_is_drawn_as_in_its_picture(snap_compare, scene: str, size: tuple[int, int]):
     async def prepare(pilot) -> None:
+        await shows(pilot.app, SCENES["list"][1])
         await press(pilot.app, *SCENES[scene][0])
         await shows(pilot.app, SCENES[scene][1])
+        if scene == "menu":
+            await until("the row's conversation is shown", lambda: "Shall I" in str(pilot.app.inspector.lines))
 
-    assert snap_compare(app_of(sample()), terminal_size=size, run_before=prepare)
+    app = app_of(sample())
+    app.state.ready = [ready("result", "task-typos", "Mend the typos")]
+    app.client.answers["session.turns"] = CONVERSATION
+    assert snap_compare(app, terminal_size=size, run_before=prepare)
