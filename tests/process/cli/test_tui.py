@@ -82,7 +82,7 @@ def test_the_command_shows_another_machine_live_and_outlasts_a_restart_of_the_no
     terminal = ask(mini, "terminal.new", agent="shell", name="work", cwd=str(fleet.shop))["terminal"]
     with open_window(laptop, laptop.words("tui")) as window:
         window.shows("1 ○ work", "main clean  mini", "none waits", "Ctrl-b ? help")
-        window.keys("1")
+        window.keys("1", "C-b", "s")
 
         def calculate(sum_: int) -> None:
             """Type once the picture is live, since earlier keys are refused."""

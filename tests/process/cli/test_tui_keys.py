@@ -44,6 +44,7 @@ def test_click_wheel_and_paste(fleet: Fleet):
     with open_window(mini, mini.words("anthrex")) as window:
         enter(mini, two, "seq -f 'line %g.' 200")
         window.click("○ two")
+        window.keys("C-b", "s")
         window.shows("line 200.")
         window.mouse(*[(WHEEL_UP, 50, 5, "M")] * 10)
         window.shows("lines back", "line 160.")
