@@ -348,6 +348,9 @@ class FleetApp(App[None], inherit_bindings=False):
         lines = [*self._offer_lines(columns), *self._notice_lines(entry, columns)]
         self._notice_view.display, self._notice_view.styles.height = bool(lines), len(lines)
         self._notice_view.show(lines)
+        # A pane makes room, so that its keys and questions stay in sight; a terminal keeps its size.
+        makes_room = self.pane is not None and self._opened is not None and self._opened[0] != "terminal"
+        self._main.styles.padding = (0, 0, len(lines) * makes_room, 0)
 
     def _offer_lines(self, columns: int) -> list[Line]:
         """Offer a nearby machine. Anybody can announce one, so the offer takes no keys and never covers a request."""

@@ -119,8 +119,10 @@ def seconds(text: str | None) -> float | None:
 
 
 def key_of(row: Mapping[str, Any]) -> str:
-    """Return the key of a row of ``fleet``; that of a terminal outlasts the sessions in it."""
-    return str(row.get("terminal") or f"{row['node']}/{row['session']}")
+    """Return the key of a row of ``fleet``. That of a terminal outlasts the sessions in it, and a delegated agent has
+    that of its task and result, so that the cursor stays on it.
+    """
+    return str(row.get("terminal") or (f"task/{row['task']}" if row["task"] else f"{row['node']}/{row['session']}"))
 
 
 def name_of(row: Mapping[str, Any]) -> str:
@@ -184,7 +186,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
     groups = _grouped(state, view, listed)
     for key, row in rows.items():
         # A new session can be listed for a moment beside its terminal, which then takes the lower of their numbers.
-        if (alone := key_of({**row, "terminal": None})) not in rows and alone in view.numbers:
+        if (alone := key_of({**row, "terminal": None, "task": None})) not in rows and alone in view.numbers:
             view.numbers[key] = min(view.numbers[alone], view.numbers.get(key, NUMBERS[-1]))
     _number(
         view.numbers,
@@ -218,6 +220,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         for id_, task in state.all_tasks().items()
         if id_ not in of_sessions
         and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"]) or id_ in state.handled)
+        and (view.filtered or not task.get("job") or task["state"] != "done")  # Those are on the page of their job.
     ]
     asking = [entry.row for entry in tasks] + [row for key, row in rows.items() if key in current]
     owned = {id(item) for row in asking for item in state.items_of(row)} if state.inbox else set()

@@ -32,6 +32,8 @@ pytestmark = [needs_tmux, needs("claude"), pytest.mark.skipif(not shutil.which("
 
 B = "ctrl+b"
 PLAN = """goal = "Count the tries"
+decided = []
+out_of_scope = []
 requirement = [{ id = "R1", text = "the 6th try is refused" }]
 [[task]]
 id = "limit"
@@ -101,6 +103,8 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
     async with app.run_test(size=(80, 24)):
         # Start an agent elsewhere, answer it, and write to it.
         await press(app, "n", "c", "tab", "m", *["tab"] * 4, *"api", "tab", "tab", *"DO touch asked", "enter")
+        await shows(app, "Dependencies", "Do that from now on?")
+        await press(app, "n")
         await until(lambda: text_of(app), lambda: app.pane)
         await press(app, B, "t")
         await shows(app, "Needs you", "$ touch asked", "y allows", " 1 waits ")
@@ -131,7 +135,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
 
         # Give a goal, approve its plan, and accept it from the first view.
         await press(app, B, "g", *"Count the tries", "ctrl+s")
-        await shows(app, "a approve")
+        await shows(app, "Protected paths", "a approve")
         await press(app, *["space"] * 9)
         await until("the end is drawn", lambda: app.pane.detail.end_drawn)
         await press(app, "a", "y")
@@ -166,6 +170,6 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await shows(app, "$ touch asked", "y allows")
         await press(app, "y")
         await shows(app, "to apply", "1 file changed")
-        await press(app, "home", "j", "Y", "y")
+        await press(app, "Y", "y")
         await shows(app, "applied: 1 file", "none waits")
         assert (shop / "asked").exists()

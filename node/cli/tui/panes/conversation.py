@@ -222,7 +222,7 @@ class ConversationPane(Pane):
             self._sought = self._search["text"]
             self.view.mark(self._sought)
             self.view.go_to(min(known, key=lambda key: abs(known[key] - wanted_s)))
-            self.view.show_below(self.view.size.height // 2)
+            self.view.centre()
 
     def moved(self) -> None:
         """Read further back at the top."""

@@ -221,9 +221,9 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
         else:
             self._scroll(round(self.scroll_y) + rows)
 
-    def show_below(self, rows: int) -> None:
-        """Scroll so that some rows below the cursor are in view."""
-        self._scroll(min(self._cursor, max(round(self.scroll_y), self._cursor + rows - self.size.height + 1)))
+    def centre(self) -> None:
+        """Scroll so that what precedes and follows the cursor is in view."""
+        self._scroll(self._cursor - self.size.height // 3)
 
     def mark(self, words: str) -> None:
         """Mark a text in any letter case."""

@@ -85,7 +85,7 @@ class SearchPane(Pane):
 
     def moved(self) -> None:
         """Bring the whole hit into view."""
-        self.view.show_below(4)
+        self.view.centre()
 
     def press(self, key: str, event: events.Key) -> bool:
         """Open a hit, or ask again."""

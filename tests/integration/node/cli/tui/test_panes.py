@@ -5,6 +5,7 @@ import trio
 from hypothesis import example, given
 from hypothesis import strategies as st
 from rich.cells import cell_len
+from textual import events
 
 from node.base.home.paths import find_home
 from node.cli.console import shown
@@ -16,6 +17,7 @@ from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail
 from tests.fakes.daemon import FakeDaemon
+from tests.fakes.fleet_screen import part
 from tests.fakes.pane_host import hosting, in_asyncio
 
 AT = "2027-01-31T08:00:00.000Z"
@@ -175,3 +177,33 @@ async def test_a_long_text_is_shown_in_full_while_it_is_edited(tmp_path):
             await host.sees("first word", "lasts")
             await host.press("enter")
     assert typed == [f"{text}s"]
+
+
+@in_asyncio
+async def test_the_wheel_reads_earlier_turns_at_the_top_and_new_ones_leave_the_view_there(tmp_path):
+    said = [part(f"reply {number}.", at=AT) for number in range(70)]
+
+    async def conversation(call):
+        for one in said:
+            await call.event({"kind": "part", "part": one | {"role": "assistant"}})
+        return {"cut": False}
+
+    async def turns(call):
+        return [{"role": "assistant", "parts": said[-30:]}]
+
+    async def fleet(call):
+        while True:
+            await call.event({"kind": "fleet", "fleet": [ROW]})
+            await trio.sleep(0.05)
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"session.turns": turns, "session.conversation": conversation, "fleet": fleet}):
+        async with hosting(pane := ConversationPane(NodeClient(home), ROW)) as host:
+            await host.sees("reply 69.")
+            for _ in range(3):
+                pane.view.post_message(events.MouseScrollUp(pane.view, 5, 5, 0, 0, 0, False, False, False))
+            await host.until("the start is read", lambda: "reply 0." in pane.view.text)
+            said.append(part("reply 70.", at=AT))
+            await host.until("the new one is read", lambda: "reply 70." in pane.view.text)
+            await host.sees("reply 41.")
+            assert pane.view.text.split() == [word for one in said for word in one["text"].split()]
