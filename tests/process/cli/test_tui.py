@@ -153,7 +153,7 @@ async def test_each_key_works_on_a_remote_session(fleet: Fleet, monkeypatch: pyt
     app = real_app(laptop)
     async with app.run_test(size=(120, 40)):
         await choose(app, "api", "needs_you")
-        await shows(app, "$ touch allowed", "y allows", "machine    mini")
+        await shows(app, "$ touch allowed", "y allows", "mini · ", "> SAY finished", "─ terminal ─")
         await press(app, "k", "j", "y")
         await shows(app, "$ touch denied")
         await press(app, "N", *"wrong file", "enter")
