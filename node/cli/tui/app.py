@@ -45,7 +45,7 @@ READ_S = 0.5
 """Time for which a request must have been on the screen before a key allows it, so that it is the one that was read."""
 PREVIEW_WAIT_S = 0.15
 """Time for which the cursor rests on an entry before its conversation, picture or output is fetched."""
-BESIDE_FROM = 110
+BESIDE_FROM = 100
 """Columns from which the list stays beside a pane; on a narrower screen the pane gets all of them."""
 NOTICE_LINES_MAX = 4
 LOW_ROWS = 10
