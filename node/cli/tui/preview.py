@@ -104,7 +104,10 @@ class Preview:
 
 
 def _picture_lines(texts: Sequence[str], columns: int) -> list[Line]:
-    lines = [[(text, str(rich_style(style))) for style, text in runs_untrusted(line)] for line in texts]
+    # Claude Code draws with no-break spaces, which would be escaped.
+    lines = [
+        [(text.replace("\xa0", " "), str(rich_style(style))) for style, text in runs_untrusted(line)] for line in texts
+    ]
     while lines and not any(text.strip() for text, _ in lines[-1]):
         lines.pop()
     return [clipped(line, columns) for line in lines]

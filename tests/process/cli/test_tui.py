@@ -155,7 +155,7 @@ async def test_each_key_works_on_a_remote_session(fleet: Fleet, monkeypatch: pyt
         await choose(app, "api", "needs_you")
         await shows(app, "$ touch allowed", "y allows", "mini · ", "> SAY finished", "─ terminal ─")
         await press(app, "k", "j", "y")
-        await shows(app, "$ touch denied")
+        await shows(app, "│ $ touch denied")  # Not that of the picture.
         await press(app, "N", *"wrong file", "enter")
         await choose(app, "api", "your_turn")
         assert heard("wrong file")
