@@ -10,6 +10,7 @@ from tests.browser.fleet import Agent
 from tests.browser.page import AXE, Page
 from tests.fakes.agents import needs
 from tests.fakes.browser import CONTROL, ENTER, Browser, needs_browser
+from tests.process.job_scenes import PLAN
 from tests.process.jobs import PLANNER, WRITER, Fleet, done, letter, open_job_fleet
 from tests.process.nodes import until
 from tests.process.prompts import name_answerers
@@ -19,18 +20,6 @@ pytestmark = [needs_browser, needs_tmux, needs("claude")]
 SETTINGS = """hive.distil = false
 terminals.allow = "mine"
 rules = ['ask command="touch asked"']"""
-PLAN = """goal = "Rate limit the login"
-decided = []
-out_of_scope = []
-requirement = [{ id = "R1", text = "the 6th try is refused" }]
-[[task]]
-id = "limit"
-title = "Count the tries"
-owns = ["limit.txt"]
-brief = "Count each account's tries."
-done_when = ["the 6th is refused"]
-how = { size = "S", test = "check", covers = ["R1"] }
-"""
 
 
 @pytest.fixture(scope="module")
@@ -122,7 +111,8 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
 
 def give_a_goal(page: Page, fleet: Fleet) -> None:
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
-    fleet.on(WRITER).play(f"WRITE limit.txt six\n{done()}")
+    fleet.on(WRITER, "sliding minute").play(f"WRITE limit.txt six\n{done()}")
+    fleet.on(WRITER, "next try is possible").play(f"WRITE form.txt wait\n{done()}")
     page.go("jobs/new")
     page.type("textarea", "Rate limit the login")
     choose(page, "shop")

@@ -4,7 +4,11 @@ import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { age, sessionLink, sessionTitle } from "../format.js";
 import { resource } from "../resource.js";
+import { redraw } from "../state.js";
 import { dot, loading, meta, problem, unheard } from "../widgets.js";
+
+const PAUSE_MS = 600;
+let typed = {};
 
 function hitRow(hit, chosen) {
   return h("li", { key: `${hit.node} ${hit.session}` },
@@ -15,9 +19,18 @@ function hitRow(hit, chosen) {
       h("span.dim.number", age(hit.at))));
 }
 
+// A search reads all transcripts of all machines, so it waits for a pause in typing.
+function hasRested(text) {
+  if (typed.text !== text) {
+    typed = { text, at: performance.now() };
+    setTimeout(redraw, PAUSE_MS + 10);
+  }
+  return performance.now() - typed.at >= PAUSE_MS;
+}
+
 export function foundView(text, chosen) {
   const load = () => get(`${path("search")}?text=${encodeURIComponent(text.toWellFormed())}`);
-  const { value, error, version } = resource("found", load, { version: text });
+  const { value, error, version } = hasRested(text) ? resource("found", load, { version: text }) : {};
   const body = () => problem(error) ?? (value.hits.length ? h("ul", value.hits.map((hit) => hitRow(hit, chosen))) : h("p.empty", "No conversation has these words."));
   return [
     h("section.panel.list", h("h2.group", "In conversations"), version === text ? body() : loading()),
