@@ -23,7 +23,7 @@ import re
 import tempfile
 from collections import Counter, deque
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Any, cast
@@ -73,8 +73,10 @@ def calls_of(path: Path) -> Iterator[tuple[int, str, ToolResult]]:
 def lines_of(path: Path) -> Iterator[tuple[int, bytes]]:
     """Yield the lines of a transcript, each with its time or else 0."""
     for line in path.read_bytes().splitlines(keepends=True):
-        stamp = json.loads(line).get("timestamp")
-        yield int(datetime.fromisoformat(stamp).timestamp() * 1000) if stamp else 0, line
+        at_ms = 0
+        with suppress(ValueError, KeyError, TypeError):
+            at_ms = int(datetime.fromisoformat(json.loads(line)["timestamp"]).timestamp() * 1000)
+        yield at_ms, line
 
 
 async def run(command: str, text: str) -> bytes:
