@@ -17,6 +17,7 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
 from node.tasks.state.task import FINAL
 from node.web.actions import answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
+from node.web.agent_output import agent_conversation
 from node.web.feed import TOPICS, WHOLE_BYTES, Feed
 from node.web.job_routes import job_routes
 from node.web.mail_routes import mail_routes
@@ -345,6 +346,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             {"offset": int, "wait": int},
             reply="Output",
         ),
+        get("/api/tasks/{task}/conversation", "read", agent_conversation, "What a task's agent said and did last."),
         get("/api/tasks/{task}/diff", "read", _passed("diff.text"), "The changes that a task made.", reply="Diff"),
         post("/api/tasks/{task}/cancel", "work", _passed("cancel", with_task_actions), "Cancel a task.", reply="Task"),
         post(

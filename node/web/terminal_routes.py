@@ -112,6 +112,10 @@ async def _new(request: Request) -> object:
     return found | {"notes": notes}
 
 
+async def _kill(request: Request) -> object:
+    return await request.call("terminal.kill", request.args)
+
+
 def terminal_routes() -> list[Route]:
     """Return their part of the table."""
     views, post, size = _Views(), partial(Route, "POST"), {"cols": int, "rows": int}
@@ -119,6 +123,7 @@ def terminal_routes() -> list[Route]:
     keys = {"data_b64": str, "typed_ms": int, "seen_ms": int, "drops": int}
     return [
         post("/api/terminals", "terminal", _new, "Open a terminal with an agent or a shell.", new, status=201),
+        post("/api/terminals/{terminal}/kill", "terminal", _kill, "End a terminal with all its processes."),
         Route(
             "GET",
             "/api/terminals/{terminal}/view",

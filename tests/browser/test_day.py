@@ -17,6 +17,7 @@ from tests.process.prompts import name_answerers
 from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = [needs_browser, needs_tmux, needs("claude")]
+BACKSPACE = "\ue003"
 SETTINGS = """hive.distil = false
 terminals.allow = "mine"
 rules = ['ask command="touch asked"']"""
@@ -87,6 +88,14 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
     page.browser.keys("]", holding=CONTROL)
     page.browser.keys("d")
     page.find(".file", "asked")
+    page.click("button", "Apply")
+    page.find(".detail", "Applied: 1 file")
+    page.click("button", "Undo")
+    page.find(".detail", "Undone: 1 file")
+    page.type(".search", "heard on the page")
+    page.find("a.hit", "heard on the page")
+    page.browser.keys("a", holding=CONTROL)
+    page.browser.keys(BACKSPACE)
 
 
 def delegate_and_apply(page: Page, fleet: Fleet) -> None:
@@ -96,6 +105,7 @@ def delegate_and_apply(page: Page, fleet: Fleet) -> None:
     choose(page, "mini", "shop")
     page.click("button", "Start task")
     page.find(".detail .badge", "done")
+    page.find(".detail .turn code", "hello.txt")
     waits(page, 1)
     page.click("a.row", "to apply")
     page.find(".code.added", "hello")
@@ -119,10 +129,10 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.click("button", "Start job")
     page.find(".detail .request", "Count the tries")
     waits(page, 1)
-    page.click(".request .options button", "approve")
-    page.click(".request button", "Answer")
+    page.click(".request button.primary", "Approve")
     until("the job is ready", lambda: fleet.call("ready"), 180)
-    page.find(".overview a.task", "Rate limit the login: limit")
+    page.go("tasks")
+    page.find("a.task", "Rate limit the login: limit")
     waits(page, 1)
     page.click("a.row", "to accept")
     page.find(".code.added", "six")
@@ -137,5 +147,6 @@ def find_yesterday(page: Page, fleet: Fleet) -> None:
     page.type(".search", "ONE CENT")
     page.click("a.hit", "Why is the total one cent off?")
     page.find(".detail h2", "Invoices")
+    page.find(".turn.found", "one cent")
     page.find(".markdown strong", "rounded")
     assert not AXE.exists() or page.violations() == []

@@ -17,7 +17,7 @@ from node.base.messages.search import AskSearch, Hit, SearchEnd
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 from node.sessions.conversations import Conversations
 from node.sessions.search.prose_lines import ProseLines
-from node.sessions.search.query import last_match, line_filter, title_in, words_of
+from node.sessions.search.query import Message, last_match, line_filter, title_in, words_of
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts import store
 
@@ -62,7 +62,7 @@ class Scanner:
         watcher, redact, words = self.conversations.watcher, self.conversations.redact, words_of(request.text)
         listed = {(state.body.agent, state.body.session): state.body for state in watcher.listed()}
         period_ms, may_match = range(request.since_ms, request.until_ms + 1), line_filter(words)
-        hits: list[Hit] = []
+        hits = await self._of_hooks(request, listed.values(), partial(last_match, words=words, period_ms=period_ms))
         end = SearchEnd(None, 0, watcher.progress is not None)
 
         def known(row: store.SessionRow) -> KnownSession:
@@ -90,6 +90,21 @@ class Scanner:
                 hit = Hit(replace(known(row), title=title), min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
                 hits = sorted([*hits, hit], key=lambda one: -one.at_ms)[: request.limit]
         return Found(hits, end)
+
+    async def _of_hooks(
+        self, request: AskSearch, listed: Iterable[SessionBody], search: Callable[..., Message | None]
+    ) -> list[Hit]:
+        """Search what hooks have reported of the sessions without a transcript here, such as those in a sandbox."""
+        hits, conversations = [], self.conversations
+        for body in listed if words_of(request.text) else ():
+            rows = conversations.hook_rows.rows(body.agent, body.session)
+            known = _as_listed(KnownSession(body.agent, body.session, None, None, body.last_active_ms), body)
+            is_chosen = rows and request.project in (None, known.project)
+            if is_chosen and not store.main_path(conversations.database.reader, body.agent, body.session):
+                work = partial(search, rows, at_ms=known.last_ms, redact=conversations.redact)
+                if found := await trio.to_thread.run_sync(work, limiter=self._reader):
+                    hits.append(Hit(known, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text))
+        return sorted(hits, key=lambda one: -one.at_ms)[: request.limit]
 
     def _sessions(self) -> Iterator[store.SessionRow]:
         last = None

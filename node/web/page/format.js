@@ -11,6 +11,8 @@ export function duration(seconds) {
 
 export const age = (time) => (time ? duration((now() - Date.parse(time)) / 1000) : "");
 export const clock = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
+export const dayAndClock = (time) =>
+  new Date(time).toDateString() === new Date(now()).toDateString() ? clock(time) : `${new Date(time).toLocaleDateString([], { dateStyle: "medium" })}, ${clock(time)}`;
 export const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 export const compact = (number) => number.toLocaleString("en", { notation: "compact", maximumFractionDigits: 1 });
 export const words = (name) => name.replaceAll("_", " ");

@@ -6,8 +6,8 @@ import { button } from "./widgets.js";
 
 /** Keys with their meaning, and what must have the focus or be in the open pane for them to work; the others work everywhere. */
 const HELP = [
-  ["y", "allow the chosen request", '.request:focus-within [data-answer="y"]'],
-  ["N", "deny it", '.request:focus-within [data-answer="N"]'],
+  ["y", "allow the request that you chose with j or k", '[data-answer="y"]'],
+  ["N", "deny it", '[data-answer="N"]'],
   ["Enter", "write a note on the line of the diff", ".code[data-row]"],
   ["i", "write to the agent, or type into the terminal", '[data-key="i"]'],
   ["Ctrl Enter", "send what you wrote", "form textarea"],

@@ -94,10 +94,14 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
         if (
             "get" in methods
             and "{job}" not in path
-            and path not in ("/api/events", "/metrics", "/api/watch", "/api/tasks/{task}/diff")
+            and path not in ("/api/events", "/metrics", "/api/watch", "/api/terminals/{terminal}/view")
+            and path not in ("/api/tasks/{task}/diff", "/api/tasks/{task}/conversation")
         ):
+            query = "?text=rounds" * (path == "/api/search")
             schema = methods["get"]["responses"]["200"]["content"]["application/json"]["schema"]
-            validate_reply(world.script.get(path.format(**ids)), schema | {"components": document["components"]})
+            validate_reply(
+                world.script.get(path.format(**ids) + query), schema | {"components": document["components"]}
+            )
     for path, name in {
         "sessions": "fleet",
         "peers": "peers",
@@ -219,15 +223,16 @@ def test_a_text_that_only_http_has_read_does_not_count_as_shown_to_the_command_l
 @needs_curl
 def test_an_agent_reads_only_its_own_project(world: World):
     task = world.script.post("/api/tasks", node="mini", argv=["echo", "CANARY"])["task"]
-    paths = ["sessions", "tasks", "inbox", "projects", "workers", f"sessions/{world.here.id}/turns"]
-    for path in paths:
+    paths = ["sessions", "tasks", "inbox", "projects", "workers", "search?text=words"]
+    for path in (*paths, f"sessions/{world.here.id}/turns"):
         status, found = world.curl(world.script.token, f"/api/{path}", agent=True)
         assert (status, "CANARY" in str(found)) == (200, False), path
     assert "It rounds now." in str(found)
     paths = [
         "events",
-        *(f"sessions/{world.there.id}{end}" for end in ("", "/turns", "/diff")),
-        *(f"tasks/{task}{end}" for end in ("", "/output", "/diff")),
+        "ready",
+        *(f"sessions/{world.there.id}{end}" for end in ("", "/turns", "/conversation", "/diff")),
+        *(f"tasks/{task}{end}" for end in ("", "/output", "/conversation", "/diff")),
     ]
     for path in paths:
         assert world.curl(world.script.token, f"/api/{path}", agent=True)[1]["error"]["reason"] == "agent_caller", path

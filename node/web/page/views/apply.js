@@ -12,19 +12,23 @@ function outcome({ branch, undone, files, top }) {
   return files && `${undone ? "Undone" : "Applied"}: ${counted(files.length, "file")} in ${top}${undone ? "" : ", not committed"}.`;
 }
 
-export function applyControls(task) {
-  if (!may("always") || task.side !== "requested" || task.job || !(task.result?.files_changed > 0)) return null;
-  const acting = action(`apply ${task.task}`);
-  const send = (verb, body) => acting.run(() => post(path("tasks", task.task, verb), body).finally(readReady), body);
-  const { result, sent, error, blocked } = acting;
-  const isApplied = Boolean(task.applied_in);
-  const agreed = () => ({ ...sent, ...(result.asks === "runs_later" ? { yes_executes: true } : { seen: result.tree }) });
+/** `appliedIn` is null if the changes are not applied, and undefined for a terminal, whose changes go on. */
+export function applyControls(id, appliedIn) {
+  if (!may("always")) return null;
+  const acting = action(`apply ${id}`);
+  const send = (verb, body) => acting.run(() => post(path("tasks", id, verb), body).finally(readReady), { body, appliedIn });
+  const { result, sent, error, blocked, busy } = acting;
+  // The list of tasks learns of the change only some seconds later.
+  const isApplied = result?.files && sent.appliedIn === appliedIn ? !result.undone : Boolean(appliedIn);
+  const agreed = () => ({ ...sent.body, ...(result.asks === "runs_later" ? { yes_executes: true } : { seen: result.tree }) });
+  const isOpen = appliedIn === undefined;
   return h("div.parts",
     h("div.tools",
-      button(isApplied ? "Undo" : "Apply", () => send("apply", { undo: isApplied }), { key: isApplied, class: !isApplied && "primary", disabled: blocked, "data-key": isApplied ? "u" : "a" }),
-      !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${task.task.slice(0, 8)}` }), { disabled: blocked }),
-      state.ready.some((one) => one.id === task.task) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
-      h("span.dim", { role: "status" }, (result && outcome(result)) || (isApplied && `Applied in ${task.applied_in}.`))),
-    problem(error?.reason === "conflict" && !isApplied ? { message: error.message, hint: "Put it on a branch, and merge that with git." } : error),
-    result?.asks && confirmation(`apply ${task.task} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));
+      (isOpen || !isApplied) && button("Apply", () => send("apply", { undo: false }), { class: "primary", disabled: blocked, "data-key": "a" }),
+      (isOpen || isApplied) && button("Undo", () => send("apply", { undo: true }), { disabled: blocked, "data-key": "u" }),
+      !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
+      state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
+      h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
+    problem(error?.reason === "conflict" ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Put it on a branch, and merge that with git." } : error),
+    result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.body.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));
 }

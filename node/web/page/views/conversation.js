@@ -2,7 +2,7 @@
 
 import { get, path } from "../api.js";
 import { h } from "../dom.js";
-import { clock, cut } from "../format.js";
+import { cut, dayAndClock } from "../format.js";
 import { resource } from "../resource.js";
 import { action, badge, button, diffLines, dot, empty, loading, meta, problem } from "../widgets.js";
 import { markdown } from "./markdown.js";
@@ -31,16 +31,18 @@ function body(part) {
   return h("details.call", h("summary", line), h("pre", part.text), part.diff && h("pre", diffLines(part.diff)), part.result && h("pre", part.result));
 }
 
-function item(part, before, agent) {
+function item(part, before, agent, isHit) {
   const begins = part.role === "user" || before?.role !== part.role;
-  if (drawn.get(part)?.begins !== begins) {
-    const head = begins && meta(part.role === "user" ? "You" : agent, part.at && clock(part.at));
-    drawn.set(part, { begins, item: h("li.turn", { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)}`, class: part.role }, head, body(part)) });
+  if (drawn.get(part)?.begins !== begins || drawn.get(part).isHit !== isHit) {
+    const head = begins && meta(part.role === "user" ? "You" : agent, part.at && dayAndClock(part.at));
+    const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${part.role}${isHit ? " found" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
+    drawn.set(part, { begins, isHit, item: h("li.turn", props, head, body(part)) });
   }
   return drawn.get(part).item;
 }
 
-export function conversation(row) {
+/** `hitMs` is the time of a message to scroll to, or NaN. */
+export function conversation(row, hitMs) {
   const version = [row.last_active, row.status, row.doing, row.stale].join();
   const { value, error } = resource(`turns ${row.session}`, () => get(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`), { version });
   if (open.session !== row.session) open = { session: row.session, parts: [], more: true };
@@ -57,9 +59,10 @@ export function conversation(row) {
     const parts = joined(found.parts, shown.parts);
     Object.assign(shown, { more: found.more && parts.length > shown.parts.length, parts });
   });
+  if (hasEarlier && hitMs < timeOf(shown.parts[0]) && !fetching.error) earlier();
   // The column is reversed, so its scrollTop counts down from 0 at the end.
   const look = (log) => hasEarlier && !fetching.error && log.scrollHeight - log.clientHeight + log.scrollTop < NEAR_TOP_PX && earlier();
-  const list = () => (shown.parts.length ? h("ol", { created: (list) => list.isConnected && look(list.closest(".log")) }, shown.parts.map((part, at) => item(part, shown.parts[at - 1], row.agent))) : empty("No turns yet"));
+  const list = () => (shown.parts.length ? h("ol", { created: (list) => list.isConnected && look(list.closest(".log")) }, shown.parts.map((part, at) => item(part, shown.parts[at - 1], row.agent, part.kind === "text" && timeOf(part) === hitMs))) : empty("No turns yet"));
   return h("div.log", { tabindex: 0, role: "group", "aria-label": "Conversation", onscroll: (event) => look(event.target) },
     h("div.turns",
       problem(error ?? fetching.error),

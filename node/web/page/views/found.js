@@ -12,7 +12,7 @@ let typed = {};
 
 function hitRow(hit, chosen) {
   return h("li", { key: `${hit.node} ${hit.session}` },
-    h("a.row.task.hit", { href: sessionLink(hit), "data-row": true, "aria-current": hit.session === chosen && "true" },
+    h("a.row.task.hit", { href: sessionLink(hit, hit.at), "data-row": true, "aria-current": hit.session === chosen && "true" },
       dot(""),
       h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(hit.project, hit.role === "user" ? "you" : hit.agent)),
       h("span.dim", hit.name),

@@ -12,6 +12,7 @@ const SETTLED_MS = 4000;
 const LONG_LINES = 12;
 /** The right that a yes needs; for other kinds it is "always". */
 const RIGHTS = { permission: "answer", task: "work" };
+const USUAL = ["approve", "accept"];
 const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
@@ -96,7 +97,10 @@ function alwaysQuestion(item) {
 function controls(item, over, answering) {
   const asks = takesWords(item);
   const last = item.options?.at(-1);
-  const [yes, no] = asks ? ["Answer", last ? last[0].toUpperCase() + last.slice(1) : "Decline"] : (VERBS[item.kind] ?? ["Allow", "Deny"]);
+  const capital = (word) => word[0].toUpperCase() + word.slice(1);
+  // Until something else is chosen or typed, the bright button is the usual yes.
+  const usual = decides(item) && !draft(`answer ${item.id} 0`).trim() && USUAL.find((word) => word === item.options?.[0]);
+  const [yes, no] = asks ? [usual ? capital(usual) : "Answer", last ? capital(last) : "Decline"] : (VERBS[item.kind] ?? ["Allow", "Deny"]);
   const off = over || answering.blocked || Boolean(answering.result);
   const allowable = canAllow(item);
   const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
@@ -106,7 +110,7 @@ function controls(item, over, answering) {
   const canDeny = refusal(item, "deny") === "";
   const send = (body) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), body);
   const deny = () => send({ answer: "deny", reason: draft(`reason ${item.id}`) || undefined });
-  const answers = asks ? questionsOf(item).map((_, at) => draft(`answer ${item.id} ${at}`).trim()) : ["allow"];
+  const answers = usual ? [usual] : asks ? questionsOf(item).map((_, at) => draft(`answer ${item.id} ${at}`).trim()) : ["allow"];
   const guardedButton = (label, act, props) => {
     const name = `${item.id} ${item.digest} ${label}`;
     const inert = () => off || props.unready || !isArmed(name);

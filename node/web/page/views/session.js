@@ -6,6 +6,7 @@ import { age, clock, compact, dollars, link, sessionLink, sessionTitle } from ".
 import { resource } from "../resource.js";
 import { may } from "../state.js";
 import { action, badge, button, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
+import { applyControls } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
 import { recipient, sayBox } from "./say.js";
@@ -50,6 +51,13 @@ function unlisted(id) {
   return value ? (value.state ?? { ...value, status: "ended", health: [], findings: [], subagents: [], tokens: null }) : error && null;
 }
 
+function endButton(row) {
+  const ending = action(`end ${row.terminal}`);
+  const end = () => confirm("End this terminal and all its processes?") && ending.run(() => post(path("terminals", row.terminal, "kill")));
+  return may("terminal") && refusal(row, "kill") === "" && [button("End", end, { class: "quiet", disabled: ending.blocked }), problem(ending.error)];
+}
+
+/** `part` is "diff", "terminal", or the time of the message to show. */
 export function sessionDetail(listedRow, id, part, searching) {
   const row = listedRow ?? (searching ? undefined : unlisted(id));
   if (!row) return detail({ key: id, title: "Session", close: "#/sessions" }, row === undefined ? loading() : empty("This session is not listed", "It has ended long ago, or its machine has left."));
@@ -60,15 +68,17 @@ export function sessionDetail(listedRow, id, part, searching) {
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
   const top = h("div.tools", badge(row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since)),
     (hasDiff || (hasTerminal && row.session)) &&
-      tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")));
+      tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
+    endButton(row));
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
   const said = () => (row.task ? empty("The agent of a task", h("a", { href: link("tasks", row.task) }, "Its output is there."))
-    : row.session ? conversation(row) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
+    : row.session ? conversation(row, Date.parse(part)) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top },
     row.stale && h("p.banner.grey", `${row.name} is not reachable. This is the last that was heard of it.`),
     (row.findings ?? []).map((finding) => h("p.banner", { class: row.health.includes(finding.check) ? "red" : "grey" }, finding.text)),
     (action("start session").result?.terminal === id ? action("start session").result.notes : []).map((note) => h("p.hint", note)),
     figures(row),
+    shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
     shown === "diff" ? diffView(to, path("sessions", id, "diff")) : shown === "terminal" ? terminalView(row.terminal) : [
       said(),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),

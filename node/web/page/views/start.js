@@ -28,6 +28,9 @@ function select(name, options) {
 
 const projectSelect = (none) => select("project", [["", none], ...(projects().value ?? []).map((one) => [one.key, `${one.project} (${one.folder})`])]);
 
+const projectHint = (text) =>
+  projects().value?.length === 0 ? "A repository is listed once an agent has worked in it on this machine, or a task was sent from it." : draft("project") && text;
+
 /** A form in the pane beside a list. It posts `body` to `route`, and then opens the address that `linkOf` makes of the reply. */
 function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
   const frame = { key: "new", title: `New ${noun}`, close: `#/${noun}s` };
@@ -67,7 +70,7 @@ export function newTask() {
       field("textarea", "new task", { rows: 4, class: kind === "command" && "mono", spellcheck: String(kind !== "command"), autocapitalize: "off", "data-key": "i" }),
       kind === "command" && "It runs as sh -c."),
     labelled("Machine", select("machine", [["", "Any of my machines"], ...(workers().value ?? []).map(machine)])),
-    labelled("Files", projectSelect("None: an empty folder"), GOES_ALONG),
+    labelled("Files", projectSelect("None: an empty folder"), projectHint(GOES_ALONG)),
     h("div.two", labelled("Time limit", field("input", "task timeout", { placeholder: "such as 30m" })), kind === "claude" && budgetField("task budget")));
 }
 
@@ -79,7 +82,7 @@ export function newSession() {
     h("div", choice("Program", [...AGENTS, ["shell", "Shell"]], agent, (value) => drafts.set("session kind", value))),
     agent !== "shell" && labelled("First prompt", field("textarea", "new session", { rows: 4, placeholder: "optional", "data-key": "i" })),
     labelled("Machine", select("host", [["", "This machine"], ...others.map((one) => [one.name, one.name])])),
-    labelled("Folder", projectSelect("The home folder"), draft("host") && draft("project") && GOES_ALONG),
+    labelled("Folder", projectSelect("The home folder"), projectHint(draft("host") && GOES_ALONG)),
     labelled("Name", field("input", "session name", { placeholder: "optional" })));
 }
 
@@ -87,6 +90,6 @@ export function newJob() {
   const body = given({ text: typed("new job"), project: draft("project"), budget_usd: budget("job budget") });
   return startForm({ noun: "job", right: "always", route: "jobs", body, ready: body.text && body.project, linkOf: (job) => link("jobs", job.job) },
     labelled("Goal", field("textarea", "new job", { rows: 4, "data-key": "i" }), "Nothing changes in your repository until you accept the job."),
-    labelled("Repository", projectSelect("Choose one")),
+    labelled("Repository", projectSelect("Choose one"), projectHint()),
     budgetField("job budget"));
 }

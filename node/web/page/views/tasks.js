@@ -6,6 +6,7 @@ import { counted, cut, dollars, duration, isOver, link, taskTitle } from "../for
 import { resource } from "../resource.js";
 import { may, now, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
+import { agentOutput } from "./agent_output.js";
 import { applyControls } from "./apply.js";
 import { listed, request } from "./inbox.js";
 import { outputView } from "./output.js";
@@ -41,6 +42,7 @@ function taskDetail(id, shown) {
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
   const requests = listed().filter(({ item }) => item.task === id);
   const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(task.name, task.project, task.agent, id.slice(0, 12)));
+  const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
     title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
@@ -48,13 +50,16 @@ function taskDetail(id, shown) {
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
     (action("start task").result?.task === id ? action("start task").result.notes : []).map((note) => h("p.hint", note)),
     about(task),
-    (hasDiff || !isOver(task)) && h("div.tools",
-      hasDiff && tabs(["Output", link("tasks", id), shown !== "diff", "c"], ["Diff", link("tasks", id, "diff"), shown === "diff", "d"]),
+    (hasDiff || hasAgent || !isOver(task)) && h("div.tools",
+      (hasDiff || hasAgent) && tabs(
+        [hasAgent ? "Conversation" : "Output", link("tasks", id), !["diff", "raw"].includes(shown), "c"],
+        hasDiff && ["Diff", link("tasks", id, "diff"), shown === "diff", "d"],
+        hasAgent && ["Raw output", link("tasks", id, "raw"), shown === "raw"]),
       !isOver(task) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
-    applyControls(task),
+    task.side === "requested" && !task.job && task.result?.files_changed > 0 && applyControls(id, task.applied_in),
     shown === "diff" ? diffView(to, path("tasks", id, "diff")) : [
-      outputView(task),
+      hasAgent && shown !== "raw" ? agentOutput(task) : outputView(task),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
       task.agent && isOver(task) && sayBox(to),
     ]);
