@@ -114,7 +114,7 @@ class Page:
     def settle(self) -> None:
         """Wait until nothing loads, and no answer is held back."""
         self.lacks("main", "Loading…")
-        self.lacks('.request:not(.over) .primary[data-guard][aria-disabled="true"]', "Allow")
+        self.lacks('.request:not(.over) [data-answer="y"][aria-disabled="true"]', "Allow")
 
     def violations(self) -> list[str]:
         """Return what axe-core finds, of any impact."""

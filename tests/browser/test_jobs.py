@@ -30,8 +30,7 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     job = job_at_gate(fleet, "login")["job"]
     page.click("a.row", "Rate limit the login")
     page.find(".detail .request", "per account, not per address")
-    page.click(".detail .request .options button", "approve")
-    page.click(".detail .request button", "Answer")
+    page.click(".detail .request button.primary", "Approve")
     page.find(".detail .facts", "1 of 2 steps")
     page.click("a.step", "Count the tries")
     page.find(".inside", "sliding minute")

@@ -18,6 +18,7 @@ const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 const places = new Map();
 
 const decides = (item) => item.mode === "decision";
+const usualOf = (item) => decides(item) && USUAL.find((word) => word === item.options?.[0]);
 const takesWords = (item) => item.kind === "question" || decides(item);
 const asksForWords = (item) => item.kind === "question" && item.mode !== "screen";
 const hasRight = (item) => may("answer") && may(asksForWords(item) ? "say" : (RIGHTS[item.kind] ?? "always"));
@@ -36,7 +37,7 @@ export function listed() {
 
 /** Split a question's text into questions with their options; without options if the text has another form. */
 export function questionsOf(item) {
-  if (decides(item)) return [{ options: item.options ?? [] }];
+  if (decides(item)) return [{ options: (item.options ?? []).filter((option) => option !== usualOf(item)) }];
   const count = item.questions ?? 1;
   const found = [];
   for (const line of item.command.split("\n")) {
@@ -60,7 +61,7 @@ function questionFields(item) {
     const pick = (option) => {
       const others = chosen.filter((one) => one !== option);
       const answer = item.kind === "proposal" && option === "edit" ? item.command.split("\n")[0] : option;
-      drafts.set(name, !several ? answer : (others.length < chosen.length ? others : [...others, option]).join(", "));
+      drafts.set(name, !several ? (usualOf(item) && draft(name) === answer ? "" : answer) : (others.length < chosen.length ? others : [...others, option]).join(", "));
       redraw();
     };
     return h("div.tools.options",
@@ -99,7 +100,7 @@ function controls(item, over, answering) {
   const last = item.options?.at(-1);
   const capital = (word) => word[0].toUpperCase() + word.slice(1);
   // Until something else is chosen or typed, the bright button is the usual yes.
-  const usual = decides(item) && !draft(`answer ${item.id} 0`).trim() && USUAL.find((word) => word === item.options?.[0]);
+  const usual = !draft(`answer ${item.id} 0`).trim() && usualOf(item);
   const [yes, no] = asks ? [usual ? capital(usual) : "Answer", last ? capital(last) : "Decline"] : (VERBS[item.kind] ?? ["Allow", "Deny"]);
   const off = over || answering.blocked || Boolean(answering.result);
   const allowable = canAllow(item);
