@@ -159,8 +159,9 @@ def test_what_the_released_version_printed_is_still_there(opened: Opened) -> Non
     assert [line for line, found in opened.said.items() if not found or found in ([[]], [{}])] == []
     changed = lost(opened.said, opened.now, changing=(*CHANGING, *OF_THE_VERSION))
     print(*changed, sep="\n")  # pytest cuts its own listing short.
-    # The released version guessed the smaller of a model's two context windows.
-    assert [one for one in changed if not re.search(r"/context_pct: \d+ is None", one)] == []
+    # The released version guessed the smaller of a model's two context windows, and had a lower default for lessons.
+    meant = r"/context_pct: \d+ is None|/hive\.max_prompt_units/(value|default): 5 is 10"
+    assert [one for one in changed if not re.search(meant, one)] == []
 
 
 def test_what_waited_is_taken_up(opened: Opened) -> None:

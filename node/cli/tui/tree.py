@@ -381,9 +381,9 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
         labels |= _task_labels(entry.row)
     elif entry.kind in ("session", "ready") and (task := state.all_tasks().get(entry.row.get("task") or "")):
         labels |= _task_labels(task)
-    elif entry.kind == "ready" and entry.row.get("task"):
+    if entry.kind == "ready" and entry.row.get("task"):  # The list of tasks may not have the result yet.
+        labels = {do: label for do, label in labels.items() if do not in ("kill", "undo")}
         labels |= {"diff": "Show the changes", "apply": "Apply its changes"}
-    if entry.kind == "ready" and entry.row.get("task"):
         labels["rm"] = "Dismiss it; it can still be applied"
     own = (do for do in labels if all(one["do"] != do for one in listed))
     return [*listed, *({"do": do, "label": labels[do], "refused": None} for do in own)]

@@ -10,7 +10,7 @@ import pytest
 
 from node.cli.client import NodeError
 from node.cli.tui.task_actions import command_words
-from node.cli.tui.tree import View, entries
+from node.cli.tui.tree import View, actions_of, entries
 from tests.fakes.fleet_screen import (
     NOW_S,
     ago,
@@ -49,6 +49,13 @@ def test_all_that_is_counted_stands_first_under_the_names_that_people_gave():
         *("Tasks", "Write the notes"),
     ]
     assert state.waiting() == 4
+
+
+def test_a_result_can_be_applied_before_the_list_of_tasks_has_it():
+    state = state_of(tasks=(task("fmt"),))
+    state.ready = [ready("result", "task-fmt", "fmt")]
+    (entry,) = (one for one in entries(state, View(), NOW_S, 300) if one.kind == "ready")
+    assert [one["do"] for one in actions_of(entry, state)] == ["show", "diff", "apply", "rm"]
 
 
 @on_asyncio
