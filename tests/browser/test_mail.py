@@ -43,6 +43,7 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
         assert browser.evaluate("document.documentElement.scrollWidth") <= 390
         browser.emulate(1440, 900)
         page.click("td a", session.id[:8])
+        page.click(".about summary")
         page.click(".facts button", "planner")
         browser.call("/alert/text", text="docs")
         page.confirm()

@@ -156,6 +156,7 @@ def test_hostile_titles_folders_branches_output_and_diffs_stay_text(page: Page, 
     )
     check("a.session")
     page.click("a.session", "<img")
+    page.click(".about summary")
     for part in (".detail h2", ".facts", ".turns"):
         check(part)
     prompts = {
