@@ -37,7 +37,7 @@ def open_session(page: Page, agent: Agent) -> None:
 
 
 def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
-    prompt = '<pasted_content id="a1">my **own** words</pasted_content id="a1">'
+    prompt = '<user-story>kept</user-story> <pasted_content id="a1">my **own** words</pasted_content id="a1">'
     agent = Agent(machines[1], "/srv/shop", "Report", prompt=prompt)
     agent.step("*a " * 2000 + "[" * 2000, "Edit", "done", file_path="a.py", old_string="one", new_string="two")
     open_session(page, agent.step("> " * 3000 + "deep", "Bash", "3 passed", command="pytest").reply(REPLY).write())
@@ -45,7 +45,7 @@ def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
     page.find(".markdown .item .item", "site (https://example.com/a)")
     page.find(".markdown td code", "a.py")
     page.find(".markdown pre", "**not bold**")
-    assert page.text(".turn.user .words") == "my **own** words"
+    assert page.text(".turn.user .words") == "<user-story>kept</user-story> my **own** words"
     assert [page.count(f".turns {what}") for what in ("a", "img", "em")] == [0, 0, 1]
     assert all(text in page.text(".turns") for text in ("<img src=x", "snake_case_name and 2 * 3 * 4", "合計"))
     assert not page.has(".call .added")

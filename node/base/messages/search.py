@@ -49,7 +49,7 @@ class Hit:
 
 @dataclass(frozen=True, slots=True)
 class SearchEnd:
-    """What a search has left out.
+    """Last message of a search, which names the parts that it has left out.
 
     Attributes:
         stopped_ms: The time ran out, and what was said until this time is not all searched; else None.

@@ -30,7 +30,7 @@ OUTPUT_BYTES = 64 << 10
 
 
 class Preview:
-    """What was last read of one entry. It only reads: the terminal keeps its size and gets no key."""
+    """The preview of one entry. It only reads: the terminal keeps its size and gets no key."""
 
     def __init__(self, client: NodeClient) -> None:
         self._client = client

@@ -26,7 +26,7 @@ HELD_MAX = 64
 """Messages that may match and wait to be redacted; then the newest one that does match replaces them."""
 
 _INSERTED = re.compile("|".join([*map(re.escape, sorted(PLACEHOLDERS)), "~", "…"]))
-"""What redaction puts in: placeholders, the sign of a home folder, and that of a cut."""
+"""Insertions of redaction: placeholders, the sign of a home folder, and that of a cut."""
 _ASCII = bytes(range(128))
 _ESCAPED = re.compile(r'["\\/]')
 

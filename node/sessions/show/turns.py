@@ -33,7 +33,7 @@ from node.base.messages.sessions import (
     TurnPart,
 )
 from node.hooks.protocol import MAIL_SENTENCE
-from node.sessions.transcripts.stored_text import title_of
+from node.sessions.transcripts.stored_text import without_paste_marks
 from node.sessions.transcripts.transcript_state import Redact
 
 SECRET_CHARS_MAX = 200
@@ -106,7 +106,7 @@ class _Conversation:
                 "running",
             )
         elif row.kind is Kind.PROMPT and row.text:
-            self._prompt(title_of(row.text) or row.text, row.at_ms)
+            self._prompt(without_paste_marks(row.text), row.at_ms)
         elif row.kind is Kind.REPLY:
             self._reply(row)
         elif row.kind is Kind.ENDED and row.failed:

@@ -21,9 +21,14 @@ def without_notes(prompt: str) -> str:
     return _TAGGED.sub("", prompt, count=1)
 
 
+def without_paste_marks(prompt: str) -> str:
+    """Remove Claude Code's marks around a paste, which the person has not typed."""
+    return _PASTED.sub("", prompt)
+
+
 def title_of(prompt: str) -> str:
-    """Return the person's own words of a prompt, not redacted."""
-    return _PASTED.sub("", without_notes(prompt))
+    """Return a prompt as a title, not redacted."""
+    return without_paste_marks(without_notes(prompt))
 
 
 def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: Callable[[str], str]) -> str | None:

@@ -1,5 +1,4 @@
-"""What tmux is told about one of this node's panes for the sake of its viewers: where copied text goes, and their
-colours.
+"""The tmux options of one of this node's panes that serve its viewers: the pipe for copied text, and their colours.
 
 Before version 3.4, tmux answers a program's query for the default colours only from the pane's style. It then also
 paints the pane in them, which :meth:`PaneOptions.unpainted` takes back.
