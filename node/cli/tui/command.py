@@ -133,6 +133,8 @@ def run_tui(
     """
     if not has_full_screen(console):
         raise Usage("the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
+    from concurrent.futures import ThreadPoolExecutor
+
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
 
@@ -149,16 +151,17 @@ def run_tui(
         console.line("Press Enter for the full screen.")
         console.flush()
         sys.stdin.buffer.readline()
-    state = read_state(console.home)
     # Collections during the imports find nothing and delay the first picture; later ones need not look at the modules.
     gc.disable()
-    from node.cli.tui.app import FleetApp
-    from node.cli.tui.client import NodeClient
-    from node.cli.tui.input_parser import use_input_parser
-    from node.cli.tui.keys import TABLES
+    with ThreadPoolExecutor(1) as pool:
+        state = pool.submit(read_state, console.home)  # The node answers while Textual is loaded.
+        from node.cli.tui.app import FleetApp
+        from node.cli.tui.client import NodeClient
+        from node.cli.tui.input_parser import use_input_parser
+        from node.cli.tui.keys import TABLES
 
     use_input_parser()
-    app = FleetApp(NodeClient(console.home), state, options, _current_folder())
+    app = FleetApp(NodeClient(console.home), state.result(), options, _current_folder())
     app.key_table, app.first = TABLES[key_table], first
     app.view.status, app.view.focus, app.view.search = filters
     app.looks_nearby, app.greeting = looks_nearby, greeting
