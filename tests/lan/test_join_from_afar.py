@@ -102,3 +102,14 @@ def test_an_invite_outlasts_restarts_and_ends_when_revoked(fleet: Fleet) -> None
     until("another person's machine has its links", lambda: desk.sees(vps) and desk.link_to(mini))
     vps.run("config", "set", "relay", "false")
     assert mini.ask("invite")["forwarders"] == []
+
+
+def test_a_relay_between_two_private_networks_forwards_a_join(fleet: Fleet) -> None:
+    net = fleet[0].network
+    floor, cellar = net.site("floor", "10.7.0"), net.site("cellar", "10.8.0")
+    pc, bridge, tower = net.host("pc", floor).up(), net.host("bridge", floor), net.host("tower", cellar).up()
+    net.lab.plug("bridge", "cellar", "10.8.0.250/24", "eth1", ipv6=False)
+    bridge.up().ask("join", pc.ask("invite", "--role", "relay")["link"])
+    until("the relay is linked", lambda: pc.sees(bridge) and pc.peer(bridge)["addresses"])
+    tower.ask("join", pc.ask("invite")["link"])
+    until("they are relayed", lambda: tower.link_to(pc) == "circuit")

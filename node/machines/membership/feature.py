@@ -46,7 +46,9 @@ def _change_mesh(node: Node) -> MeshMove:
 def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
     mesh = node.get(MESH)
     node.warnings.append(mesh.issuer.warnings)
-    forwarders = Forwarders(mesh.issuer, node.replica, node.channels, node.overlay.links, read_clock)
+    forwarders = Forwarders(
+        mesh.issuer, node.replica, node.channels, node.overlay.links, mesh.reach.addresses, read_clock
+    )
     nursery.keep_running(INVITES.name, forwarders.run)
     return InviteHandlers(
         node.identity.mesh,

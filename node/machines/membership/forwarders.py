@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 
 import trio
@@ -40,12 +40,14 @@ class Forwarders:
         replica: Replica,
         channels: Channels,
         links: Mapping[NodeId, HeldLink],
+        own_addresses: Callable[[], Sequence[str]],
         read_clock: Callable[[], Now],
     ) -> None:
         self._issuer = issuer
         self._replica = replica
         self._channels = channels
         self._links = links
+        self._own_addresses = own_addresses
         self._read_clock = read_clock
         self._told: dict[NodeId, tuple[bytes | None, tuple[bytes, ...]]] = {}
         """The boot of each member when it last agreed, and the invites."""
@@ -53,11 +55,14 @@ class Forwarders:
         self._invited = trio.Event()
 
     async def choose(self, count: int) -> dict[str, str]:
-        """Choose public addresses of members that agree to forward, one of each first; returns names by address."""
+        """Choose addresses of members that agree to forward, one of each first; returns names by address."""
         found = self._candidates()
-        # A machine at home often has a public IPv6 address, behind the router's firewall.
-        ranked = sorted(found, key=lambda one: ("[" in found[one][0], self._dialled(one) is None, not one.mine))
-        agreed = await self._tell_all(ranked[:ASKED_MAX])
+
+        def rank(one: Member) -> tuple[bool, ...]:
+            # A machine at home often has a public IPv6 address, behind the router's firewall.
+            return not is_public(found[one][0]), "[" in found[one][0], self._dialled(one) is None, not one.mine
+
+        agreed = await self._tell_all(sorted(found, key=rank)[:ASKED_MAX])
         names = {found[one][0]: one.name for one in agreed}
         names |= {address: one.name for one in agreed for address in found[one]}
         return dict(islice(names.items(), count))
@@ -72,7 +77,7 @@ class Forwarders:
         while True:
             self._invited = trio.Event()
             with self._replica.changes({PRESENCES_CAME}) as changes:
-                while any(is_public(one) for invite in self._issuer.unexpired() for one in invite.body.addresses):
+                while self._issuer.unexpired():
                     await self._tell_all(self._uninformed())
                     await changes.receive()
             await self._invited.wait()
@@ -88,9 +93,14 @@ class Forwarders:
         return held.address if held and held.address and not held.link.is_punched and is_public(held.address) else None
 
     def _addresses(self, member: Member) -> list[str]:
-        """List a member's public addresses. Another person's machine must have proved its key there."""
-        stated = filter(is_public, member.addresses if member.mine else ())
-        return sorted(filter(None, (*stated, self._dialled(member))), key=lambda address: "[" in address)
+        """List a member's addresses for an invite. Another person's machine must have proved its key there."""
+        stated = member.addresses if member.mine else ()
+        found = [*filter(is_public, stated), *filter(None, [self._dialled(member)])]
+        if not found and member.roles == {"relay"}:
+            # It was set up to connect private networks. An address that this machine has too, as that of a bridge for
+            # containers, would make it the forwarder of every invite.
+            found = [one for one in stated if _parse(one) and one not in self._own_addresses()]
+        return sorted(found, key=lambda address: "[" in address)
 
     def _candidates(self) -> dict[Member, list[str]]:
         relays = (one for one in self._replica.members() if "relay" in one.roles and is_reachable(one))
@@ -129,13 +139,18 @@ class Forwarders:
         self._told[member.node] = boot, invites
 
 
-def is_public(address: str) -> bool:
-    """Return whether an address fits into an invite and has the same meaning in every network."""
+def _parse(address: str) -> Address | None:
+    """Parse an address; None unless it fits into an invite and another machine can dial it."""
     try:
         found = Address(*parse_address(endpoint_of(address)))
     except Usage:
-        return False
-    if len(address.encode()) > STATED_BYTES_MAX or not dialable(address, loopback=False):
+        return None
+    return found if len(address.encode()) <= STATED_BYTES_MAX and dialable(address, loopback=False) else None
+
+
+def is_public(address: str) -> bool:
+    """Return whether an address fits into an invite and has the same meaning in every network."""
+    if (found := _parse(address)) is None:
         return False
     if found.ip is not None:
         return found.ip.is_global

@@ -33,14 +33,17 @@ async def test_only_members_that_agree_are_chosen_and_another_persons_word_does_
         async for incoming in requests:
             await incoming.channel.aclose()
 
-    def add(name: str, *addresses: str, mine: bool = True, agrees: bool = True) -> None:
-        node, roles = name.encode(), frozenset({"relay"})
+    def add(name: str, *addresses: str, mine: bool = True, agrees: bool = True, role: str = "relay") -> None:
+        node, roles = name.encode(), frozenset({"relay", role})
         members.append(Member(node, b"", name, b"", "", mine, roles, "live", None, True, addresses, None))
         channels = network.join(node)
         if agrees:
             nursery.start_soon(agree, channels.incoming(PURPOSE_INVITES.numbers))
 
     add("mini", "192.168.1.2:1", "[2e00::2]:1")
+    add("desk", "192.168.1.3:1", role="member")
+    add("office", "172.17.0.1:1", "127.0.0.1:1", "10.1.0.2:1")
+    add("their office", "10.2.0.2:1", mine=False)
     add("old", "11.0.1.2:1", agrees=False)
     add("vps", "wss://example.org/a", "11.0.2.2:1")
     add("unproved", "11.0.3.2:1", mine=False)
@@ -53,7 +56,10 @@ async def test_only_members_that_agree_are_chosen_and_another_persons_word_does_
             b"proved": SimpleNamespace(address="11.0.5.2:1", link=SimpleNamespace(is_punched=False)),
             b"mini": SimpleNamespace(address="11.0.6.2:1", link=SimpleNamespace(is_punched=True)),
         },
+        lambda: ("192.168.1.1:1", "172.17.0.1:1"),
         lambda: NOW,
     )
     assert list(await forwarders.choose(9)) == ["11.0.5.2:1", "wss://example.org/a", "[2e00::2]:1", "11.0.2.2:1"]
     assert await forwarders.choose(1) == {"11.0.5.2:1": "proved"}
+    members[:] = [one for one in members if one.name in ("desk", "office", "their office")]
+    assert await forwarders.choose(9) == {"10.1.0.2:1": "office"}
