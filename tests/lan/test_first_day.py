@@ -92,6 +92,12 @@ def rights(machine: Machine) -> list[str]:
     return [other[right] for right in ("runs", "terminals", "sessions", "updates")]
 
 
+def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machines) -> None:
+    window = begin(machines["laptop"], "sh", "-c", "hivemesh dashboard; cat")
+    answer(window, r"force push.* Set this machine up\?", "y")
+    find(window, r"http://127\.0\.0\.1:9876/#code=")
+
+
 def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(machines: Machines) -> None:
     """A sixth question would get no answer, and so fail the test."""
     laptop, mini = machines["laptop"], machines["mini"]

@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.errors import Refused
 from node.base.home.lock import write_note
+from node.base.operations.caller import agents_behind_me
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
@@ -93,6 +94,12 @@ def _open(console: Console, opener: str, url: str) -> bool:
 
 
 def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
+    if console.on_terminal and console.may_ask() and not console.home.identity_dir.exists() and not agents_behind_me():
+        from node.cli.node.service import start_node
+        from node.cli.setup.first_start import offer_setup
+
+        offer_setup(console)
+        start_node(console)
     opener = _opener(console) if console.on_terminal and not (console.as_json or arguments.no_open) else None
     found: Any = call(console.home, "dashboard", {"opens": opener is not None})
     check_listener(found["host"], found["port"])
