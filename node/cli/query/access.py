@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import NotRunning, Usage
+from mesh.base.errors import MeshError, NotRunning, Usage
 from mesh.base.names import GrantId, base32, typed_project, unbase32
 from node.cli import client
 from node.cli.console import Console, shown
@@ -180,7 +180,7 @@ def _warn_unreached(console: Console, host: dict[str, Any], effect: str) -> None
 def _print_commands(console: Console, found: dict[str, Any]) -> None:
     token, where = (found["token"], "") if _may_repeat_token() else ("$TOKEN", ", with the token in $TOKEN")
     host = found.get("host")
-    runs = f"the server on {shown(host['node'])} runs" if host else "`hivemesh share index serve` runs here"
+    runs = f"the server on {shown(host['node'])} runs" if host else "the server for outsiders runs here"
     console.note(f"anyone who has the token can ask while {runs}{where}:")
     for line in (found["curl"], found["mcp"], f"in a browser: {found['page']}"):
         console.note(shown(line.replace(found["token"], token)), quotes=True)
@@ -235,6 +235,11 @@ def _all_grants(console: Console) -> Any:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
+    from node.base.storage.restore_mark import ACCEPT_HINT, read_mark
+
+    with suppress(MeshError):  # The list does not need the mark.
+        if (mark := read_mark(console.home.mark_file)) and mark.restored:
+            console.warn(f"warning: a backup was restored, so this machine's tokens are refused; {ACCEPT_HINT}")
     return TOKENS.show(console, arguments, lambda: (_all_grants(console), ()), _print_grants)
 
 

@@ -27,9 +27,11 @@ def test_a_restored_database_holds_invites_and_grants_until_a_person_or_a_member
         one.up()
         assert any("backup" in line for line in one.ask("status")["warnings"])
         assert one.fault("invite", code=5)["reason"] == "restored"
+        assert "tokens are refused" in one.run("share", "list", "--outsider").err
         assert one.ask("doctor", "--accept-restore") == {"accepted": True}
         assert one.ask("doctor", "--accept-restore") == {"accepted": False}
         assert not any("backup" in line for line in one.ask("status")["warnings"])
+        assert "refused" not in one.run("share", "list", "--outsider").err
         one.ask("invite")
 
 
