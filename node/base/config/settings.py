@@ -66,7 +66,7 @@ SETTINGS: tuple[Setting, ...] = (
         "switch",
         False,
         "Relay connections also while this machine runs on battery.",
-        details="Battery power is detected only on Linux.",
+        details="Battery power is detected on Linux and macOS.",
     ),
     Setting(
         "relay_bytes_s",

@@ -281,7 +281,7 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
     if answer == "deny":
         return item
     if item.get("can_answer") is False:
-        way = f"; or go there: hivemesh open {target.short_name}" if target.kind == "terminal" else ""
+        way = f"; or enter it: hivemesh open {target.short_name}" if target.kind == "terminal" else ""
         raise Refused(f"{target.label} waits, but cannot be answered from here", hint=answer_elsewhere(item) + way)
     if not console.may_ask() or console.yes:
         raise Refused(

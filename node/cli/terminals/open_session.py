@@ -86,7 +86,9 @@ def _open_other(arguments: argparse.Namespace, console: Console, target: Target)
     if target.kind == "job" and console.on_terminal and sys.stdin.isatty():
         return run_instead(arguments, console, ("tui",), target.whole_name)
     if target.kind == "machine":
-        raise misfit(target, "has no screen of its own", f"to open a terminal there: hivemesh new {shown(target.id)}")
+        raise misfit(
+            target, "has no screen of its own", f"for a terminal on it: hivemesh terminal new {shown(target.id)}"
+        )
     return run_instead(arguments, console, ("show",), target.whole_name)
 
 

@@ -64,14 +64,16 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
 def _how_to_choose(
     body: WaitingBody, request: SessionRequest, me: Member, machine: Member, *, named: bool
 ) -> tuple[bool, str]:
-    short, there = base32(body.request)[:12], f"go there: {request.opener}"
+    short = base32(body.request)[:12]
     if not named:
-        return False, f"on {machine.name}, {there}; to answer from here, type there: {naming_command(me)}"
+        way = f"on {machine.name}, type there: {request.opener}"
+        return False, f"{way}; to answer from here, type there: {naming_command(me)}"
     if request.withheld or not request.questions:
-        return False, f"hivemesh deny {short} presses Escape; or {there}"
+        return False, f"hivemesh deny {short} presses Escape; or enter it: {request.opener}"
     if not body.complete:
         return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
-    return True, f"hivemesh inbox answer {short} NUMBER, or hivemesh deny {short} for Escape; or {there}"
+    ways = f"hivemesh inbox answer {short} NUMBER, or hivemesh deny {short} for Escape"
+    return True, f"{ways}; or enter it: {request.opener}"
 
 
 def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:

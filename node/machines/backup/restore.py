@@ -274,7 +274,9 @@ def set_replaced_aside(home: Home) -> Copy | None:
         if os.path.isfile(path := path_of(home, name))
         and not ((new / name).exists() and filecmp.cmp(path, new / name, shallow=False))
     ]
-    return trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh restore") if paths else None
+    return (
+        trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh self restore") if paths else None
+    )
 
 
 def decide(home: Home, saved: Collection[str] = ()) -> Path | None:

@@ -269,7 +269,10 @@ class Worktrees:
                             tree.top, "-c", "core.fsync=reference", "update-ref", "--no-deref", kept, commit
                         )
                 copy = await keep_only_copies(
-                    self._folder.with_name("undo"), Loss(paths=[tree.top]), "hivemesh rm --worktree", link=True
+                    self._folder.with_name("undo"),
+                    Loss(paths=[tree.top]),
+                    "hivemesh terminal remove --worktree",
+                    link=True,
                 )
                 with trio.CancelScope(shield=True):
                     # Without --force, git would run its own status there, with the repository's filters.

@@ -512,7 +512,11 @@ class TerminalHost:
             is_stored = guards_tree or await is_fetched(context, self.terminals.task(task.text_id))
             removal = Removal(
                 copy=await set_work_aside(
-                    context, context.folder_of(task.key), "hivemesh rm", inode=task.inode, only_ignored=is_stored
+                    context,
+                    context.folder_of(task.key),
+                    "hivemesh terminal remove",
+                    inode=task.inode,
+                    only_ignored=is_stored,
                 )
             )
         self._record("terminal.removed", task)
@@ -570,7 +574,7 @@ def _in_use(session: str) -> Refused:
     return Refused(
         "another process has that conversation, and two would both write to it",
         reason="in_use",
-        hint=f"go there: hivemesh open {session[:8]}",
+        hint=f"go to it: hivemesh open {session[:8]}",
     )
 
 
