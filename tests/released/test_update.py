@@ -227,7 +227,7 @@ def test_a_version_that_hangs_or_cannot_link_is_taken_back(shared: Pair, edits: 
 
 
 POINTS = {
-    "staged": ("receiver.py", "            write_plan(", "failed"),
+    "staged": ("receiver.py", "            await trio.to_thread.run_sync(write_plan,", "failed"),
     "planned": ("receiver.py", "            ask_restart(self.home, lock)", "taken_back"),
     "copying": ("databases.py", "    sync(folder.parent)", "taken_back"),
     "linked": ("trial.py", '            return ""', "taken_back"),
