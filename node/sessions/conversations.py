@@ -127,6 +127,10 @@ class Conversations:
         """
         return _all_rows(agent, self._paths(agent, session), read)
 
+    def rows_without_transcript(self, agent: str, session: str) -> list[Row]:
+        """Return what hooks have reported of a session that has no transcript here, such as one in a sandbox."""
+        return [] if self._paths(agent, session) else self.hook_rows.rows(agent, session)
+
     def _path(self, agent: str, session: str) -> str | None:
         return store.main_path(self.database.reader, agent, session)
 

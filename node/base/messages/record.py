@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import LATER, Range, Registry, Size
 from node.base.messages.sessions import TIME_MS_MAX, TurnPart
 from node.base.messages.sync import OfferChunk
 
@@ -36,9 +36,14 @@ class AskConversation:
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """Number of the highlights before those that follow."""
+    """Number of the highlights before those that follow.
+
+    Attributes:
+        hooks_only: The parts that follow are only the latest that hooks have reported.
+    """
 
     count: Annotated[int, Range(0, 1 << 40)]
+    hooks_only: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

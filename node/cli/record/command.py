@@ -59,7 +59,7 @@ def _read(home: Home, session: str, period: Mapping[str, int], *, highlights: bo
     raise Usage(
         "this session has nothing to show in that time; choose a longer one"
         if period
-        else "nothing was said in this session yet, or its transcript is gone"
+        else "nothing was said in this session yet, or its transcript is gone or in a sandbox"
     )
 
 
@@ -77,6 +77,7 @@ def record_session(home: Home, session: str, path: str, period: Mapping[str, int
     return written | {
         "highlights": len(animation.frames),
         "left_out": facts["left_out"],
+        "hooks_only": facts.get("hooks_only", False),
         "length_s": animation.length_ms / 1000,
     }
 
@@ -100,7 +101,7 @@ def _record(arguments: argparse.Namespace, console: Console) -> int:
         console, "session record", named, lambda id_: record_session(console.home, id_, arguments.out, period)
     )
     console.json(found) if console.as_json else console.text(recorded_text(found))
-    _warn(console)
+    _warn(console, found)
     return 0
 
 
@@ -118,6 +119,7 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
     )
     pieces = (document.html if form == "html" else document.markdown)(facts, parts)
     found = {"session": facts["session"], "file": path, "format": form, "parts": len(parts), "cut": facts["cut"]}
+    found["hooks_only"] = facts.get("hooks_only", False)
     found |= {"bytes": write_file(path, (piece.encode() for piece in pieces))} if path else {"text": "".join(pieces)}
     if console.as_json:
         console.json(found)
@@ -128,12 +130,17 @@ def export(arguments: argparse.Namespace, console: Console) -> int:
         )
     else:
         console.line(found["text"].rstrip("\n"))
-    _warn(console, is_cut=facts["cut"])
+    _warn(console, found)
     return 0
 
 
-def _warn(console: Console, *, is_cut: bool = False) -> None:
+def _warn(console: Console, found: Mapping[str, Any]) -> None:
     console.flush()
-    if is_cut:
+    if found["hooks_only"]:
+        console.warn(
+            "this has only the latest prompts, calls and final replies: "
+            "the session's transcript is in a sandbox, or was not found"
+        )
+    if found.get("cut"):
         console.warn("the session is too long, and its end is left out; choose a part with --since")
     console.note("recognised secrets are taken out; look at it before you share it")

@@ -47,7 +47,8 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     handlers = SpendHandlers(ledger, exchange, node.replica, node.get(WATCHER))
     node.get(WATCHER).on_read.append(ledger.wake)
     ledger.unheard = exchange.unheard
-    sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER).database)
+    sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER))
+    node.get(WATCHER).extensions.append(sandboxes.with_usage)
     tasks = TaskMeter(ledger, node.get(TASKS), node.journal)
 
     def on_prices() -> None:

@@ -5,22 +5,27 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
 
 import trio
 
-from mesh.base.db import Connection, Database
+from hive.redaction.redact import redact
+from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from node.base.agents.catalog import KNOWN
 from node.base.agents.formats import FORMATS
+from node.base.agents.pricing import cost_of
 from node.base.supervisor import contained
 from node.limits.spend.ledger import FleetLedger
+from node.sessions.status.summary import SessionState, UsageFields, usage_fields
 from node.sessions.transcripts import token_usage
 from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.store import FileReading, Key, ReadPosition
 from node.sessions.transcripts.workspace import Workspace
+from node.sessions.watcher import Watcher
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 
@@ -81,13 +86,19 @@ def read_home(
 class SandboxMeter:
     """Charges the replies in the transcripts of sandboxed terminals to their sessions."""
 
-    def __init__(self, ledger: FleetLedger, terminals: Terminals, sessions_db: Database) -> None:
-        self._ledger, self._terminals, self._database = ledger, terminals, sessions_db
+    def __init__(self, ledger: FleetLedger, terminals: Terminals, watcher: Watcher) -> None:
+        self._ledger, self._terminals, self._watcher, self._database = ledger, terminals, watcher, watcher.database
+        self._usage: dict[Key, UsageFields] = {}
         self._positions: dict[str, dict[str, ReadPosition]] = {}
         self._lock = trio.Lock()
 
     def _sandboxed(self) -> list[Terminal]:
         return [one for one in self._terminals.local() if one.sandboxed and one.agent in KNOWN and one.agent in FORMATS]
+
+    def with_usage(self, state: SessionState) -> SessionState:
+        """Add model, tokens and cost to a session of a sandbox, of which its hooks say nothing."""
+        usage = self._usage.get((state.body.agent, state.body.session))
+        return replace(state, body=replace(state.body, **usage)) if usage else state
 
     async def run(self) -> None:
         """Look after each change of the terminals, and often while one runs, until cancelled."""
@@ -112,10 +123,25 @@ class SandboxMeter:
                         await self._database.write(partial(self._charge, readings, shrunk if one.alive else set()))
                         self._ledger.wake()
                     self._positions[one.id] = positions
+                    if readings or (one.agent, one.session) not in self._usage:
+                        self._note_usage(one)
                 self._ledger.troubles.pop("sandboxes", None)
             except MeshError as error:
                 if self._terminals.get(one.id) is not None:  # Else it was removed meanwhile.
                     self._ledger.troubles["sandboxes"] = f"the use of a terminal is not counted: {error.message}"
+
+    def _note_usage(self, terminal: Terminal) -> None:
+        """Update the row of the terminal's own session only, since its files may name any other."""
+        positions = self._positions[terminal.id].values()
+        seen = next((one.state for one in positions if one.session == terminal.session and not one.helper), None)
+        if seen is None:
+            return
+        totals = self._database.read(partial(token_usage.charged, agent=terminal.agent, session=terminal.session))
+        cost = cost_of(totals, self._ledger.prices.table, seen.costs)
+        kept = {one.body.session for one in self._watcher.listed()} | {one.session for one in self._sandboxed()}
+        self._usage = {key: usage for key, usage in self._usage.items() if key[1] in kept}
+        self._usage[terminal.agent, terminal.session] = usage_fields(seen, totals, cost, redact)
+        self._watcher.announce()
 
     def _charge(self, readings: list[FileReading], shrunk: set[Key], connection: Connection) -> None:
         token_usage.charge(connection, readings, {}, self._ledger.clock().wall_ms)

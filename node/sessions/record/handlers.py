@@ -93,11 +93,13 @@ class ConversationHandlers:
             0,
             True,
         )
+        hooks_only = False
 
         async def take(message: Struct) -> None:
-            nonlocal left_bytes, left_parts, left_out
+            nonlocal left_bytes, left_parts, left_out, hooks_only
+            if isinstance(message, LeftOut):
+                left_out, hooks_only = message.count, hooks_only or message.hooks_only
             if isinstance(message, (StillReading, LeftOut)):
-                left_out = message.count if isinstance(message, LeftOut) else left_out
                 return await call.event({"kind": "reading"})
             if not isinstance(message, TurnPart):
                 raise Malformed(f"{member.name} sent an invalid answer about the session")
@@ -125,6 +127,7 @@ class ConversationHandlers:
             **facts,
             "left_out": left_out,
             "cut": is_cut,
+            "hooks_only": hooks_only,
         }
 
     async def answer(self, request: AskConversation, send: Send) -> None:
@@ -133,7 +136,9 @@ class ConversationHandlers:
         Raises:
             Refused: Its transcript cannot be read to the end.
         """
-        rows = self.conversations.all_rows(request.agent, request.session)
+        if reported := self.conversations.rows_without_transcript(request.agent, request.session):
+            await send(LeftOut(0, hooks_only=True))
+        rows = reported or self.conversations.all_rows(request.agent, request.session)
         redact, period_ms = self.conversations.redact, range(request.since_ms, request.until_ms + 1)
         parts = (
             last_highlights(rows, redact, period_ms, HIGHLIGHTS_MAX)

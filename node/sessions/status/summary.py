@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, TypedDict
 
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
-from node.base.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
 from node.base.agents.transcript import fit, one_line
 from node.sessions.status.health_checks import TEXT_BYTES_MAX, Finding
 from node.sessions.status.status_rules import STATUSES, Status, Subagent
@@ -237,6 +237,29 @@ class SessionFacts:
     opened: bool = False
 
 
+class UsageFields(TypedDict):
+    """The fields of :class:`SessionBody` that say what a session has used."""
+
+    model: str | None
+    input: int | None
+    output: int | None
+    cache_read: int | None
+    cache_write: int | None
+    cost_micro: int | None
+
+
+def usage_fields(seen: TranscriptState, totals: Sequence[ModelTotal], cost: Cost, redact: Redact) -> UsageFields:
+    """Return model, tokens and cost of a session, each within its limit."""
+    return UsageFields(
+        model=_shown(seen.model and redact(seen.model), "model"),
+        input=_sum(total.input for total in totals) if totals else None,
+        output=_sum(total.output for total in totals) if totals else None,
+        cache_read=_sum(total.cache_read for total in totals) if totals else None,
+        cache_write=_sum(total.write_5m + total.write_1h for total in totals) if totals else None,
+        cost_micro=None if not totals or cost.micro is None else min(cost.micro, _TOKENS.high),
+    )
+
+
 def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
     """Build the state of a session; all its texts are redacted and cut here.
 
@@ -252,24 +275,18 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
     def text(value: str | None, bound: str) -> str | None:
         return None if value is None else one_line(redact(value), _BOUNDS[bound])
 
-    totals = facts.totals
-    cost = cost_of(totals, prices, facts.seen.costs)
+    cost = cost_of(facts.totals, prices, facts.seen.costs)
     body = SessionBody(
         session=text(facts.session, "session") or "unknown",
         agent=facts.agent,
         project=text(facts.project, "project") or NO_PROJECT,
         cwd=text(facts.seen.cwd, "cwd"),
         branch=text(facts.branch, "branch"),
-        model=text(facts.seen.model, "model"),
         title=text(facts.title, "title"),
         status=facts.status.word,
         since_ms=_time(facts.status.since_ms),
         waiting_for=text(facts.status.waiting_for, "waiting"),
-        input=_sum(total.input for total in totals) if totals else None,
-        output=_sum(total.output for total in totals) if totals else None,
-        cache_read=_sum(total.cache_read for total in totals) if totals else None,
-        cache_write=_sum(total.write_5m + total.write_1h for total in totals) if totals else None,
-        cost_micro=None if not totals or cost.micro is None else min(cost.micro, _TOKENS.high),
+        **usage_fields(facts.seen, facts.totals, cost, redact),
         context_pct=context_pct(facts.seen, prices),
         limit=facts.seen.quota,
         health=_health(facts),

@@ -179,6 +179,16 @@ def offer_again(connection: Connection, sessions: Sequence[Key] | None) -> None:
         connection.executemany("UPDATE accounts SET changes=changes+1 WHERE agent=? AND session=?", sessions)
 
 
+def charged(connection: Connection, agent: str, session: str) -> list[ModelTotal]:
+    """Return the tokens that a session was charged, by model."""
+    sums = ", ".join(f"CAST(min(total({kind}), 1<<50) AS INTEGER)" for kind in _KINDS)
+    rows = connection.execute(
+        f"SELECT model, {sums} FROM tallies JOIN accounts ON account=id WHERE agent=? AND session=? GROUP BY model",
+        (agent, session),
+    )
+    return [ModelTotal(*row) for row in rows]
+
+
 def note_shrunk(connection: Connection, sessions: Iterable[Key]) -> None:
     """Note that transcripts of these sessions have lost replies."""
     connection.executemany("UPDATE accounts SET shrunk=1 WHERE agent=? AND session=?", list(sessions))
