@@ -234,7 +234,7 @@ class Tasks:
         waits = task.state == "accepted"
         artifacts = self._context.folder_of(task.key) / "artifacts"
         found = list_files(artifacts) if task.result and task.result.artifacts else []
-        return task_json(self.with_wait(task), self._name) | {
+        return task_json(self.with_wait(task), self.machine_name) | {
             "result": result_json(task.result, found),
             "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
@@ -271,7 +271,8 @@ class Tasks:
             "output_bytes": max(task.output_bytes, self._tracker.stored_bytes(key)) if ours else task.output_bytes,
         }
 
-    def _name(self, node: NodeId) -> str:
+    def machine_name(self, node: NodeId) -> str:
+        """Return the name of a machine, or the start of its id if it is unknown."""
         member = self._context.directory.me if node == self._context.me else self._context.directory.member(node)
         return member.name if member else base32(node)[:8]
 

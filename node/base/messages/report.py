@@ -61,6 +61,7 @@ class ReportItem:
         why: Reason why it stopped; empty if it is done.
         of_worker: The machine only ran this task; its requester knows more.
         can_apply: The task's changes can be applied on this machine, or the job can be accepted.
+        ran_on: Name of the machine that ran the task.
     """
 
     at_ms: Number
@@ -74,6 +75,7 @@ class ReportItem:
     of_worker: bool = False
     can_apply: bool = False
     job: Text = field(default="", metadata=LATER)
+    ran_on: Text = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,9 +103,10 @@ def _cut(text: str) -> str:
 
 
 def _place(row: _Row) -> str:
+    machine = row.get("ran_on") or row["name"]
     return shown(
         "  ".join(
-            filter(None, (row["name"], row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))
+            filter(None, (machine, row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))
         )
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 
 from mesh.base.errors import OUTSIDE, Refused, Usage
@@ -259,5 +260,5 @@ def _unique_name(target: Target) -> str:
 
 def _about(target: Target) -> str:
     known = {**target.facts, **target.row}
-    subject = known.get("title") or known.get("prompt") or known.get("what") or " ".join(known.get("argv") or ())
+    subject = known.get("title") or known.get("prompt") or known.get("what") or shlex.join(known.get("argv") or ())
     return one_line(", ".join(filter(None, (known.get("status") or known.get("state"), subject))), ABOUT_CHARS_MAX)

@@ -41,6 +41,7 @@ from node.limits.report.remote import ask_machine
 from node.limits.report.view import done_and_stopped
 from node.limits.spend.feature import SPEND
 from node.sessions.feature import FLEET, WATCHER
+from node.tasks.feature import TASKS
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.feature import TERMINALS
 
@@ -145,9 +146,9 @@ class ReportHandler:
             rows += (found := journal.latest(event, since_ms=request.since_ms, limit=ROWS_MAX))
             troubles += [f"only the last {ROWS_MAX} events {event} were read"] if len(found) == ROWS_MAX else []
             await trio.lowlevel.checkpoint()
-        sources = ItemSources(
-            {state.body.session: state.body for state in self.node.get(WATCHER).listed()}, self._task, redact
-        )
+        sessions = {state.body.session: state.body for state in self.node.get(WATCHER).listed()}
+        tasks = self.node.get(TASKS)
+        sources = ItemSources(sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in)
         items = items_of(sorted(rows, key=lambda row: (not row.number, row.number, row.at_ms)), sources)
         return [
             *items[-ITEMS_MAX:],

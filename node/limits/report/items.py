@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from mesh.base.names import NodeId
 from node.base.agents.transcript import one_line
 from node.base.journal.store import Entry
 from node.base.messages.report import NUMBER_MAX, TEXT_BYTES_MAX, ReportItem
@@ -66,11 +68,15 @@ class ItemSources:
         sessions: The listed sessions, by id.
         task: Returns the last attempt of a task of the owner, by its id; None for another person's, or a deleted one.
         redact: Removes secrets and personal data from a text.
+        machine_name: Returns the name of a machine.
+        applied_in: Returns the work tree in which a task's changes are applied, or None.
     """
 
     sessions: Mapping[str, SessionBody]
     task: Callable[[str], Task | None]
     redact: Callable[[str], str]
+    machine_name: Callable[[NodeId], str]
+    applied_in: Callable[[Task], str | None]
 
 
 def items_of(rows: Sequence[Entry], sources: ItemSources) -> list[ReportItem]:
@@ -131,7 +137,7 @@ def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIte
         ):
             continue
         spec, result = task.spec, task.result
-        what = spec.agent.prompt if spec.agent else " ".join(word.decode(errors="replace") for word in spec.argv)
+        what = spec.agent.prompt if spec.agent else shlex.join(word.decode(errors="replace") for word in spec.argv)
         why = (
             ""
             if task.state == "done"
@@ -146,7 +152,8 @@ def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIte
             files_changed=_bounded(result.files_changed) if result else None,
             cost_micro=_bounded(task.agent.cost_micro) if task.agent else None,
             of_worker=task.key.side == WORKED,
-            can_apply=bool(result and result.tip),
+            can_apply=bool(result and result.tip) and sources.applied_in(task) is None,
+            ran_on=sources.machine_name(task.worker),
         )
 
 

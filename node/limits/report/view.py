@@ -41,6 +41,7 @@ def _row(machine: Member, item: ReportItem) -> dict[str, Any]:
         "what": _shown(item.what) or "",
         "node": base32(machine.node),
         "name": machine.name,
+        "ran_on": _shown(item.ran_on),
         "project": _shown(item.project),
         "at": rfc3339(item.at_ms),
         "files_changed": item.files_changed,

@@ -51,10 +51,13 @@ def test_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
         assert report.keys() >= {"from", "to", "waits", "done", "stopped", "spent_usd", "checked"}
         assert report["checked"] == ["mini", "laptop"]
         [done], [stopped] = report["done"], report["stopped"]
-        assert (done["name"], done["what"], done["files_changed"]) == ("laptop", "sh -c echo new > made.txt", 1)
+        assert (done["name"], done["what"], done["files_changed"]) == ("laptop", "sh -c 'echo new > made.txt'", 1)
+        assert done["ran_on"] == stopped["ran_on"] == "mini"
+        assert f"  mini  {done['project']}  {done['task'][:8]}" in laptop.run("fleet", "report", "--since", "1h").out
         assert "3" in stopped["why"]
         laptop.run(*done["apply"].split()[1:], cwd=shop)
         assert (shop / "made.txt").exists()
+        assert [row["apply"] for row in heard(mini, since_ms=0)["done"]] == [None]
         assert heard(laptop, since_ms=int(1000 * time.time()) + HOUR_MS)["done"] == []
         laptop.end()
         report = ask(mini, "report", since_ms=0)

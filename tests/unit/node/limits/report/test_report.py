@@ -58,7 +58,9 @@ def test_sessions_and_brakes_say_why_they_stopped():
         ("inbox.expired", {"session": "d", "reason": "timed_out", "command": "make"}),
         ("inbox.expired", {"session": "d", "reason": "withdrawn"}),
     ]
-    items = items_of([Entry(at, *event) for at, event in enumerate(events)], ItemSources({}, lambda _: None, str))
+    items = items_of(
+        [Entry(at, *event) for at, event in enumerate(events)], ItemSources({}, lambda _: None, str, str, str)
+    )
     assert [(item.session, item.why) for item in items] == [
         ("a", ""),
         ("b", "its process died"),
