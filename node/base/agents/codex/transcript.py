@@ -68,7 +68,7 @@ _STILL_RUNS = re.compile(
 )
 _FAILED = re.compile(
     r"(?:Chunk ID: .*\n)?(?:Wall time: .*\n)?(?:Process exited with code|Exit code:) -?[1-9]|Script "
-    r"failed|apply_patch verification failed"
+    r"failed|apply_patch verification failed|(?:Command|Tool call) blocked by PreToolUse hook"
 )
 _REFUSED = re.compile(r"[^\n]{0,200}?(?:rejected|blocked by|Rejected\()")
 _NOT_RUN = ("unsupported call", "failed to parse function arguments")

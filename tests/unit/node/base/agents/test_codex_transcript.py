@@ -222,3 +222,18 @@ def test_a_script_without_commands_is_one_call():
     call_id = session.script("text(1)")
     (call,) = last(session).calls
     assert (call.call_id, call.tool, call.subject) == (call_id, "exec", "text(1)")
+
+
+@pytest.mark.parametrize(
+    ("output", "failed"),
+    [
+        ("Command blocked by PreToolUse hook: denied. Command: terraform destroy", True),
+        ("Tool call blocked by PreToolUse hook: denied. Tool: apply_patch", True),
+        ("Issue 7 is blocked by issue 5", False),
+    ],
+)
+def test_a_call_that_a_hook_blocked_has_failed(output: str, failed: bool) -> None:
+    payload = {"type": "function_call_output", "call_id": "1", "output": output}
+    row = parse_line_untrusted(json.dumps({"type": "response_item", "payload": payload}).encode())
+    assert row is not None
+    assert [(one.failed, one.verdict) for one in row.results] == [(failed, None)]
