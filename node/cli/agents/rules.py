@@ -142,7 +142,7 @@ def _print_doubt(row: Row, console: Console) -> None:
 
 
 def warn_unprotected(console: Console) -> None:
-    """Say what keeps all rules from holding."""
+    """Say what keeps all rules from holding, or a limit from being checked."""
     home = console.home
     remember_settings(home)
     found = lost_warnings(home)
@@ -151,9 +151,25 @@ def warn_unprotected(console: Console) -> None:
         plugins = plugins_here(home, settings)
         found += [sentence(problem) for plugin in plugins if (problem := check_reach(plugin))]
         found += [*unhooked_warnings(home, settings.rules_in_force, plugins), *stray_warnings(home, settings.rules)]
+        found += _quota_warnings(console, settings.rules_in_force)
     console.flush()
     for text in found:
         console.warn(f"warning: {shown(text)}")
+
+
+def _quota_warnings(console: Console, lines: Sequence[str]) -> list[str]:
+    """Name the agents that are under a limit of a quota which the node does not know."""
+    rules = (parse_rule_untrusted(line) for line in lines if not _fault(line))
+    limited = {rule.pairs.get("agent") for rule in rules if rule.action == "limit" and "quota" in rule.pairs}
+    if not limited or lock_holder(console.home) is None:
+        return []
+    status: Any = call(console.home, "hold.status", {"here": True})
+    return [
+        f"no quota of {agent} is known here, so under the quota limit its calls ask and its tasks wait. "
+        "An API key has no quota; see hivemesh fleet holds"
+        for agent in status.get("without_quota", ())
+        if limited & {None, agent}
+    ]
 
 
 def _fault(line: str) -> str | None:

@@ -201,7 +201,7 @@ class HoldHandlers:
             "waiting": waiting,
             "paused": paused,
         }
-        found |= {"trouble": holds.trouble or None, "quota": [], "unmeasured": []}
+        found |= {"trouble": holds.trouble or None, "quota": [], "unmeasured": [], "without_quota": []}
         for more in holds.context.brakes.status:
             found |= more()
         return found

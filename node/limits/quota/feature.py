@@ -54,11 +54,14 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
         why = tracker.why_wait(task.spec.agent.agent, chosen_folder(context, task)) if task.spec.agent else ""
         return Wait("quota", why) if why else None
 
+    def status() -> dict[str, object]:
+        agents = tuple(installed(context))
+        without = [agent for agent in agents if not tracker.used_pct(agent)]
+        return {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(agents), "without_quota": without}
+
     context.brakes.at_start.append(brake)
     context.brakes.quota_pct = tracker.tasks_pct
-    context.brakes.status.append(
-        lambda: {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(tuple(installed(context)))}
-    )
+    context.brakes.status.append(status)
     tracker.listeners.append(context.brakes.look_again)
     node.get(TASKS).queue.runner.meter = TaskMeter(context, tracker)
     node.live.on_reload(tracker.wake)

@@ -145,3 +145,14 @@ def test_spend_limit_sets_replaces_and_removes_rules(tmp_path, is_up: bool) -> N
         for wrong in ("5", "many --per day", "5 --quota 5", "--per day --remove", "--per week --remove"):
             mini.fault("spend", "limit", *wrong.split(), code=2)
         assert limit("30 --remove") == [row["rule"] for row in mini.ask("rules")] == [tokens]
+
+
+def test_a_limit_on_a_quota_that_is_not_known_warns(tmp_path) -> None:
+    with open_network(tmp_path) as network:
+        mini = network.node("mini")
+        mini.settings += '\n[agents]\nclaude = "/bin/true"\ncodex = "/bin/true"\n'
+        mini.up()
+        assert "no quota" not in mini.run("spend", "limit", "5", "--per", "day").err
+        said = mini.run("spend", "limit", "--quota", "90", "--agent", "codex").err
+        assert ("no quota of codex" in said, "no quota of claude" in said) == (True, False)
+        assert "no quota of claude" in mini.run("rule", "add", "limit quota=80 then=pause").err
