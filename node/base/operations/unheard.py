@@ -21,6 +21,7 @@ def unheard_note(names: Sequence[str], what: str) -> str:
 
 def away_names(peers: Iterable[Mapping[str, Any]]) -> list[str]:
     """Name the own machines in the result of ``peers`` that are down, for lists that are made of what machines have
-    published.
+    published. A mere relay publishes nothing.
     """
-    return sorted(one["name"] for one in peers if one["mine"] and one["state"] in ("stale", "gone"))
+    down = (one for one in peers if one["mine"] and one["state"] in ("stale", "gone"))
+    return sorted(one["name"] for one in down if one.get("roles") != ["relay"])
