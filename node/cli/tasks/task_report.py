@@ -128,7 +128,7 @@ def details(
     """
     lines = [
         ("task", f"{task['task']}, attempt {task['attempt']}"),
-        ("what", what(task)),
+        ("what", what(task).strip("\n")),
         ("machine", machine if task.get("side") != "worked" else f"this one, for {task.get('requester_name')}"),
         ("state", state(task)),
         ("approval", approval),
@@ -160,7 +160,13 @@ def details(
         ("artifacts", str(task.get("artifacts_in") or "")),
         ("timeout", elapsed(task["timeout_s"]) if task.get("timeout_s") else ""),
     ]
-    return [*((head, line) for head, line in lines if line), *_transitions(task["transitions"])]
+    split = (
+        ("" if at else head, line)
+        for head, text in lines
+        if text
+        for at, line in enumerate(text.split("\n") if head in ("what", "message") else [text])
+    )
+    return [*split, *_transitions(task["transitions"])]
 
 
 def answer_text(answer: Mapping[str, object]) -> str:

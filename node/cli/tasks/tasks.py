@@ -39,6 +39,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         add_task_id(parser, "id of the task, or the start of the id")
     else:
         parser.add_argument("id", metavar="ID", help="id of the task, or the start of the id")
+    if name == "retry":
+        parser.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
     parser.set_defaults(act={"task": _task, "cancel": _cancel, "retry": _retry}[name])
 
 

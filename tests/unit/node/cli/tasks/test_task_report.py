@@ -101,3 +101,9 @@ def test_times_that_are_none_are_left_out():
 )
 def test_the_table_has_the_first_line_of_a_prompt(prompt: str, shown: str):
     assert row(task(argv=[], prompt=prompt), datetime.now(UTC), "mini~k7q2")[-1] == shown
+
+
+def test_a_prompt_and_a_message_keep_their_lines() -> None:
+    lines = details(task(argv=[], prompt="Fix it.\n\nThen test.\n", message="Fixed.\nTested."), NOW, "mini")
+    assert lines[1:4] == [("what", "Fix it."), ("", ""), ("", "Then test.")]
+    assert lines[lines.index(("message", "Fixed.")) + 1] == ("", "Tested.")
