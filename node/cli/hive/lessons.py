@@ -276,8 +276,8 @@ def _note_effect(console: Console, rows: Any) -> None:
         console.note("in `rule mode auto` this answers prompts on this machine, except for dangerous calls")
     if any(row["text"] and row["class"] != "personal" for row in rows):
         console.note(
-            "agents on another machine get the text once you accept it there too, or if its sessions.answer_from "
-            "names this one"
+            "agents also get the text on each machine that lets this one control its sessions; "
+            "on any other, accept it there too"
         )
 
 

@@ -38,13 +38,13 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
     if not console.as_json:
         _show_plan(console, plan)
     if not console.ask(f"Remove {name} for good?"):
-        raise Refused(f"{name} was not expelled", reason="needs_yes", hint="to confirm, answer y or add --yes")
+        raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
     return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
 
 
 def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
     console.line(
-        f"expelled {', '.join([name, *(shown(issued['name']) for issued in plan['issued'] if not issued['kept'])])}"
+        f"removed {', '.join([name, *(shown(issued['name']) for issued in plan['issued'] if not issued['kept'])])}"
     )
     console.note("next steps:")
     for line in found["checklist"]:
@@ -83,7 +83,7 @@ def _show_plan(console: Console, plan: dict[str, Any]) -> None:
             f"{counted(len(plan['tasks']), 'task')} with this machine will end: {', '.join(map(shown, plan['tasks']))}"
         )
     for issued in plan["issued"]:
-        outcome = "stays a member" if issued["kept"] else "is expelled too"
+        outcome = "stays a member" if issued["kept"] else "is removed too"
         console.note(
             f"  {shown(issued['name'])}, which it let in, {outcome} (first seen {local_time(issued['first_seen'])})"
         )
