@@ -51,7 +51,8 @@ class Absences:
     def _judge(self, member: Member) -> Check:
         public = (node for node, held in self.overlay.links.items() if held.address and not is_private(held.address))
         relay = next((one.name for one in map(self.replica.member, public) if one and "relay" in one.roles), "")
-        relays = (one for one in self.replica.members() if one.is_mere_relay and one.is_in and one.node != member.node)
+        relays = [one for one in self.replica.members() if one.is_mere_relay and one.is_in and one.node != member.node]
+        relay = relay or next((one.name for one in relays if one.linked), "")
         absent_relay = next((one.name for one in relays if not one.linked), "")
         where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay, absent_relay)
         return judge_absence(member, self._name(member), self.overlay.dial_failure(member.node), where)

@@ -94,7 +94,7 @@ class Whereabouts:
     Attributes:
         addresses: That machine's, each with the reason why it is not tried, or empty.
         local: This machine's.
-        relay: Name of a relay that this machine has reached at a public address, or empty.
+        relay: Name of a linked relay that has a public address or does nothing else; or empty.
         absent_relay: Name of a machine that only relays and is not reached, or empty.
     """
 

@@ -96,7 +96,7 @@ class Forwarders:
         """List a member's addresses for an invite. Another person's machine must have proved its key there."""
         stated = member.addresses if member.mine else ()
         found = [*filter(is_public, stated), *filter(None, [self._dialled(member)])]
-        if not found and member.roles == {"relay"}:
+        if not found and member.is_mere_relay:
             # It was set up to connect private networks. An address that this machine has too, as that of a bridge for
             # containers, would make it the forwarder of every invite.
             found = [one for one in stated if _parse(one) and one not in self._own_addresses()]
