@@ -12,6 +12,7 @@ import msgspec
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.base.agents.catalog import AGENTS
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base.features import Node
@@ -266,6 +267,8 @@ def _words(call: Call, name: str) -> str:
 
 def _lead(call: Call) -> Choice:
     agent, _, model = _words(call, "lead").partition(":")
+    if agent not in ("", *AGENTS) and call.args.get("plan") is None:  # A written plan may never need its lead.
+        raise Usage(f"there is no agent {agent[:40]!r} to lead the job; write {' or '.join(AGENTS)}")
     return Choice(agent, "" if model == "default" else model)
 
 

@@ -119,6 +119,12 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
     assert git(laptop, folder, "show", f"refs/hivemesh/job/{job}/line:c.txt") == "only\n"
 
 
+def test_a_goal_for_an_unknown_lead_is_refused_before_a_job_exists(fleet: list[Node]) -> None:
+    laptop = fleet[0]
+    refused = laptop.fault("job", "start", "a goal", "--lead", "abc", "--detach", code=2, cwd=repository(laptop, "led"))
+    assert "no agent 'abc'" in refused["message"]
+
+
 def test_a_hold_lets_running_steps_end_and_starts_none(fleet: list[Node], tmp_path: Path) -> None:
     laptop, mini = fleet
     folder, first, second = repository(laptop, "held"), tmp_path / "first", tmp_path / "second"
