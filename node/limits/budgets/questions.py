@@ -76,7 +76,7 @@ class Questions:
                 else "lets calls pass in spite of that; what is counted still holds"
             )
         yes += ". A yes to the same item of a machine that may speak here counts too" * is_common
-        text = f"{line.text}\nA yes {yes}. To change the line for good: hivemesh rule"
+        text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
             _key(standing),
