@@ -229,7 +229,7 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     count = tmp_path / "count"
     script = f"echo x >> {count}; echo try $(wc -l < {count}); test $(wc -l < {count}) = 2"
     assert sh(fleet.laptop, "mini", script, code=1).out == "try 1\n"
-    first = fleet.laptop.ask("tasks")[0]
+    (first,) = (one for one in fleet.laptop.ask("tasks") if script in one["argv"])
     second = fleet.laptop.ask("retry", first["task"][:10], "--detach")
     check(second, shapes.TASK)
     assert (second["task"], second["attempt"], second["argv"]) == (first["task"], 2, first["argv"])
