@@ -181,7 +181,7 @@ def state_of(
     *rows: dict[str, Any], inbox: tuple[dict[str, Any], ...] = (), tasks: tuple[dict[str, Any], ...] = ()
 ) -> FleetState:
     peers = [
-        {"node": f"{name}-id", "name": name, "mine": True, "state": "live", "rtt_ms": rtt_ms}
+        {"node": f"{name}-id", "name": name, "mine": True, "state": "live", "roles": ["worker"], "rtt_ms": rtt_ms}
         for name, rtt_ms in (("mini", 12.3), ("gpu", None))
     ]
     return FleetState({"id": "laptop-id", "name": "laptop"}, list(rows), list(inbox), list(tasks), peers)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -172,8 +173,11 @@ class Actions(TaskActions):
             self._app.tell(text, error=found["state"] == "dropped")
 
         args = {key: entry.row[key] for key in ("node", "agent", "session")}
-        form = Form(f"Say to {self._named(entry)}", "send", [Field("text", "message", needed=True)])
-        await self._app.ask(form, lambda values: self._call("session.say", args | values, said))
+        fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
+        form = Form(f"Say to {self._named(entry)}", "send", fields)
+        await self._app.ask(
+            form, lambda values: self._call("session.say", args | values, said, form=(entry.key, values))
+        )
 
     async def _do_allow(self, entry: Entry) -> None:
         item, was_read = self._app.shown_request(entry) or (None, False)
@@ -245,7 +249,7 @@ class Actions(TaskActions):
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
         if not machines:
-            self._app.tell("no other machine of yours is live; add one: hivemesh invite", error=True)
+            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh invite", error=True)
             return
 
         def move(values: dict[str, str]) -> None:
@@ -443,23 +447,20 @@ class Actions(TaskActions):
             }
             args |= {"cwd": self._path(values["cwd"]), "may_ask": True, "cols": cols, "rows": rows}
             self._app.tell(f"opening a terminal on {values['node']}")
-            self._call("terminal.new", args, created)
+            self._call("terminal.new", args, created, form=("new", values))
 
-        await self._app.ask(Form("New terminal", "open", fields), create)
+        await self._app.ask(Form("New terminal", "open", self._refilled("new", fields)), create)
 
     async def goal(self, entry: Entry | None, listed: Sequence[Entry]) -> None:
         """Ask for a goal; its repository is that of the chosen session or group if that is on this machine, else the
         current one.
         """
-        rows = [one.row for one in listed if entry and entry.key in (one.key, one.parent) and one.kind == "session"]
-        folder = next(
-            (row["cwd"] for row in rows if row.get("node") == self._state.me["id"] and row.get("cwd")), self._app.folder
-        )
+        chosen = (one for one in listed if entry and entry.key in (one.key, one.parent) and one.kind == "session")
         fields = [
-            self._goal,
-            Field("cwd", "folder", folder, needed=True),
+            Field("cwd", "folder", self._folder(*chosen), needed=True),
             Field("design", "design", choices=("auto", "full", "off")),
             Field("lead", "lead", placeholder="optional, such as claude:opus"),
+            Field("budget_usd", "budget", placeholder="optional, in dollars"),
         ]
 
         def started(job: Row, inputs: int) -> None:
@@ -469,10 +470,12 @@ class Actions(TaskActions):
                 self._app.show_job(job["job"])
 
         def start(values: dict[str, str]) -> None:
-            values["cwd"] = self._path(values["cwd"])
-            self._call("job.start", {name: value for name, value in values.items() if value}, started)
+            args: dict[str, object] = {name: value for name, value in values.items() if value}
+            if amount := re.fullmatch(
+                r"\$?(\d{0,9}\.?\d{1,9})", values["budget_usd"]
+            ):  # The node refuses any other text.
+                args["budget_usd"] = float(amount[1])
+            self._call("job.start", args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
 
-        await self._app.ask(
-            Form("New job", "start", fields, "An agent plans it. Nothing reaches your branch before you accept it."),
-            start,
-        )
+        about = "An agent plans it. Nothing reaches your branch before you accept it."
+        await self._app.ask(Form("New job", "start", [self._goal, *self._refilled("goal", fields)], about), start)

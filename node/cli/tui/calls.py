@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
@@ -11,7 +12,7 @@ from node.cli.client import NodeError
 from node.cli.console import counted, shown
 from node.cli.tree_questions import QUESTIONS
 from node.cli.tui.client import NodeClient
-from node.cli.tui.dialogs import Confirmation, Dialog
+from node.cli.tui.dialogs import Confirmation, Dialog, Field
 from node.cli.tui.keys import Key
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState, Row
@@ -87,22 +88,32 @@ class Calls:
 
     def __init__(self, app: Host) -> None:
         self._app, self._state = app, app.state
+        self._failed: dict[str, Mapping[str, str]] = {}
+        """The values of each form whose call has failed, until it is opened again."""
+
+    def _refilled(self, form: str, fields: Sequence[Field]) -> list[Field]:
+        """Give the fields of a form the values with which it has failed, if it has."""
+        values = self._failed.pop(form, {})
+        return [replace(field, value=values.get(field.name, field.value)) for field in fields]
 
     def _named(self, entry: Entry) -> str:
         return f"{entry.name} on {self._state.machine_name(entry.row)}"
 
     def _machines(self) -> dict[str, Row]:
-        """Return this machine and the user's live ones by their shown names."""
+        """Return this machine and the user's live workers by their shown names."""
         state = self._state
         live = sorted(
-            (peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"]
+            (peer for peer in state.peers if peer["mine"] and peer["state"] == "live" and "worker" in peer["roles"]),
+            key=lambda peer: peer["name"],
         )
         return {state.machine_name(row): row for row in ({"node": state.me["id"], "name": state.me["name"]}, *live)}
 
-    def _folder(self, entry: Entry | None) -> str:
-        """Return the folder of the chosen session if that is on this machine, else the current one."""
-        row = entry.row if entry else {}
-        return str((row.get("node") == self._state.me["id"] and row.get("cwd")) or self._app.folder)
+    def _folder(self, *entries: Entry | None) -> str:
+        """Return the first folder of some sessions that this machine has, else the current one. A session in a sandbox
+        names a folder that exists only there.
+        """
+        named = (one.row.get("cwd") for one in entries if one and one.row.get("node") == self._state.me["id"])
+        return next((folder for folder in named if folder and os.path.isdir(self._path(folder))), self._app.folder)
 
     def _path(self, typed: str) -> str:
         return os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(typed)))
@@ -113,9 +124,10 @@ class Calls:
         args: Mapping[str, object],
         then: str | Callable[[Any, int], object],
         questions: Questions = QUESTIONS,
+        form: tuple[str, Mapping[str, str]] | None = None,
     ) -> None:
         """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's
-        ``inputs`` at its start.
+        ``inputs`` at its start. ``form`` has the name and values of a form, which are kept if the call fails.
         """
         app, inputs = self._app, self._app.inputs
 
@@ -124,15 +136,19 @@ class Calls:
             try:
                 result = await self._exchange(operation, args, plan)
             except (MeshError, OSError) as error:
+                if form:
+                    self._failed[form[0]] = form[1]
                 asked = _question(error, args, plan, questions) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
                 if asked and app.inputs == inputs:
                     await app.ask(
-                        asked[0], lambda yes: self._call(operation, {**args, **asked[1][yes]}, then, questions)
+                        asked[0], lambda yes: self._call(operation, {**args, **asked[1][yes]}, then, questions, form)
                     )
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
                 return
+            if form and self._failed.get(form[0]) is form[1]:
+                del self._failed[form[0]]
             app.tell(then) if isinstance(then, str) else then(result, inputs)
 
         app.start(work)

@@ -74,7 +74,9 @@ class TaskActions(Calls):
     ) -> None:
         machines = {name: machine(row) for name, row in self._machines().items() if row["node"] != self._state.me["id"]}
         if not machines:
-            await self._app.ask(Refusal("No other machine of yours is live. To add one, press A in the list."))
+            await self._app.ask(
+                Refusal("No other machine of yours is live and takes tasks. To add one, press A in the list.")
+            )
             return
         machines |= {ANY: ANY} if len(machines) > 1 else {}
 

@@ -146,3 +146,42 @@ async def test_an_old_result_stays_listed_after_it_was_applied_so_that_it_can_be
         await press(app, "u", "y")
         await until("it is undone", lambda: not old["applied_in"])
         await shows(app, "undone: 1 file")
+
+
+@on_asyncio
+async def test_forms_offer_no_relay_and_no_folder_that_only_a_sandbox_has(tmp_path):
+    state = state_of(row("a", cwd="/tree/shop"), row("b", cwd=str(tmp_path)))
+    state.peers[1]["roles"] = ["relay"]
+    app = app_of(state)
+    async with app.run_test(size=(80, 24)):
+        for key in "nD!G":
+            await press(app, key)
+            await shows(app, "folder     /home/ana/here")
+            assert "gpu" not in text_of(app)
+            await press(app, "escape")
+        await press(app, "j", "G")
+        await shows(app, f"folder     {str(tmp_path)[:40]}")
+
+
+@pytest.mark.parametrize(
+    ("operation", "keys", "sent"),
+    [
+        ("session.say", ("i", *"hi"), {"text": "hi"}),
+        ("terminal.new", ("n", "right", "up", *"hi"), {"agent": "claude", "prompt": "hi"}),
+        ("job.start", ("G", *"hi", "shift+tab", *"$2.50"), {"text": "hi", "budget_usd": 2.5}),
+        ("job.start", ("G", *"hi", "shift+tab", *"2,5"), {"budget_usd": "2,5"}),
+    ],
+)
+@on_asyncio
+async def test_a_form_that_has_failed_opens_again_as_it_was(operation: str, keys: tuple[str], sent: dict[str, Any]):
+    def fail(_: object) -> None:
+        raise refusal("", "not today")
+
+    app = app_of(state_of(row("a")))
+    app.client.answers[operation] = fail
+    async with app.run_test(size=(80, 24)):
+        for typed in (keys, keys[:1]):
+            await press(app, *typed, "ctrl+s")
+            await shows(app, "not today")
+    first, second = app.client.asked(operation)
+    assert first == second == first | sent
