@@ -124,6 +124,8 @@ class FleetApp(App[None], inherit_bindings=False):
         )
         self._navigation = Navigation(self.sidebar, self.view)
         self._opened: tuple[str, Entry | None] | None = None
+        self._reopen: Callable[[], Awaitable[None]] | None = None
+        """Opens the task or conversation again that the pane shows, or from which its diff was opened."""
         self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
         self._notice: Notice | None = None
         self._changed = asyncio.Event()
@@ -424,6 +426,10 @@ class FleetApp(App[None], inherit_bindings=False):
             getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"),
             opened[1],
         )
+        if kind in ("task", "worker", "conversation"):
+            self._reopen = partial(self._fill, kind, subject, opened)
+        elif kind != "diff" or self.pane is None:
+            self._reopen = None
         await self._remove_pane()
         pane = self.pane = create(self.client, *([subject] if subject else []))
         self._opened = opened
@@ -439,8 +445,13 @@ class FleetApp(App[None], inherit_bindings=False):
         if pane is not None:
             await pane.remove()
 
-    async def on_close_pane(self, _: ClosePane | None = None) -> None:
-        """Give the keys to the list. The pane is removed, so that nothing is sent for a picture that nobody sees."""
+    async def on_close_pane(self, wish: ClosePane | None = None) -> None:
+        """Give the keys to the list, or go back from a diff. The pane is removed, so that nothing is sent for a picture
+        that nobody sees.
+        """
+        if wish and self._reopen and self._opened and self._opened[0] == "diff":
+            await self._reopen()
+            return
         await self._remove_pane()
         self._follow_jobs()
         self.draw()
@@ -448,7 +459,7 @@ class FleetApp(App[None], inherit_bindings=False):
     def leave(self, entry: Entry) -> None:
         """Close the pane if it shows an entry."""
         if self._opened and self._opened[1] and self._opened[1].key == entry.key:
-            self.post_message(ClosePane())
+            self.call_later(self.on_close_pane)
 
     async def on_act(self, act: Act) -> None:
         """Do what a pane asks for with a session or task, whether the list shows it or not."""
@@ -656,6 +667,8 @@ class FleetApp(App[None], inherit_bindings=False):
         await self.on_close_pane()
 
     async def _press_overview(self, _: str) -> None:
+        if not (self.pane or self._overview):  # Esc then leads back to the list.
+            self._opened = None
         self._overview = True
         await self.on_close_pane()
 

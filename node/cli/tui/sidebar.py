@@ -146,8 +146,9 @@ class Sidebar(LinesView):
         self.show([*lines, ()])  # The line of hints covers the last one.
         at = self._keys.index(self.cursor) if self.cursor and self.cursor in self._keys else None
         if at is not None and at != self._cursor_line:
+            top = 0 if at + 4 <= self.size.height else max(0, at - 3)  # What waits for the user stands first.
             self.call_after_refresh(
-                self.scroll_to_region, Region(0, max(0, at - 3), 1, 7), animate=False, immediate=True
+                self.scroll_to_region, Region(0, top, 1, at + 4 - top), animate=False, immediate=True
             )
         self._cursor_line = at
 

@@ -162,6 +162,20 @@ class SettingsPane(ListPane):
             ) or super().press(key, event)
         return True
 
+    def search(self, words: str, step: int) -> None:
+        """Go to the next (1) or previous (-1) setting with a text in its full name or its value."""
+        self._sought = words
+        self.entries.mark(words)
+        texts = {one.item: f"{one.item[0]} {one.text}" for one in self._lines() if isinstance(one.item, tuple)}
+        items = list(texts)[::step]
+        after = next((at for at, item in enumerate(items, 1) if item == self.entries.item), 0)
+        found = [item for item in items[after:] + items[:after] if words.casefold() in texts[item].casefold()]
+        if not found:
+            self.tell(f"not found: {words}")
+        elif words:
+            self.entries.go_to(found[0])
+            self.draw()
+
     def _edit(self, key: str, row: Row) -> bool:
         value = self._value(row)
         if row["type"] == "number" and len(key) == 1 and key in "0123456789":

@@ -185,3 +185,32 @@ async def test_a_form_that_has_failed_opens_again_as_it_was(operation: str, keys
             await shows(app, "not today")
     first, second = app.client.asked(operation)
     assert first == second == first | sent
+
+
+@on_asyncio
+async def test_a_diff_and_the_overview_lead_back_to_where_they_were_opened():
+    def diff(_: object) -> None:
+        raise refusal("", "the diff")
+
+    done = task("fmt", "done", result=RESULT)
+    app = app_of(state_of(tasks=(done,)))
+    app.client.answers["diff"] = diff
+    async with app.run_test(size=(80, 24)):
+        in_task, in_list = "i details", "q leave"
+        for keys, text in (
+            *((["enter"], in_task), ("d", "the diff"), ("q", in_task), ("q", in_list)),
+            *(("d", "the diff"), ("q", in_list), (["T", "escape"], in_list)),
+            *((["enter"], in_task), ("d", "the diff"), (["ctrl+b", "t"], in_list)),
+        ):
+            await press(app, *keys)
+            await shows(app, text)
+
+
+@on_asyncio
+async def test_the_top_of_the_list_is_in_view_whenever_the_chosen_row_leaves_room_for_it():
+    app = app_of(state_of(row("asks", "needs_you"), *(row(f"s{at:02}") for at in range(25))))
+    async with app.run_test(size=(80, 24)):
+        await press(app, "end")
+        await until("it has scrolled", lambda: "Needs you" not in text_of(app))
+        await press(app, "pageup")
+        await shows(app, "Needs you")

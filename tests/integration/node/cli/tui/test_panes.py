@@ -207,3 +207,19 @@ async def test_the_wheel_reads_earlier_turns_at_the_top_and_new_ones_leave_the_v
             await host.until("the new one is read", lambda: "reply 70." in pane.view.text)
             await host.sees("reply 41.")
             assert pane.view.text.split() == [word for one in said for word in one["text"].split()]
+
+
+@in_asyncio
+async def test_a_setting_is_found_by_its_name_or_value(tmp_path):
+    async with hosting(pane := SettingsPane(NodeClient(find_home(str(tmp_path), {})))) as host:
+        await host.sees("listen")
+        for keys, found in (
+            ((*"/accent", "enter"), "tui.accent"),
+            ((*"g/RELAY_", "enter"), "relay_on_battery"),
+            ("n", "relay_bytes_s"),
+            ("N", "relay_on_battery"),
+            ((*"/tui.list", "enter"), "tui.list_width"),
+            ((*"/:9847", "enter"), "listen"),
+        ):
+            await host.press(*keys)
+            assert pane.entries.item == (found, 0)
