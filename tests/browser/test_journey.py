@@ -46,6 +46,6 @@ def test_a_person_sees_every_view_answers_a_prompt_and_starts_a_task(page: Page,
     page.click("nav a", "Spend")
     page.find(".plot .today title, .share", "shop")
     verb(mini, "hive.learn")
-    page.click("nav a", "Hive")
+    page.click("nav a", "Lessons")
     page.click("a.lesson", "pytest")
     page.find(".detail .command", "pytest")

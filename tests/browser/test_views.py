@@ -96,7 +96,7 @@ def test_the_keyboard_reaches_views_rows_search_and_theme(page: Page):
     page.find(".detail h2:focus", "Fix VAT rounding")
     page.browser.keys(ESCAPE)
     page.find("a.session:focus", "Fix VAT rounding")
-    for key, name in enumerate(("Sessions", "Inbox", "Tasks", "Machines", "Spend", "Hive"), 1):
+    for key, name in enumerate(("Sessions", "Inbox", "Tasks", "Machines", "Spend", "Lessons"), 1):
         page.browser.keys(str(key))
         page.find("h1", name)
     colour = "getComputedStyle(document.body).backgroundColor"

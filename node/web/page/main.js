@@ -18,7 +18,7 @@ const VIEWS = {
   tasks: ["Tasks", lazy("tasks", "tasksView")],
   machines: ["Machines", lazy("machines", "machinesView")],
   spend: ["Spend", lazy("spend", "spendView")],
-  hive: ["Hive", lazy("hive", "hiveView")],
+  hive: ["Lessons", lazy("hive", "hiveView")],
   jobs: ["Jobs", lazy("jobs", "jobsView")],
   mail: ["Mail", lazy("mail", "mailView")],
 };

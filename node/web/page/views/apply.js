@@ -29,6 +29,7 @@ export function applyControls(id, appliedIn) {
       !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
       h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
-    problem(error?.reason === "conflict" ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Put it on a branch, and merge that with git." } : error),
+    problem(error?.reason === "conflict" ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Put it on a branch, and merge that with git." }
+      : error?.hint?.startsWith("apply them with") ? { message: error.message } : error),
     result?.asks && confirmation(`apply ${id} ${result.asks} ${result.tree}`, result.message, `Yes, ${sent.body.undo ? "undo" : "apply"} it`, () => send("apply", agreed())));
 }

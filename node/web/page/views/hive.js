@@ -51,10 +51,10 @@ export function hiveView(id) {
   const { value, error } = resource("lessons", () => get(path("hive", "lessons")), { version: state.lessonChanges });
   const rows = matching("lessons", value ?? [], (row) => [subject(row), row.scope, row.state, row.stance, people(row)]);
   const none = draft("lessons") ? empty("No lesson matches", "Try fewer words.")
-    : empty("No lessons yet", "The hive learns from what you allow, deny and fix. To learn from past sessions, run ", h("code", "hivemesh lesson add"), ".");
+    : empty("No lessons yet", "HiveMesh learns from what you allow, deny and fix. To learn from past sessions, run ", h("code", "hivemesh lesson add"), ".");
   return [
     h("div.pane.master",
-      heading("Hive", search("lessons", "Search lessons")),
+      heading("Lessons", search("lessons", "Search lessons")),
       problem(error),
       rows.length ? paged("lessons", rows, (shown) => h("ul.panel.list", shown.map((row) => lessonRow(row, row.lesson === id)))) : value ? none : !error && loading()),
     id && lessonDetail(id),

@@ -12,7 +12,7 @@ const SETTLED_MS = 4000;
 const LONG_LINES = 12;
 /** The right that a yes needs; for other kinds it is "always". */
 const RIGHTS = { permission: "answer", task: "work" };
-const USUAL = ["approve", "accept"];
+const USUAL = ["approve", "accept", "ok"];
 const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
@@ -86,7 +86,7 @@ function text(item) {
 
 function advice({ advice: word, because }) {
   const reasons = (because ?? []).slice(0, 3).map((one) => h("span.hint", `From ${one.owner}: ${one.text}`));
-  return word !== "none" && h("div", h("span.dim", "The hive advises "), badge(word), reasons);
+  return word !== "none" && h("div", h("span.dim", "Lessons advise "), badge(word), reasons);
 }
 
 // For a task, the policy line names its person and repository, but not its command.

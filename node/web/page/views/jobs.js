@@ -39,7 +39,7 @@ function controls(job, step) {
   const text = draft(name).trim();
   const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
   const press = (one) => {
-    const target = one.do === "accept" ? `this job into ${job.base.branch ?? "HEAD"}` : step ? `step ${step.step}` : "this job";
+    const target = one.do === "accept" ? `merge this job into ${job.base.branch ?? "HEAD"}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
     send(one.do, one.do === "accept" ? {} : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
   };
@@ -120,7 +120,7 @@ function jobDetail(id, part, chosen) {
       Done: progress(job),
       Left: job.left_s != null && `about ${duration(job.left_s)}`,
       Cost: [dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
-      Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved ? ", which has moved" : ""}`,
+      Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved && job.state !== "accepted" ? ", which has moved" : ""}`,
       Round: job.round > 1 && String(job.round),
     }),
     requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
