@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
+from mesh.base.errors import Usage
 from node.web.route import Request, Route
-from node.web.start_arguments import with_agreements, with_folder
+from node.web.start_arguments import START_FIELDS, start_arguments
 
 _ORDERS = {
     "approve": ("Approve the plan that has this digest.", ("digest",)),
@@ -35,7 +36,10 @@ async def _order(verb: str, request: Request) -> object:
 
 
 async def _start(request: Request) -> object:
-    return await request.call("job.start", await with_folder(request, with_agreements(request.args)))
+    args = await start_arguments(request)
+    if "cwd" not in args:
+        raise Usage("a job needs project or folder")
+    return await request.call("job.start", args)
 
 
 async def _listed(request: Request) -> object:
@@ -60,8 +64,8 @@ def job_routes() -> list[Route]:
             "always",
             _start,
             "Start a job from a goal.",
-            {"text": str, "project": str, "budget_usd": float, "agreed": list},
-            ("text", "project"),
+            {"text": str, "budget_usd": float, **START_FIELDS},
+            ("text",),
             "Job",
             201,
         ),

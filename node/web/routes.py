@@ -23,7 +23,7 @@ from node.web.job_routes import job_routes
 from node.web.mail_routes import mail_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream
-from node.web.start_arguments import with_agreements, with_folder
+from node.web.start_arguments import START_FIELDS, start_arguments
 from node.web.terminal_routes import terminal_routes
 
 OUTPUT_BYTES_MAX = 256 << 10
@@ -95,14 +95,15 @@ async def _say_to_session(request: Request) -> object:
 
 
 async def _start_task(request: Request) -> object:
-    args = with_agreements(request.args)
+    args = await start_arguments(request)
     if ("prompt" in args) == ("argv" in args):
         raise Usage("a task needs either prompt, for an agent, or argv, for a command")
     if "argv" in args and (extra := sorted(args.keys() & {"agent", "model", "effort", "budget_usd"})):
         raise Usage(f"{extra[0]} applies only to a task with a prompt")
     if "budget_usd" in args:
         args["budget_usd"] = str(args["budget_usd"])
-    args = await with_folder(request, args | {"tree": True} if "project" in args else args)
+    if "cwd" in args:
+        args["tree"] = True
     notes: list[str] = []
 
     def note(event: Mapping[str, Any]) -> None:
@@ -248,14 +249,13 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         "node": str,
         "prompt": str,
         "argv": list,
-        "project": str,
         "agent": str,
         "model": str,
         "effort": str,
         "budget_usd": float,
         "timeout": str,
     }
-    task |= {"agreed": list, "yes": bool}
+    task |= {**START_FIELDS, "install": str, "yes": bool}
     answer = {"answer": str, "digest": str, "reason": str, "always": bool, "mode": str, "secret": bool}
     sessions = {"all": bool, "project": str, "node": str, "status": str}
     return [

@@ -2,33 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import os
+from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import Usage
+import trio
+
+from mesh.base.errors import Refused, Usage
 from node.web.route import Request
 
 _AGREEMENTS = {"needs_yes": "may_share", "untracked": "may_send", "setup": "may_set_up"}
 """By the reason of a refusal, the argument that confirms just that."""
+_INSTALL = {"ask": ["may_ask"], "again": ["may_ask", "ask_setup"], "yes": ["may_install"], "no": ["must_not_install"]}
+"""By the value of ``install``, the arguments that ask or answer the question about a clone's dependencies."""
+START_FIELDS = {"project": str, "folder": str, "agreed": list}
 
 
-def with_agreements(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Replace the list ``agreed`` by the arguments that confirm its reasons."""
-    args = dict(given)
+async def start_arguments(request: Request) -> dict[str, Any]:
+    """Turn a request's fields into the arguments of an operation; ``project`` or ``folder`` becomes ``cwd``.
+
+    A path or a lasting answer is taken only from a person who may open a shell here anyway.
+    """
+    args = dict(request.args)
+    for name in sorted(args.keys() & {"folder", "install"}):
+        if "terminal" not in request.rights:
+            raise Refused(f"only the dashboard on this machine may give the field {name}", reason="rights")
+        request.operations.refuse_agents(f"the field {name}", request.pids)
     if not set(agreed := args.pop("agreed", ())) <= _AGREEMENTS.keys():
         raise Usage(f"agreed takes the reasons {', '.join(_AGREEMENTS)}")
-    return args | {_AGREEMENTS[reason]: True for reason in agreed}
+    if (install := args.pop("install", None)) not in (None, *_INSTALL):
+        raise Usage(f"install is one of {', '.join(_INSTALL)}")
+    if "project" in args and "folder" in args:
+        raise Usage("give either project or folder")
+    if "project" in args:
+        args["cwd"] = await _project_folder(request, args.pop("project"))
+    elif "folder" in args:
+        args["cwd"] = await trio.to_thread.run_sync(_typed_folder, args.pop("folder"))
+    return args | {_AGREEMENTS[reason]: True for reason in agreed} | dict.fromkeys(_INSTALL.get(install, ()), True)
 
 
-async def with_folder(request: Request, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Replace ``project`` by its folder as ``cwd``, so that no path comes from the caller."""
-    args = dict(given)
-    if (named := args.pop("project", None)) is None:
-        return args
+def _typed_folder(typed: str) -> str:
+    folder = os.path.expanduser(typed)
+    if not (os.path.isabs(folder) and os.path.isdir(folder)):
+        raise Usage("there is no such folder on this machine", hint="give its whole path, such as ~/src/shop")
+    real = Path(folder).resolve()
+    if not any(os.path.exists(one / ".git") for one in (real, *real.parents)):  # No file would go along.
+        raise Usage("this folder is in no git repository")
+    return str(real)
+
+
+async def _project_folder(request: Request, named: str) -> str:
     projects = [row for row in await request.call("projects") if named in (row["key"], row["project"])]
     if len(projects) != 1:
         raise Usage(
             "several folders have this project; name one by its key" if projects else "there is no such project here",
             hint="see /api/projects",
         )
-    return args | {"cwd": projects[0]["folder"]}
+    return str(projects[0]["folder"])

@@ -25,11 +25,13 @@ from node.base.messages.screen import (
 )
 from node.base.system.late_keys import KEYS_BYTES_MAX, Stamp
 from node.web.route import Request, Route, Send, Stream, sse
-from node.web.start_arguments import with_agreements, with_folder
+from node.web.start_arguments import START_FIELDS, start_arguments
 
 WAITING_MAX = 64
 """Messages of one page that wait for its terminal; then the page has to wait."""
 STAMP_MAX = 1 << 52
+SCROLLBACK_LINES = 2_000
+"""Lines above its screen that the page shows of a terminal."""
 
 
 class _View(NamedTuple):
@@ -106,10 +108,16 @@ def _messages(stamp: Stamp, data: bytes, *, is_paste: bool) -> Iterator[ViewerMe
 
 
 async def _new(request: Request) -> object:
-    args = await with_folder(request, with_agreements(request.args))
+    args = await start_arguments(request)
     notes: list[str] = []
     found = await request.call("terminal.new", args, lambda event: notes.extend(filter(None, [event.get("text")])))
-    return found | {"notes": notes}
+    # The wait is over by now, and the form has described the copy without the command line's options.
+    return found | {"notes": [one for one in notes if not one.startswith(("waiting for ", "the terminal has a copy"))]}
+
+
+async def _scrollback(request: Request) -> object:
+    request.operations.check("terminal.view", {}, request.pids)
+    return await request.call("terminal.screen", {**request.args, "history": SCROLLBACK_LINES, "ansi": True})
 
 
 async def _kill(request: Request) -> object:
@@ -119,7 +127,7 @@ async def _kill(request: Request) -> object:
 def terminal_routes() -> list[Route]:
     """Return their part of the table."""
     views, post, size = _Views(), partial(Route, "POST"), {"cols": int, "rows": int}
-    new = {"node": str, "agent": str, "project": str, "prompt": str, "name": str, "agreed": list}
+    new = {"node": str, "agent": str, "prompt": str, "name": str, **START_FIELDS, "install": str}
     keys = {"data_b64": str, "typed_ms": int, "seen_ms": int, "drops": int}
     return [
         post("/api/terminals", "terminal", _new, "Open a terminal with an agent or a shell.", new, status=201),
@@ -134,6 +142,7 @@ def terminal_routes() -> list[Route]:
             tuple(size),
             "Events",
         ),
+        Route("GET", "/api/terminals/{terminal}/scrollback", "terminal", _scrollback, "A terminal's last lines."),
         post(
             "/api/views/{view}/keys",
             "terminal",

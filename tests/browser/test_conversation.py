@@ -110,6 +110,7 @@ def test_a_terminal_takes_keys_from_the_page_and_from_no_script(page: Page, mach
         script = Client(laptop.facts["api"], laptop.ask("dashboard", "token", "script", "--work")["token"])
         for method, path, body in (
             ("GET", f"/api/terminals/{terminal}/view?cols=80&rows=24", None),
+            ("GET", f"/api/terminals/{terminal}/scrollback", None),
             ("POST", "/api/terminals", {}),
             ("POST", "/api/views/0/keys", {}),
         ):

@@ -69,6 +69,7 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
     page.type("textarea", f"Work.{ENTER}DO touch asked{ENTER}SAY It is **made**.")
     choose(page, "mini", "shop")
     page.click("button", "Start session")
+    page.click(".new button", "No")
     page.find(".screen", "touch asked")
     waits(page, 1)
     page.find(".request .primary", "Deny")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.browser.fleet import Agent, run_task, shop, start_machines, wait_task
-from tests.browser.page import Page
+from tests.browser.page import AXE, Page
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Network, Node, repository, until
@@ -69,10 +69,11 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
     page.find("h1", "Tasks")
     page.browser.keys("n")
     page.click(".choice button", "Claude Code")
-    page.type("textarea", f"DO printf 'two\\nthree\\n' > a.txt{ENTER}SAY changed")
+    page.type("textarea", f"DO printf 'two\\nthree\\n' > a.txt; echo >> prices.py{ENTER}SAY changed")
     page.click("[name=machine] option", "mini")
     page.click("[name=project] option", "shop")
     page.click("button", "Start task")
+    page.click(".new button", "No")
     until(
         "the agent has ended",
         lambda: (
@@ -85,6 +86,7 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
     page.browser.keys(f"keep this{ESCAPE}")
     page.click(".code.added", "three")
     page.browser.keys("say 3")
+    assert not AXE.exists() or page.violations() == []
     page.click("button", "Send 2 notes")
     page.find(".detail .facts", "Continues")
     newest, first = verb(laptop, "tasks")[:2]
@@ -120,6 +122,7 @@ def test_secret_files_and_a_setup_script_each_need_their_own_yes(page: Page, mac
     for question in ("look like secrets", "setup script"):
         page.find(".problem", question)
         page.click("button", "Yes, start it anyway")
+    page.click(".new button", "No")
     page.find(".detail h2", "echo agreed")
 
 

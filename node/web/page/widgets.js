@@ -40,8 +40,8 @@ export const problem = (error) => error && h("p.problem", { role: "alert" }, err
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);
 
 /** A question of the node, with a button for the yes that is inert at first. */
-export const confirmation = (name, text, label, agree) =>
-  h("div.parts", problem({ message: text }), h("div", button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)) })));
+export const confirmation = (name, text, label, agree, other) =>
+  h("div.parts", problem({ message: text }), h("div.tools", button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)) }), other));
 
 /** The lines of a small diff in their colours; the first names the file. */
 export function diffLines(text) {

@@ -94,7 +94,8 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
         if (
             "get" in methods
             and "{job}" not in path
-            and path not in ("/api/events", "/metrics", "/api/watch", "/api/terminals/{terminal}/view")
+            and path not in ("/api/events", "/metrics", "/api/watch")
+            and "{terminal}" not in path
             and path not in ("/api/tasks/{task}/diff", "/api/tasks/{task}/conversation")
         ):
             query = "?text=rounds" * (path == "/api/search")
@@ -146,6 +147,21 @@ def test_a_task_starts_in_a_project_and_its_output_and_diff_can_be_read(world: W
     assert streams == {"stdout": b"x" + "ä".encode() * 200_000, "stderr": b"\xff"}
     until("the result is here", lambda: [one["do"] for one in page.get(f"/api/tasks/{task}")["actions"]] == ["diff"])
     assert "\n one\n+two\n" in page.get(f"/api/tasks/{task}/diff")["diff"]
+
+
+def test_only_a_page_names_a_folder_or_answers_for_a_clone(world: World):
+    task = {"node": "mini", "argv": ["true"]}
+    for more in ({"folder": str(world.folder)}, {"project": "shop", "install": "yes"}):
+        assert world.script.request("POST", "/api/tasks", task | more).refusal == (403, "rights")
+    for more in (
+        {"folder": "."},
+        {"folder": "/etc"},
+        {"folder": str(world.folder / "missing")},
+        {"folder": str(world.folder), "project": "shop"},
+        {"project": "shop", "install": "maybe"},
+    ):
+        assert world.page.request("POST", "/api/tasks", task | more).status == 400
+    assert world.page.request("POST", "/api/jobs", {"text": "A goal without a place."}).status == 400
 
 
 def test_output_comes_while_a_task_runs_and_it_can_be_cancelled(world: World):

@@ -97,7 +97,7 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
         assert passed(local(), colleague.token, routes) == watch | me | logout
     assert passed(outer(), colleague.token, routes) == watch | me | logout
     looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
-    looks -= {("GET", "/api/terminals/{terminal}/view")}
+    looks -= {("GET", "/api/terminals/{terminal}/view"), ("GET", "/api/terminals/{terminal}/scrollback")}
     writer = world.phone(name="writer", say=True)
     writes = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/say")}
     assert passed(outer(), writer.token, routes) == looks | logout | writes

@@ -23,8 +23,8 @@ function lineRow(line, write) {
     onclick: () => getSelection().isCollapsed && write(),
     onkeydown: (event) => event.key === "Enter" && (event.preventDefault(), write()),
   };
-  const label = `Note on ${line.after == null ? "removed " : ""}line ${line.after ?? line.before}`;
-  const gutter = [h("span", line.before), h("span", line.after)];
+  const label = `${line.before ?? ""} ${line.after ?? ""}: note on this ${line.after == null ? "removed " : ""}line`;
+  const gutter = [h("span", line.before), " ", h("span", line.after)];
   return h("div.code", { class: line.kind, ...props },
     props ? h("span.gutter", { role: "button", "aria-label": label }, gutter) : h("span.gutter", gutter),
     h("code", cut(line.text, LINE_CHARS)));

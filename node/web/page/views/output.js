@@ -83,7 +83,7 @@ export function outputView(task) {
   const { from, next, follows, blocks, last, rest, error, done } = shown;
   const total = Math.max(task.output_bytes ?? 0, next);
   const step = (label, to, disabled) => button(label, () => open(task, to, false), { class: "quiet", disabled });
-  const nothing = !blocks.length && !rest && h("p.dim", !last && !error ? "Loading…" : done || isOver(task) ? "No output." : "No output yet.");
+  const nothing = !blocks.length && !rest && h("p.dim", !last && !error && total > 0 ? "Loading…" : done || isOver(task) ? "No output." : "No output yet.");
   return [
     (from > 0 || !follows) && h("div.tools",
       h("span.dim.grow", `${bytes(from)} to ${bytes(next)} of ${bytes(total)}`),

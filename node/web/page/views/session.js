@@ -66,20 +66,21 @@ export function sessionDetail(listedRow, id, part, searching) {
   const hasTerminal = Boolean(row.terminal) && may("terminal");
   const shown = part === "diff" ? part : hasTerminal && (part === "terminal" || !row.session) ? "terminal" : "conversation";
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
-  const top = h("div.tools", badge(row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since)),
+  const top = h("div.tools", badge(row.status === "unknown" && !row.session ? "open" : row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since)),
     (hasDiff || (hasTerminal && row.session)) &&
       tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
     endButton(row));
+  const started = action("start session").result;
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
   const said = () => (row.task ? empty("The agent of a task", h("a", { href: link("tasks", row.task) }, "Its output is there."))
     : row.session ? conversation(row, Date.parse(part)) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top },
     row.stale && h("p.banner.grey", `${row.name} is not reachable. This is the last that was heard of it.`),
     (row.findings ?? []).map((finding) => h("p.banner", { class: row.health.includes(finding.check) ? "red" : "grey" }, finding.text)),
-    (action("start session").result?.terminal === id ? action("start session").result.notes : []).map((note) => h("p.hint", note)),
+    started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
     figures(row),
     shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
-    shown === "diff" ? diffView(to, path("sessions", id, "diff")) : shown === "terminal" ? terminalView(row.terminal) : [
+    shown === "diff" ? diffView(to, path("sessions", id, "diff")) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
       said(),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
       sayBox(to),

@@ -4,20 +4,21 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { link } from "../format.js";
 import { resource } from "../resource.js";
-import { drafts, may, redraw } from "../state.js";
-import { action, choice, confirmation, detail, draft, empty, field, form, problem, refusal } from "../widgets.js";
+import { drafts, may, redraw, state } from "../state.js";
+import { action, button, choice, confirmation, detail, draft, empty, field, form, problem, refusal } from "../widgets.js";
 
 const AGENTS = [["claude", "Claude Code"], ["codex", "Codex"]];
 /** Refusals that a yes lifts. Each is asked by itself, and a yes counts only for the one that was shown. */
-const QUESTIONS = ["needs_yes", "untracked", "setup"];
+const QUESTIONS = ["needs_yes", "untracked", "setup", "auto_setup"];
+const OTHER = "other";
 const GOES_ALONG = "The repository goes along as it is now, with what is not committed.";
 const labelled = (label, control, hint) => h("label", h("span", label), control, hint && h("span.hint", hint));
 const given = (fields) => Object.fromEntries(Object.entries(fields).filter(([, value]) => value));
 const typed = (name) => draft(name).trim();
-const budget = (name) => Number(typed(name)) || typed(name);
-const budgetField = (name) => labelled("Budget in dollars", field("input", name, { inputmode: "decimal", placeholder: "such as 5" }));
+const budget = (name) => Number(typed(name));
+const budgetField = (name) => labelled("Budget in dollars", field("input", name, { type: "number", min: 0.01, step: "any", placeholder: "such as 5" }));
 const workers = () => resource("workers", () => get(path("workers")), { maxAgeMs: 5000 });
-const projects = () => resource("projects", () => get(path("projects")), { maxAgeMs: 30_000 });
+const projects = () => resource("projects", () => get(path("projects")), { maxAgeMs: 5000 });
 
 // A chosen option that is gone stays chosen: work must not go to another machine or tree than the person picked.
 function select(name, options) {
@@ -26,10 +27,22 @@ function select(name, options) {
   return h("select", { name, value: draft(name), onchange }, all.map(([value, text, disabled]) => h("option", { key: value, value, disabled }, text)));
 }
 
-const projectSelect = (none) => select("project", [["", none], ...(projects().value ?? []).map((one) => [one.key, `${one.project} (${one.folder})`])]);
+function placeFields(label, none, hint) {
+  const known = (projects().value ?? []).map((one) => [one.key, `${one.project} (${one.folder})`]);
+  return [
+    labelled(label, select("project", [["", none], ...known, [OTHER, "Another repository…", !may("terminal")]]), draft("project") && hint),
+    draft("project") === OTHER &&
+      labelled(`Path on ${state.status.node.name}`, field("input", "folder", { name: "folder", required: true, placeholder: "such as ~/src/shop", autocapitalize: "off", spellcheck: "false" })),
+  ];
+}
 
-const projectHint = (text) =>
-  projects().value?.length === 0 ? "A repository is listed once an agent has worked in it on this machine, or a task was sent from it." : draft("project") && text;
+const place = () => (draft("project") === OTHER ? { folder: typed("folder") } : given({ project: draft("project") }));
+const mayInstall = () => draft("project") && may("terminal");
+
+function question({ reason, message }, agreed, repeat) {
+  if (reason !== "auto_setup") return confirmation(`start ${reason}`, message, "Yes, start it anyway", () => repeat({ agreed: [...agreed, reason] }));
+  return confirmation("start install", `${message}. Do that from now on?`, "Yes", () => repeat({ install: "yes" }), button("No", () => repeat({ install: "no" })));
+}
 
 /** A form in the pane beside a list. It posts `body` to `route`, and then opens the address that `linkOf` makes of the reply. */
 function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
@@ -37,21 +50,21 @@ function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
   if (!may(right)) return detail(frame, empty(`This login may not start ${noun}s`));
   const starting = action(`start ${noun}`);
   const off = starting.blocked || !ready;
-  const start = (sent) =>
+  const start = (answers) =>
     starting.run(async () => {
-      const started = await post(path(route), sent);
+      const started = await post(path(route), { ...body, ...answers });
+      drafts.delete("install");
       drafts.delete(`new ${noun}`);
       if (location.hash === `#/${noun}s/new`) location.hash = linkOf(started);
       return started;
-    }, sent);
-  const { error } = starting;
-  const { agreed = [], ...sent } = starting.sent ?? {};
+    }, { body, answers });
+  const { error, sent } = starting;
   const asks = QUESTIONS.includes(error?.reason);
-  return detail(frame, form("new", () => off || start(body),
+  return detail(frame, form("new", () => off || start({}),
     fields,
     problem(workers().error ?? projects().error),
-    !asks ? problem(error) : JSON.stringify(sent) === JSON.stringify(body) &&
-      confirmation(`start ${error.reason}`, error.message, "Yes, start it anyway", () => start({ ...sent, agreed: [...agreed, error.reason] })),
+    !asks ? problem(error) : JSON.stringify(sent.body) === JSON.stringify(body) &&
+      question(error, sent.answers.agreed ?? [], (more) => start({ ...sent.answers, ...more })),
     h("div.tools", h("button.primary", { "aria-disabled": String(off) }, starting.busy ? "Starting…" : `Start ${noun}`))));
 }
 
@@ -59,7 +72,7 @@ export function newTask() {
   const kind = draft("task kind") || "command";
   const text = typed("new task");
   const what = kind === "command" ? { argv: ["sh", "-c", text] } : { prompt: text, agent: kind };
-  const body = { node: draft("machine") || "any", ...what, ...given({ project: draft("project"), timeout: typed("task timeout"), budget_usd: kind === "claude" && budget("task budget") }) };
+  const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && (draft("install") || "ask"), timeout: typed("task timeout"), budget_usd: kind === "claude" && budget("task budget") }) };
   const machine = (one) => {
     const refused = refusal(one, "run");
     return [one.name, [one.name, one.self && "this machine", !one.mine && `of ${one.owner}`, refused].filter(Boolean).join(", "), Boolean(refused)];
@@ -70,26 +83,29 @@ export function newTask() {
       field("textarea", "new task", { rows: 4, class: kind === "command" && "mono", spellcheck: String(kind !== "command"), autocapitalize: "off", "data-key": "i" }),
       kind === "command" && "It runs as sh -c."),
     labelled("Machine", select("machine", [["", "Any of my machines"], ...(workers().value ?? []).map(machine)])),
-    labelled("Files", projectSelect("None: an empty folder"), projectHint(GOES_ALONG)),
+    placeFields("Files", "None: an empty folder", GOES_ALONG),
+    mayInstall() && labelled("Dependencies", select("install", [["", "Ask once for this repository"], ["again", "Ask again"]])),
     h("div.two", labelled("Time limit", field("input", "task timeout", { placeholder: "such as 30m" })), kind === "claude" && budgetField("task budget")));
 }
 
 export function newSession() {
   const agent = draft("session kind") || "claude";
-  const body = given({ agent, node: draft("host"), project: draft("project"), name: typed("session name"), prompt: agent !== "shell" && typed("new session") });
-  const others = (workers().value ?? []).filter((one) => one.mine && !one.self);
-  return startForm({ noun: "session", right: "terminal", route: "terminals", body, ready: true, linkOf: (one) => link("sessions", one.node, one.terminal, "terminal") },
+  const body = given({ agent, node: draft("host"), install: mayInstall() && "ask", name: typed("session name"), prompt: agent !== "shell" && typed("new session") });
+  const others = (workers().value ?? []).filter((one) => one.mine && !one.self && !refusal(one, "run"));
+  const waits = action("start session").busy && state.inbox.some((item) => item.kind === "task" && item.name === body.node);
+  return startForm({ noun: "session", right: "terminal", route: "terminals", body: { ...body, ...place() }, ready: true, linkOf: (one) => link("sessions", one.node, one.terminal, "terminal") },
     h("div", choice("Program", [...AGENTS, ["shell", "Shell"]], agent, (value) => drafts.set("session kind", value))),
     agent !== "shell" && labelled("First prompt", field("textarea", "new session", { rows: 4, placeholder: "optional", "data-key": "i" })),
     labelled("Machine", select("host", [["", "This machine"], ...others.map((one) => [one.name, one.name])])),
-    labelled("Folder", projectSelect("The home folder"), projectHint(draft("host") && GOES_ALONG)),
-    labelled("Name", field("input", "session name", { placeholder: "optional" })));
+    placeFields("Folder", "The home folder", body.node && `${body.node} gets a copy of the repository, with what is not committed, and uses its sandbox if it has one.`),
+    labelled("Name", field("input", "session name", { placeholder: "optional" })),
+    waits && h("p.banner.amber", { role: "status" }, `Waiting for approval on ${body.node}. Allow it in the inbox there, or on a third machine of yours.`));
 }
 
 export function newJob() {
-  const body = given({ text: typed("new job"), project: draft("project"), budget_usd: budget("job budget") });
-  return startForm({ noun: "job", right: "always", route: "jobs", body, ready: body.text && body.project, linkOf: (job) => link("jobs", job.job) },
+  const body = given({ text: typed("new job"), ...place(), budget_usd: budget("job budget") });
+  return startForm({ noun: "job", right: "always", route: "jobs", body, ready: body.text && draft("project"), linkOf: (job) => link("jobs", job.job) },
     labelled("Goal", field("textarea", "new job", { rows: 4, "data-key": "i" }), "Nothing changes in your repository until you accept the job."),
-    labelled("Repository", projectSelect("Choose one"), projectHint()),
+    placeFields("Repository", "Choose one"),
     budgetField("job budget"));
 }

@@ -46,7 +46,8 @@ function taskDetail(id, shown) {
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
     title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
-    task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail),
+    task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail,
+      task.detail.includes("--auto-setup") && may("terminal") && h("span.hint", "On this page: New task, Dependencies, Ask again.")),
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
     (action("start task").result?.task === id ? action("start task").result.notes : []).map((note) => h("p.hint", note)),
     about(task),

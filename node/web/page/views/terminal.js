@@ -1,8 +1,9 @@
 // A terminal on the page: its captured lines, and a field that takes the keys.
 
+import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { redraw, state } from "../state.js";
-import { problem } from "../widgets.js";
+import { action, button, problem } from "../widgets.js";
 import { keyText } from "./terminal_keys.js";
 import { TerminalStream } from "./terminal_stream.js";
 
@@ -13,6 +14,9 @@ const CELLS_MAX = 1000;
 const LOOK_MS = 250;
 let stream = null;
 let drawn = new Map();
+/** The terminal whose scrollback is shown, the one that is to get the focus, and the last one that got it for being new. */
+let [scrolled, toFocus, newest] = [];
+addEventListener("hashchange", () => ((scrolled = null), redraw()));
 
 function indexed(number) {
   if (number < 16) return `#${PALETTE[number]}`;
@@ -53,14 +57,14 @@ function sizeOf(screen) {
 
 // A hidden tab gives up its stream, as it does the page's own.
 function follow() {
-  const screen = !document.hidden && state.connection === "live" && document.querySelector(".screen");
+  const screen = !document.hidden && state.connection === "live" && document.querySelector(".screen[data-terminal]");
   if (stream && stream.terminal !== screen?.dataset?.terminal) stream = (stream.close(), redraw(), null);
   if (screen) stream ? stream.resize(sizeOf(screen)) : (stream = new TerminalStream(screen.dataset.terminal, sizeOf(screen)));
 }
 
 setInterval(follow, LOOK_MS);
 
-function keyboard(shown) {
+function keyboard(terminal, shown) {
   const onkeydown = (event) => {
     event.stopPropagation();
     const text = event.isComposing ? null : keyText(event, shown?.frame?.state.cursor_keys);
@@ -75,7 +79,11 @@ function keyboard(shown) {
     target.value = "";
   };
   const onpaste = (event) => (event.preventDefault(), shown?.send(event.clipboardData.getData("text"), true));
-  const created = (field) => field.addEventListener("compositionend", (event) => field.oninput(event));
+  const created = (field) => {
+    field.addEventListener("compositionend", (event) => field.oninput(event));
+    if (toFocus === terminal) field.focus({ preventScroll: true });
+    toFocus = null;
+  };
   const { x = 0, y = 0, cursor_visible: visible } = shown?.frame?.state ?? {};
   return h("textarea.cursor", {
     class: visible && "shown", style: { left: `${x}ch`, top: `${y}lh` }, "aria-label": "Keys for the terminal", "data-key": "i",
@@ -83,16 +91,34 @@ function keyboard(shown) {
   });
 }
 
-export function terminalView(terminal) {
+// It replaces the live picture and its field, so that no key answers a prompt that is out of sight.
+function scrollback(terminal, lines) {
+  const leave = () => (([scrolled, toFocus] = [null, terminal]), redraw());
+  const onkeydown = (event) => (event.stopPropagation(), event.key === "Escape" && leave());
+  const created = (screen) => (screen.focus(), (screen.scrollTop = screen.scrollHeight - 1.5 * screen.clientHeight));
+  return [
+    h("div.terminal", { key: "scrollback" }, h("div.screen", { tabindex: 0, role: "group", "aria-label": "Scrollback", onkeydown, created }, lines)),
+    h("div.below", h("p.hint", "This is earlier output. Esc returns to the terminal."), button("Back", leave)),
+  ];
+}
+
+/** A terminal that the person has just started takes the keys at once; otherwise they would be the page's shortcuts. */
+export function terminalView(terminal, isNew) {
+  if (isNew && newest !== terminal) toFocus = newest = terminal;
+  const reading = action("scrollback");
+  if (scrolled === terminal && reading.result) return scrollback(terminal, reading.result);
+  const read = () => ((scrolled = terminal), reading.run(async () => h("pre", (await get(path("terminals", terminal, "scrollback"))).lines.map(line))));
   const shown = stream?.terminal === terminal ? stream : null;
   const lines = shown?.lines ?? [];
   drawn = new Map(lines.map((text) => [text, drawn.get(text) ?? line(text)]));
   const onclick = (event) => getSelection().isCollapsed && event.currentTarget.querySelector(".cursor").focus({ preventScroll: true });
   const hint = shown?.frame?.state.ended ? "The program has ended." : shown?.frame?.read_only || "Click it or press i to type. Ctrl-] gives the keys back to the page.";
   return [
-    problem(shown?.error),
+    problem(shown?.error ?? (scrolled === terminal && reading.error)),
     h("div.terminal", { key: terminal, class: !shown?.frame && "apart", onclick },
-      h("div.screen", { "data-terminal": terminal, created: follow }, h("pre", lines.map((text) => drawn.get(text))), keyboard(shown))),
-    h("p.hint", { role: "status", class: shown?.notice && "toned red" }, shown?.notice || hint),
+      h("div.screen", { "data-terminal": terminal, created: follow }, h("pre", lines.map((text) => drawn.get(text))), keyboard(terminal, shown))),
+    h("div.below",
+      h("p.hint", { role: "status", class: shown?.notice && "toned red" }, shown?.notice || hint),
+      button("Scrollback", read, { disabled: reading.blocked || !shown?.frame?.state.history })),
   ];
 }

@@ -1,0 +1,86 @@
+"""The page on machines that have had no session and no task."""
+
+from __future__ import annotations
+
+from tests.browser.fleet import Agent, run_task
+from tests.browser.page import Page
+from tests.fakes.browser import ENTER, ESCAPE, needs_browser
+from tests.process.nodes import Node, repository, until
+from tests.process.prompts import verb
+from tests.process.terminals import needs_tmux, power_off
+
+pytestmark = needs_browser
+IS_ON_TOP = (
+    "(({x, y, width, height}) => document.elementFromPoint(x + width / 2, y + height / 2) === arguments[0])"
+    "(arguments[0].getBoundingClientRect())"
+)
+
+
+def name_folder(page: Page, folder: str) -> None:
+    page.click("option", "Another repository")
+    page.type("[name=folder]", folder)
+
+
+def test_a_task_starts_in_a_typed_folder_and_asks_once_about_dependencies(page: Page, machines: list[Node]):
+    def installs(answer: str = "") -> bool:
+        page.type("textarea", "cat a.txt")
+        page.click("button", "Start task")
+        if answer:
+            page.find(".new", "Do that from now on?")
+            page.click(".new button", answer)
+        page.find(".output", "one")
+        page.go("tasks/new")
+        return verb(machines[0], "tasks")[0]["auto_setup"] is not None
+
+    page.go("tasks/new")
+    name_folder(page, f"~/{repository(machines[0], 'first').relative_to(machines[0].user)}")
+    assert not installs("No")
+    page.click("option", "first")
+    assert not installs()
+    page.click("option", "Ask again")
+    assert installs("Yes")
+    assert installs()
+
+
+@needs_tmux
+def test_a_new_terminal_says_why_it_waits_takes_the_keys_and_has_a_scrollback(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    try:
+        page.go("sessions/new")
+        page.click("button", "Shell")
+        page.click("option", "mini")
+        name_folder(page, str(repository(laptop, "second")))
+        page.click("button", "Start session")
+        page.click(".new button", "No")
+        page.find(".new", "Waiting for approval on mini")
+        mini.ask("allow", until("mini asks", lambda: verb(mini, "inbox"))[0]["id"])
+        page.find(".terminal:not(.apart) .cursor.shown:focus")
+        assert not page.has(".detail", "--there")
+        assert not page.has(".detail", "waiting for")
+        page.find(".detail .badge", "open")
+        page.type_in_terminal(f"seq -f '<b>%03g' 300{ENTER}", "<b>300")
+        assert not page.has(".screen", "<b>001")
+        page.click("button", "Scrollback")
+        page.find(".screen:focus", "<b>001")
+        assert not page.has(".cursor"), "no key may reach a picture that is not seen"
+        page.browser.keys(f"2{ESCAPE}")
+        page.find(".cursor:focus")
+    finally:
+        power_off(mini)
+
+
+def test_a_silent_task_does_not_seem_to_load(page: Page, machines: list[Node]):
+    task = run_task(machines[0], machines[1], "sleep", "600")
+    page.go(f"tasks/{task}")
+    page.find(".output")
+    shown = page.text(".output")
+    verb(machines[0], "cancel", task=task)
+    assert shown == "No output yet."
+
+
+def test_on_a_phone_a_sessions_request_is_in_sight(page: Page, machines: list[Node]):
+    page.browser.emulate(380, 640)
+    Agent(machines[1], "/srv/shop", "Release the shop " * 5).write("busy").prompt(command="make release\n" * 5)
+    page.click("a.session", "Release")
+    page.find(".detail .turn")
+    assert page.browser.evaluate(IS_ON_TOP, page.find(".detail .request button", "Allow"))
