@@ -387,13 +387,17 @@ class FleetApp(App[None], inherit_bindings=False):
         return [keys.list_hints(self._allowed(entry), columns, self.list_keys)]
 
     def _allowed(self, entry: Entry | None) -> list[str]:
-        """List the actions of an entry that hints and help suggest: no yes to a dangerous call, and no applying of a
-        terminal's changes, of which it is not known whether it has any.
+        """List the actions of an entry that hints and help suggest: no yes to a dangerous call or a question, and no
+        applying of a terminal's changes, of which it is not known whether it has any.
         """
         if entry is None or entry.kind in ("job", "group"):
             return ["show"] if entry and entry.kind == "job" else []
         left_out = ["apply", "undo"] if entry.row.get("terminal") else []
-        left_out += ["allow" for item in self.state.items_of(entry.row)[:1] if item.get("dangerous")]
+        left_out += [
+            "allow"
+            for item in self.state.items_of(entry.row)[:1]
+            if item.get("dangerous") or item["kind"] == "question"
+        ]
         return [one["do"] for one in actions_of(entry, self.state) if not one["refused"] and one["do"] not in left_out]
 
     def tell(self, text: str, *, error: bool = False) -> None:

@@ -183,7 +183,7 @@ def _question(
     """Return the question for a refusal, with the arguments that each answer adds; None if no answer mends it."""
     text = str(refusal).rstrip(".")
     if refusal.reason == "auto_setup" and args.get("may_ask"):
-        dialog = Confirmation("Dependencies", f"{text}. Do that from now on?", takes_no=True)
+        dialog = Confirmation("Dependencies", f"{text[:1].upper()}{text[1:]}. Do that from now on?", takes_no=True)
         return dialog, {
             yes: {"may_ask": False, "may_install" if yes else "must_not_install": True} for yes in (True, False)
         }

@@ -245,7 +245,8 @@ class ConversationPane(Pane):
         lines = list(conversation_lines(self._parts or {}, self._unfolded, self.view.columns))
         self.view.show(lines or [Line(empty, DIM)])
         back = "back" if self._callers or self._search else "close"
-        keys = f"i say  Enter unfold  / search  Esc {back}  o terminal  d changes  ? keys"
+        say, terminal = ("", "") if row.get("status") == "ended" else ("i say  ", "o terminal  ")
+        keys = f"{say}Enter unfold  / search  Esc {back}  {terminal}d changes  ? keys"
         self.set_keys("reading earlier turns…" if self._reads_earlier else keys)
 
     def press(self, key: str, event: events.Key) -> bool:

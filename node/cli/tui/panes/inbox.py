@@ -21,7 +21,7 @@ from node.base.messages.inbox import EDIT
 from node.base.operations.unheard import away_names, unheard_note
 from node.cli.client import NodeError
 from node.cli.console import age, counted, shown
-from node.cli.table import Column, machine, table_lines
+from node.cli.table import Column, cut, machine, table_lines
 from node.cli.tasks.inbox import answer_elsewhere, item_notes
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, diff_style
@@ -86,7 +86,8 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
         [*item["command"].split("\n"), *(item.get("options") or ())] if item["command"] or item.get("options") else ()
     ):
         if at in numbers:
-            yield Line(text.removeprefix(_OPTION), "", f"| [{numbers[at]}] ", ">     ", YELLOW)
+            label = text.removeprefix(_OPTION).removeprefix(f"{numbers[at]}. ")
+            yield Line(label, "", f"| [{numbers[at]}] ", ">     ", YELLOW)
         else:
             yield Line(
                 text, diff_style(text) if form == "diff" else "", "$ " if form == "command" else "| ", "> ", YELLOW
@@ -105,6 +106,10 @@ def _summary(item: Item) -> str:
         if item.get("form") == "diff" and first.startswith("--- ")
         else str(first or item["what"])
     )
+
+
+def _named(item: Item) -> str:
+    return f'"{cut(shown(_summary(item)), 32)}" on {item["name"]}'
 
 
 def _identity(item: Item | None) -> tuple[str, str, str] | None:
@@ -211,17 +216,18 @@ class InboxPane(ListPane):
     def _hint_for(self, item: Item | None) -> str:
         if item is None:
             return "q close"
+        more = "o open  " * bool(item["session"] or item["task"]) + "Space more"
         if _is_warning(item) or item["can_answer"] is False:
-            return f"N {'dismiss' if _is_warning(item) else 'deny'}  o open  Space more"
+            return f"N {'dismiss' if _is_warning(item) else 'deny'}  {more}"
         if options := numbered_options(item):
             which = f"question {len(self._answers) + 1} of {len(options)}: " * (len(options) > 1)
             count = len(options[len(self._answers)])
-            return which + f"1-{count} choose  " * bool(count) + "Enter type  N deny  Space more"
+            return which + f"{'1-' * (count > 1)}{count} choose  " * bool(count) + "Enter type  N deny  Space more"
         if modes := item.get("modes"):
             return f"y allow, then {modes[0]} mode  A other mode  N deny  Space more"
         if item.get("dangerous"):
-            return "N deny  y allow  o open  Space more"
-        return "y allow  A always  N deny  o open  Space more"
+            return f"N deny  y allow  {more}"
+        return "y allow  " + "A always  " * (item["kind"] != "proposal") + f"N deny  {more}"
 
     def _chosen(self) -> Item | None:
         key = self.entries.item
@@ -296,7 +302,7 @@ class InboxPane(ListPane):
 
     def _answer_by(self, key: str, item: Item) -> None:
         """Act on an answering key. A question that follows stays bound to this item, whatever is shown by then."""
-        named = f"{item['id'][:8]} on {item['name']}"
+        named = _named(item)
         if key == "y":
             self._send(item, {"answer": "allow"})
         elif key == "A" and (modes := item.get("modes")):
@@ -362,4 +368,4 @@ class InboxPane(ListPane):
             else {"allow": "allowed", "deny": "denied"}.get(str(answer["answer"]), "answered")
         )
         more = [f"from now on: {found['line']}"] * bool(found["line"]) + [found["note"]] * bool(found["note"])
-        self.tell("; ".join([f"{word} {item['id'][:8]} on {item['name']}", *more]))
+        self.tell("; ".join([f"{word} {_named(item)}", *more]))

@@ -144,6 +144,7 @@ class JobPane(ListPane):
         else:
             self.show_detail(tuple(item["digest"] for item in self._items), job_lines(job, self._items))
         allowed = [one["do"] for one in (step or job)["actions"] if not one["refused"]]
+        allowed += [one["do"] for one in job["actions"] if one["do"] == "accept" and not one["refused"]]
         first = [
             f"{ACTION_KEYS[do]} {do}"
             for do in ("approve", "changes", "reject", "accept", "retry", "resume")
@@ -152,7 +153,7 @@ class JobPane(ListPane):
         looks = (
             ["Enter watch", "b brief"]
             if step
-            else ["i answer"] * bool(self._items and not job["gate"]) + ["e edit"] * bool(job["gate"])
+            else ["i answer"] * bool(self._items and "approve" not in allowed) + ["e edit"] * bool(job["gate"])
         )
         self.set_keys("  ".join([*first, ". actions", *looks, "p plan", "d diff", "Space more", "q back"]))
 

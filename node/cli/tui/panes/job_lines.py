@@ -71,11 +71,17 @@ def state_word(job: Row) -> str:
     return "needs you" if job.get("inbox") else str(job["state"])
 
 
+def _notes(step: Row) -> str:
+    notes = f"try {step['attempt']}" * (step["attempt"] > 1), "flaky" * step["flaky"], step["name"]
+    return "  ".join(filter(None, notes))
+
+
 def step_lines(job: Row, columns: int) -> Iterator[Line]:
     """Format the list: the job, then its steps by stage."""
     yield Line("the whole job", BOLD, "◆ " if job["inbox"] else "  ", head_style=RED, item=WHOLE, one_row=True)
     stages = sorted({step["plan_stage"] for step in job["steps"]})
     width = min(NAME_COLUMNS, max((width_of(step["step"]) for step in job["steps"]), default=0))
+    notes_width = max((width_of(_notes(step)) for step in job["steps"]), default=0)
     for stage in stages:
         yield from [Line(f"stage {stage}", DIM)] * (len(stages) > 1)
         for step in (step for step in job["steps"] if step["plan_stage"] == stage):
@@ -84,12 +90,7 @@ def step_lines(job: Row, columns: int) -> Iterator[Line]:
                 cut(step["step"], width),
                 step["stage"] if step["state"] == "checking" and step["stage"] else step["state"],
             )
-            notes = [
-                f"try {step['attempt']}" * (step["attempt"] > 1),
-                "flaky" * step["flaky"],
-                step["name"],
-                step["title"] if columns > 60 else "",
-            ]
+            notes = [_notes(step) + " " * (notes_width - width_of(_notes(step))), step["title"] if columns > 60 else ""]
             text = (
                 f"{name}{' ' * (width - width_of(name))}  {word.replace('_human', ' you'):<9}  "
                 f"{'  '.join(filter(None, notes))}"

@@ -40,7 +40,7 @@ class LessonsPane(ListPane):
         ("Esc", "clear the filter, else back to the profile"),
         ("q", "close"),
     )
-    HINT = "a approve  r reject  d forget  g graph  / filter  t all  Esc back"
+    HINT = "a approve  r reject  d forget  g graph  / filter  t all  q close  Esc profile"
 
     def __init__(self, client: NodeClient, subject: Row | None = None) -> None:
         super().__init__(client)

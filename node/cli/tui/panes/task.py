@@ -158,7 +158,8 @@ class TaskPane(Pane):
     def draw(self) -> None:
         """Show the output or the details."""
         self._due, task = False, self._known
-        keys = ["d changes  a apply"] * has_changes(task or {}) + ["s say"] * bool(task and task.get("agent"))
+        takes_words = bool(task and task.get("agent") and not task.get("job"))
+        keys = ["d changes  a apply"] * has_changes(task or {}) + ["s say"] * takes_words
         self.set_keys("  ".join([*keys, f"i {'output' if self._details else 'details'}  q close  / search  ? keys"]))
         if task is None:
             self.set_title("Task", self.subject["task"][:12])

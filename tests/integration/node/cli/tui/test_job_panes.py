@@ -47,3 +47,23 @@ async def test_a_job_of_an_unknown_form_does_not_end_the_screen(tmp_path):
         async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
             await host.sees("a job has a form")
             await host.press("j", "a", "enter")
+
+
+@in_asyncio
+async def test_a_ready_job_says_how_to_accept_it_also_at_a_step(tmp_path):
+    home, job = find_home(str(tmp_path), {}), running_job()
+    job["actions"] = [one | {"refused": None} for one in job["actions"] if one["do"] == "accept"]
+    job["steps"][0] |= {"name": "laptop", "attempt": 2}
+    with FakeDaemon(home, {"job.show": job}):
+        async with hosting(pane := JobPane(NodeClient(home), {"job": "j", "step": "b"}), (80, 23)) as host:
+            await host.sees("▌○ b", "A accept", "b brief")
+            assert len({line.index("make") for line in pane.entries.text.split("\n") if "make" in line}) == 1
+
+
+@in_asyncio
+async def test_a_gate_without_a_plan_to_approve_points_to_the_inbox(tmp_path):
+    home, job = find_home(str(tmp_path), {}), running_job() | {"gate": {"kind": "plan"}, "inbox": ["i"]}
+    item = {"id": "i", "kind": "problem", "what": "The planner failed", "command": "", "digest": "1", "complete": True}
+    with FakeDaemon(home, {"job.show": job, "inbox": [item]}):
+        async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
+            await host.sees("The planner failed", "i answer")

@@ -214,3 +214,14 @@ async def test_the_top_of_the_list_is_in_view_whenever_the_chosen_row_leaves_roo
         await until("it has scrolled", lambda: "Needs you" not in text_of(app))
         await press(app, "pageup")
         await shows(app, "Needs you")
+
+
+@on_asyncio
+async def test_an_agent_that_shows_a_dialog_before_its_first_prompt_gets_true_advice():
+    one = row("a", "needs_you", session=None, actions=[])
+    app = app_of(state_of(one, inbox=(item(one, "Trust it?", kind="question", task=one["terminal"]),)))
+    async with app.run_test(size=(80, 24)):
+        await shows(app, "y answers, N declines", "q leave")
+        assert "y allow" not in text_of(app)
+        await press(app, "i")
+        await shows(app, "a takes no messages now; type in its terminal")

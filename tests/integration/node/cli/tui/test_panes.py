@@ -223,3 +223,24 @@ async def test_a_setting_is_found_by_its_name_or_value(tmp_path):
         ):
             await host.press(*keys)
             assert pane.entries.item == (found, 0)
+
+
+@pytest.mark.parametrize(
+    ("more", "texts"),
+    [
+        ({"kind": "proposal", "session": None}, ["y allow  N deny  Space more"]),
+        ({"kind": "question", "form": "text", "command": "make\n  - 1. Yes"}, ["[1] Yes", " 1 choose"]),
+    ],
+)
+@in_asyncio
+async def test_the_inbox_names_only_keys_that_apply_and_an_item_as_its_list_does(tmp_path, more, texts):
+    async def inbox(call):
+        await call.event({"kind": "inbox", "inbox": [ITEM | more]})
+        await trio.sleep_forever()
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"inbox": inbox}):
+        async with hosting(InboxPane(NodeClient(home))) as host:
+            await host.sees(*texts)
+            await host.press("N", late_s=60)
+            await host.sees('deny "make" on mini')
