@@ -369,7 +369,7 @@ class FleetApp(App[None], inherit_bindings=False):
             parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[
                 :NOTICE_LINES_MAX
             ]
-            return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
+            return [((f" {part}", "bold red" if self._notice.error else "bold"),) for part in parts]
         if self.pane is not None or self._dialog is not None:
             return []
         if self._navigation.searching:

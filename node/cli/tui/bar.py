@@ -36,7 +36,7 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1
     branch = git_branch(row["git"]) if row.get("git") else row.get("branch")
-    marks = [(f" {git_marks(row['git'])}", "yellow")] if row.get("git") else []
+    marks = [(f" {git_marks(row['git'])}", "")] if row.get("git") else []
     git = [_GAP, (branch, "magenta")] if branch else []
     room -= width_of_line(marks)
     name = (

@@ -374,7 +374,7 @@ class Menu(Dialog):
             lines.append(tuple((text, "reverse") for text, _ in line) if at == self._at else line)
         reasons = [["", *folded(item.refused, columns)] if item.refused else [] for item in self._items]
         room = max(map(len, reasons))
-        return [*lines, *(((part, "yellow"),) for part in [*reasons[self._at], *[""] * room][:room])]
+        return [*lines, *(((part, "bold"),) for part in [*reasons[self._at], *[""] * room][:room])]
 
     def press(self, key: str) -> None:
         """Move, or choose."""

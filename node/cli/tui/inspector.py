@@ -129,10 +129,10 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
             if row.get("task")
             else "Enter opens the job; there d reviews, A accepts"
         )
-        return [((part, "yellow"),) for part in folded(changed + how, columns)]
+        return [((part, "bold cyan"),) for part in folded(changed + how, columns)]
     if items := state.items_of(row):
         how = "Enter shows all of it, to answer it" if entry.kind == "item" else _how(items, columns, rows)
-        style = "bold red" if items[0].get("dangerous") else "yellow"
+        style = "bold red" if items[0].get("dangerous") else "bold cyan"
         return request_lines(items[0], columns)[:REQUEST_LINES_MAX] + [((one, style),) for one in folded(how, columns)]
     return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
 

@@ -109,9 +109,7 @@ def _section(title: str, lines: Sequence[Line]) -> list[Line]:
 
 def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
     """Format a job, below the inbox items that it waits for; at a gate, only these."""
-    asked = [
-        line for item in items for line in (Line(item["what"], f"{BOLD} {YELLOW}"), *quoted(item["command"]), Line())
-    ]
+    asked = [line for item in items for line in (Line(item["what"], BOLD), *quoted(item["command"]), Line())]
     if any(item["kind"] in APPROVED_KINDS for item in items):
         return asked[:-1]
     base, untrusted = job["base"], job["untrusted"]

@@ -124,9 +124,13 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
         blanks: The cursor may stand on lines without an item.
     """
 
-    DEFAULT_CSS = (
-        "LineView { height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size: 0 1; scrollbar-gutter: stable; }"
-    )
+    DEFAULT_CSS = """
+    LineView {
+        height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size: 0 1; scrollbar-gutter: stable;
+        scrollbar-background: ansi_default; scrollbar-background-hover: ansi_default;
+        scrollbar-background-active: ansi_default;
+    }
+    """
 
     @dataclass
     class Moved(Message):
@@ -301,15 +305,14 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
             return Strip.blank(width, self.rich_style)
         self.end_drawn |= at == len(self._rows) - 1
         row, marked = self._rows[at], self._has_cursor and at == self._cursor
+        base = self.rich_style
+        if marked and not self._blanks and row.line.item is not None:
+            # In reverse, each colour would be a patch of background.
+            base, row = base + Style(reverse=True), row._replace(line=Line(head_style=""))
         body = _body(row)
         if self._sought is not None:
             body.highlight_regex(self._sought, _FOUND)
         text = Text.assemble(
             ("▌" if marked else " " * self._has_cursor, CYAN), (row.head, row.line.head_style), body, end=""
-        )
-        base = (
-            self.rich_style + Style(reverse=True)
-            if marked and not self._blanks and row.line.item is not None
-            else self.rich_style
         )
         return Strip(text.render(self.app.console)).apply_style(base).adjust_cell_length(width, base)

@@ -22,7 +22,7 @@ from node.cli.console import shown
 from node.cli.tui.client import RETRY_S, NodeClient
 from node.cli.tui.dialogs import CANCEL, Field
 from node.cli.tui.messages import ClosePane, Notice
-from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView
+from node.cli.tui.panes.line_view import BOLD, DIM, RED, Line, LineView
 
 TROUBLE_CHARS_MAX = 300
 """Characters of the text above the content; the rest is cut off."""
@@ -156,7 +156,7 @@ class Pane(Widget, can_focus=True):
         self._hint = hint
         while len(hint) > self.size.width - 2 and "  " in hint:
             hint = hint.rpartition("  ")[0]
-        self._update(self._keys, Text.assemble((shown(self._question or hint), YELLOW if self._question else DIM)))
+        self._update(self._keys, Text.assemble((shown(self._question or hint), BOLD if self._question else DIM)))
         self._input.display = self._typed is not None
         rows = max(1, min(TYPED_ROWS_MAX, self.size.height // 2))
         lines = replace(self._field, rows=rows).lines(max(4, self.size.width - 2), rows, focused=True)

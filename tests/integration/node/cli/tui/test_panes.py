@@ -244,3 +244,15 @@ async def test_the_inbox_names_only_keys_that_apply_and_an_item_as_its_list_does
             await host.sees(*texts)
             await host.press("N", late_s=60)
             await host.sees('deny "make" on mini')
+
+
+@in_asyncio
+async def test_the_chosen_row_the_scroll_bar_and_a_question_suit_a_light_terminal_too(tmp_path):
+    async with hosting(SettingsPane(NodeClient(find_home(str(tmp_path), {})))) as host:
+        await host.sees("listen")
+        await host.press("j", "/")
+        await host.sees("▌ listen", "search:")
+        styles = [(one.text, one.style) for strip in host.screen._compositor.render_strips() for one in strip]
+        assert not [text for text, style in styles if style.reverse and style.dim]
+        assert not [text for text, style in styles if style.bgcolor and not style.bgcolor.is_default]
+        assert [style.color.is_default for text, style in styles if "search:" in text] == [True]
