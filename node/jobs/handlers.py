@@ -12,9 +12,9 @@ import msgspec
 import trio
 
 from mesh.base.errors import Refused, Usage
-from node.base.agents.catalog import AGENTS
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base.agents.catalog import AGENTS
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
@@ -267,7 +267,7 @@ def _words(call: Call, name: str) -> str:
 
 def _lead(call: Call) -> Choice:
     agent, _, model = _words(call, "lead").partition(":")
-    if agent not in ("", *AGENTS) and call.args.get("plan") is None:  # A written plan may never need its lead.
+    if agent not in ("", *AGENTS):
         raise Usage(f"there is no agent {agent[:40]!r} to lead the job; write {' or '.join(AGENTS)}")
     return Choice(agent, "" if model == "default" else model)
 

@@ -120,9 +120,8 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
 
 
 def test_a_goal_for_an_unknown_lead_is_refused_before_a_job_exists(fleet: list[Node]) -> None:
-    laptop = fleet[0]
-    refused = laptop.fault("job", "start", "a goal", "--lead", "abc", "--detach", code=2, cwd=repository(laptop, "led"))
-    assert "no agent 'abc'" in refused["message"]
+    with pytest.raises(MeshError, match="no agent 'abc'"):
+        ask(fleet[0], "job.start", cwd=str(repository(fleet[0], "led")), text="a goal", lead="abc")
 
 
 def test_a_hold_lets_running_steps_end_and_starts_none(fleet: list[Node], tmp_path: Path) -> None:

@@ -237,7 +237,7 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     told = fleet.laptop.run("task", first["task"]).out
     assert "attempt 2" in told
     assert "done" in told.splitlines()[-1].split()
-    table = fleet.laptop.run("tasks").out.splitlines()
+    table = fleet.laptop.run("tasks", "--machine", "mini").out.splitlines()
     assert table[0].split() == ["TASK", "STATE", "SINCE", "TOOK", "MACHINE", "EXIT", "COST", "RESULT", "WHAT"]
     assert [line.split()[:2] for line in table[1:3]] == [[first["task"][:12], word] for word in ("done", "failed")]
     assert ["(attempt 2)" in line for line in table[1:3]] == [True, False]
