@@ -227,7 +227,7 @@ class InboxPane(ListPane):
             return f"y allow, then {modes[0]} mode  A other mode  N deny  Space more"
         if item.get("dangerous"):
             return f"N deny  y allow  {more}"
-        return "y allow  " + "A always  " * (item["kind"] != "proposal") + f"N deny  {more}"
+        return "y allow  " + "A always  " * bool(item["kind"] != "proposal") + f"N deny  {more}"
 
     def _chosen(self) -> Item | None:
         key = self.entries.item

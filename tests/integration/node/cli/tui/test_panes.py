@@ -15,6 +15,7 @@ from node.cli.tui.panes.diff import DIFF_LINES_MAX, diff_lines
 from node.cli.tui.panes.inbox import InboxPane, numbered_options
 from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
+from node.cli.tui.panes.skills import SkillsPane
 from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.fleet_screen import part
@@ -256,3 +257,12 @@ async def test_the_chosen_row_the_scroll_bar_and_a_question_suit_a_light_termina
         assert not [text for text, style in styles if style.reverse and style.dim]
         assert not [text for text, style in styles if style.bgcolor and not style.bgcolor.is_default]
         assert [style.color.is_default for text, style in styles if "search:" in text] == [True]
+
+
+@in_asyncio
+async def test_skills_name_the_machine_that_did_not_answer(tmp_path):
+    home, unheard = find_home(str(tmp_path), {}), [{"name": "mini", "reason": "the channel ended"}]
+    with FakeDaemon(home, {"skills.list": {"skills": [], "unheard": unheard}}):
+        async with hosting(SkillsPane(NodeClient(home))) as host:
+            await host.sees("the channel ended")
+            assert "no answer from mini" in host.picture
