@@ -501,17 +501,21 @@ class DialScheduler:
     async def _attempt(
         self, nursery: trio.Nursery, what: object, addresses: tuple[str, ...], expected: NodeId | None
     ) -> None:
+        link = None
         with trio.CancelScope() as scope:
             self._attempts[what] = scope, self._read_clock().steady_s
-            await self._try(nursery, what, addresses, expected)
+            link = await self._try(nursery, what, addresses, expected)
         del self._attempts[what]
         self._connecting.discard(what)
         if scope.cancelled_caught:
             self._look_now.set()
+        if link is not None:
+            # In this task: before another one began, the machine would be dialled again, and that link end this one.
+            await self._keep(link)
 
     async def _try(
         self, nursery: trio.Nursery, what: object, addresses: tuple[str, ...], expected: NodeId | None
-    ) -> None:
+    ) -> Link | None:
         schedule = self._sightings if expected is None else self._members
         policy = self._policy_for(expected)
         self._urgent.discard(expected)
@@ -523,12 +527,12 @@ class DialScheduler:
                 self.failures[expected] = error.with_traceback(None)
             await self._take_proof(error)
             schedule.failed(what, self._read_clock().steady_s, self._draw())
-        else:
-            if expected is not None and link.peer != expected:
-                self._became[expected] = link.peer
-            if link.peer != expected:
-                schedule.failed(what, self._read_clock().steady_s, self._draw())
-            nursery.start_soon(self._keep, link)
+            return None
+        if expected is not None and link.peer != expected:
+            self._became[expected] = link.peer
+        if link.peer != expected:
+            schedule.failed(what, self._read_clock().steady_s, self._draw())
+        return link
 
     def _policy_for(self, expected: NodeId | None) -> _MachinePolicy:
         """Make the address policy for one machine.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
@@ -14,6 +15,9 @@ from mesh.base.ports import Channel, Channels, Directory, Incoming, Member
 LINK_S = 10.0
 """Longest wait for a link to a live machine."""
 LOOK_S = 0.02
+TRIES = 5
+"""Attempts to open a channel. Before it carries the request, a link may prove dead, be replaced, or be refused for lack
+of room."""
 DIALLED_MAX = 32
 """Machines that a question to all machines reaches besides the linked ones; the rest count as not having answered."""
 
@@ -52,18 +56,25 @@ class OnDemandChannels:
         """Open a channel; raises ``Unreachable`` at once if the machine is not live, else after LINK_S
         without a link.
         """
-        member = self._directory.member(node)
-        if member is not None and member.linked:
-            # After a change of network, the link may prove to be dead only now.
+        deadline = math.inf
+        for _ in range(TRIES - 1):
+            deadline = await self._wait_link(node, deadline)
+            if (member := self._directory.member(node)) is None or not member.linked:
+                break
             with suppress(Unreachable):
                 return await self._channels.open_channel(node, purpose, request, bulk=bulk)
             await trio.sleep(LOOK_S)
+        await self._wait_link(node, deadline)
+        return await self._channels.open_channel(node, purpose, request, bulk=bulk)
+
+    async def _wait_link(self, node: NodeId, deadline: float) -> float:
+        """Wait for a missing link; returns the deadline, which the first such wait sets."""
         if self._lacks_link(node):
             self._channels.look_for(node)
-            with trio.move_on_after(LINK_S):
+            with trio.move_on_at(deadline := min(deadline, trio.current_time() + LINK_S)):
                 while self._lacks_link(node):  # noqa: ASYNC110 - a machine also stops being live by time alone
                     await trio.sleep(LOOK_S)
-        return await self._channels.open_channel(node, purpose, request, bulk=bulk)
+        return deadline
 
     def _lacks_link(self, node: NodeId) -> bool:
         member = self._directory.member(node)

@@ -207,6 +207,11 @@ def test_role_list_has_a_role_without_a_session(fleet: Fleet) -> None:
     assert (there.name, "waiter") in [(row["name"], row["role"]) for row in stranger(fleet, there).ask("role", "list")]
 
 
+def test_every_machine_hears_all_others_while_links_come_and_go(fleet: Fleet) -> None:
+    for node in fleet.nodes:
+        assert "no answer" not in node.run("role", "list").err
+
+
 def test_any_machine_is_one_without_a_link_if_no_other_takes_tasks(fleet: Fleet) -> None:
     there = quiet(fleet)
     for node in fleet.nodes:

@@ -118,6 +118,23 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
     assert look() == ([], True)
 
 
+async def test_a_machine_counts_as_dialled_until_its_link_is_kept(tmp_path: Path):
+    """In a gap it would be dialled again, and the second link would end the requests on the first."""
+    async with open_two(tmp_path) as (one, two), trio.open_nursery() as nursery:
+        scheduler, before = one.overlay._scheduler, one.overlay.links[two.id]
+        kept: list[Link] = []
+
+        async def keep(link: Link) -> None:
+            kept.append(link)
+
+        async def dial(*_: object) -> Link:
+            return before.link
+
+        scheduler._dial, scheduler._keep = dial, keep
+        await scheduler._attempt(nursery, two.id, (two.address,), two.id)
+        assert kept == [before.link]
+
+
 async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_link(tmp_path: Path):
     """A machine is its key; what it is announced as changes nothing."""
     async with open_two(tmp_path) as (one, two):

@@ -37,7 +37,8 @@ class Two:
 
     def __init__(self, state: str) -> None:
         self.me, self.other, self.network = machine(0), machine(1, state), FakeNetwork()
-        self.channels = OnDemandChannels(self.network.join(self.me.node), self)
+        self.mesh = self.network.join(self.me.node)
+        self.channels = OnDemandChannels(self.mesh, self)
         self.incoming = self.network.join(self.other.node).incoming(range(1, 2))
         self.network.cut(self.me.node, self.other.node)
 
@@ -57,6 +58,24 @@ async def test_a_channel_to_a_live_machine_waits_for_the_link_that_it_asks_for(
         await trio.sleep(1)
         assert two.network.looked_for == {(two.me.node, two.other.node)}
         two.network.mend(two.me.node, two.other.node)
+    assert two.incoming.receive_nowait().request == b"hello"
+
+
+async def test_new_links_that_end_before_they_carry_the_request_do_not_fail_it(
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    two, endings = Two("live"), ["full", "replaced"]
+    pair, open_channel = (two.me.node, two.other.node), two.mesh.open_channel
+
+    async def open_or_end(*arguments, **options):
+        if endings:
+            two.network.cut(*pair)
+            raise Unreachable(f"the link ended: {endings.pop()}")
+        return await open_channel(*arguments, **options)
+
+    monkeypatch.setattr(two.mesh, "open_channel", open_or_end)
+    monkeypatch.setattr(two.mesh, "look_for", lambda _: two.network.mend(*pair))
+    await two.channels.open_channel(two.other.node, 1, b"hello")
     assert two.incoming.receive_nowait().request == b"hello"
 
 
