@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -388,6 +389,13 @@ class Database:
         self._turn = threading.Lock()
         self._lock: trio.Lock | None = None
         self._places: trio.Semaphore | None = None
+
+    @cached_property
+    def upkeep(self) -> trio.Lock:
+        """Held by the check of the file, and by each step of a mass deletion: during a read the log can only grow."""
+        import trio
+
+        return trio.Lock()
 
     def close(self) -> None:
         """Close both connections; further use is a programming mistake."""

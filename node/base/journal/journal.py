@@ -182,8 +182,9 @@ class Journal:
         while True:
             delete = partial(store.delete_before, before_ms=self._clock().wall_ms - KEPT_MS, limit=PAGE_ROWS)
             try:
-                if await self._database.write(delete) == PAGE_ROWS:
-                    continue
+                async with self._database.upkeep:
+                    if await self._database.write(delete) == PAGE_ROWS:
+                        continue
             except (OurFault, Damaged) as error:
                 _log.error("old rows of the journal were not deleted: %s", error.message)
             await trio.sleep(PRUNE_PERIOD_S)

@@ -64,7 +64,8 @@ class Upkeep:
         for path in self._paths:
             with _logged(path):
                 if (size := _size(path)) and (check or size <= CHECKED_AT_OPEN_BYTES_MAX):
-                    await check_in_thread(path)
+                    async with next((one.upkeep for one in self._databases if one.path == path), trio.Lock()):
+                        await check_in_thread(path)
         for database in self._databases:
             with _logged(database.path):
                 if database.path not in self._suspects():

@@ -546,7 +546,8 @@ class TaskStore:
 
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
-        await self._database.write(lambda connection: forget_tasks(connection, keys))
+        async with self._database.upkeep:
+            await self._database.write(lambda connection: forget_tasks(connection, keys))
 
     def get(self, key: Key) -> Task | None:
         """Read a task. Its followers ask for each piece of output, so the last answer is reused until a commit."""
