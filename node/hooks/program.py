@@ -114,14 +114,14 @@ def _never_had_rules(home: Home) -> bool:
     return b"rules" not in settings and b"danger" not in settings
 
 
-def _lock_session(home: Home, session: str) -> bool:
+def lock_session(folder: str, session: str) -> bool:
     """Lock a session's byte of a shared, empty file until this process ends; returns False if that is not possible."""
     import fcntl
 
     from node.base.storage.checksummed import digest
 
     try:
-        handle = os.open(f"{home.gate_dir}/idle.lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        handle = os.open(f"{folder}/idle.lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         fcntl.lockf(handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, int(digest(session)[:7], 16))
     except OSError:
         return False
@@ -186,6 +186,8 @@ class Hook:
             name=self._event,
             interactive=is_interactive(self._agent, os.environ),
         )
+        if self._event == IDLE:
+            self._report["reason"] = text_of(fields, "hook_event_name")[:64]
         if self._report["session"] == PROBE_SESSION:
             self._dry, self._node = True, NodeClient("")
         self._dry = self._dry or not os.path.isdir(self._home.data_dir)
@@ -256,6 +258,9 @@ class Hook:
             lessons = f"{self._notice}\n\n{lessons}".strip()
         if lessons:
             self._reply("teach", lessons)
+
+    def _lock_session(self) -> bool:
+        return not self._dry and lock_session(self._home.gate_dir, self._report["session"])
 
     def _spool(self) -> None:
         if (
@@ -471,7 +476,7 @@ class Hook:
         has_lock = False
         while not (reply := self._ask(_FOREVER, _FOREVER)):
             # Every turn starts one of these hooks. The node keeps one per session; while it is down, the lock does.
-            has_lock = has_lock or (not self._dry and _lock_session(self._home, self._report["session"]))
+            has_lock = has_lock or self._lock_session()
             if not has_lock or not self._node.parents.wait(RECONNECT_S):
                 return
         if text := text_of(reply, "text"):

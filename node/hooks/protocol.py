@@ -14,7 +14,9 @@ SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
 AFTER_CALL = ("PostToolUse", "PostToolUseFailure")
 IDLE = "Idle"
-"""Name of the second hook at Claude Code's Stop and SessionStart, which waits in the background to wake the session."""
+"""Name of the second hook at Claude Code's Stop and SessionStart, which waits in the background to wake the session.
+Its ``reason`` names that event.
+"""
 COUNT = "Count"
 """Name of the report by which a hook under a limit has the node count before a call; no agent has such an event."""
 CONSULT = "Consult"

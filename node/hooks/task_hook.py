@@ -11,7 +11,7 @@ import time
 
 from node.base.storage.checksummed import read_object
 from node.base.system.fast_json import dumps, loads
-from node.hooks.program import Hook
+from node.hooks.program import Hook, lock_session
 from node.hooks.protocol import DECIDED, TRIGGERS_FILE
 from node.hooks.task_socket import MAIL_MARK, fetch_mail, fetch_objections
 
@@ -31,6 +31,9 @@ class TerminalHook(Hook):
     """
 
     _dry = True
+
+    def _lock_session(self) -> bool:
+        return lock_session("/tmp", self._report["session"])  # The sandbox has its own.
 
 
 class TaskHook(Hook):

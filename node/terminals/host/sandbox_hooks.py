@@ -23,7 +23,7 @@ from node.base.system.process_table import process_table
 from node.base.system.processes import descendants, start_time
 from node.hooks.agent_process import find_agent_process
 from node.hooks.event import HookEvent, Report
-from node.hooks.protocol import SESSION_START, TRIGGERED, USER_PROMPT
+from node.hooks.protocol import IDLE, SESSION_START, STOP, TRIGGERED, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_main_process
@@ -144,6 +144,11 @@ class SandboxHooks:
         in_tree = event.tool and os.path.normpath(event.cwd).startswith(f"{served.tree}/")
         process = self._process(served)
         confined = replace(event, cwd=os.path.normpath(event.cwd) if in_tree else served.tree, transcript="")
+        is_idle = event.name == IDLE and event.reason in (SESSION_START, STOP)
+        is_earlier = event.session == served.terminal.session
+        if is_idle and is_earlier and self.watcher.hook_state(event.agent, event.session) is None:
+            # After a restart of the node, the hook that has waited since is the only sign of the session.
+            self.watcher.observe(replace(confined, name=event.reason, reason="", process=process))
         return Report(
             confined,
             (process.pid,) if process else (),

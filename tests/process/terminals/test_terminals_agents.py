@@ -324,3 +324,17 @@ def test_an_agent_in_a_sandbox_that_was_stopped_in_its_turn_is_idle_and_goes_on_
     reaches(laptop, mini, terminal, "your_turn", last_words="going on")
     assert not list(mini.network.folder.rglob("too-late"))
     ask(laptop, "terminal.rm", terminal=terminal)
+
+
+@needs_sandbox
+def test_an_idle_claude_in_a_sandbox_takes_a_message_after_a_restart_of_its_node(scene):
+    laptop, mini, _, shop = scene
+    terminal = new(laptop, "mini", "--agent", "claude", cwd=shop)
+    session = reaches(mini, mini, terminal, "your_turn")["session"]
+    listen = mini.facts["listen"][0]
+    mini.end()
+    mini.up(listen=listen)
+    reaches(mini, mini, terminal, "your_turn")
+    mini.run("say", session, "SAY after")
+    reaches(laptop, mini, terminal, "your_turn", last_words="after")
+    ask(laptop, "terminal.rm", terminal=terminal)
