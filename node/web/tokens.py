@@ -308,7 +308,7 @@ class TokenStore:
             token = self._make(ticket, secret, stored=ticket.kind != "page")
             surplus = self.listed("page")[: 1 - TOKENS_MAX] if ticket.kind == "page" else []
             await self._keep([*(one for one in self._tokens.values() if one not in surplus), token], write=token.stored)
-        self._record("token.issued", token=token.id, kind=token.kind, name=token.name, rights=sorted(token.rights))
+        self._record("token.issued", token=token.id, kind=token.kind, label=token.name, rights=sorted(token.rights))
         return secret, token
 
     async def set_may_say(self, device: Token, may_say: bool) -> Token:
@@ -321,7 +321,7 @@ class TokenStore:
         async with self._writing:
             await self._keep([changed if one == device else one for one in self._tokens.values()], write=True)
         self._record(
-            "token.changed", token=device.id, kind=device.kind, name=device.name, rights=sorted(changed.rights)
+            "token.changed", token=device.id, kind=device.kind, label=device.name, rights=sorted(changed.rights)
         )
         return changed
 
@@ -360,7 +360,7 @@ class TokenStore:
                 write=any(token.stored for token in tokens),
             )
         for token in tokens:
-            self._record("token.revoked", token=token.id, kind=token.kind, name=token.name)
+            self._record("token.revoked", token=token.id, kind=token.kind, label=token.name)
 
     async def _keep(self, tokens: list[Token], *, write: bool) -> None:
         tokens = [token for token in tokens if self._left_s(token) > 0]

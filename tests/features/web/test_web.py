@@ -149,6 +149,12 @@ def test_a_task_starts_in_a_project_and_its_output_and_diff_can_be_read(world: W
     assert "\n one\n+two\n" in page.get(f"/api/tasks/{task}/diff")["diff"]
 
 
+def test_the_event_of_a_token_has_its_name_beside_the_machines(world: World):
+    world.laptop.run("dashboard", "token", "nightly")
+    events = map(json.loads, world.laptop.run("self", "events", "--event", "token.issued", "--json").out.splitlines())
+    assert ("laptop", "nightly") in [(one["name"], one["label"]) for one in events]
+
+
 def test_only_a_page_names_a_folder_or_answers_for_a_clone(world: World):
     task = {"node": "mini", "argv": ["true"]}
     for more in ({"folder": str(world.folder)}, {"project": "shop", "install": "yes"}):
