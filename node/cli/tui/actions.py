@@ -473,9 +473,8 @@ class Actions(TaskActions):
 
         def start(values: dict[str, str]) -> None:
             args: dict[str, object] = {name: value for name, value in values.items() if value}
-            if amount := re.fullmatch(
-                r"\$?(\d{0,9}\.?\d{1,9})", values["budget_usd"]
-            ):  # The node refuses any other text.
+            # The node refuses any other text.
+            if amount := re.fullmatch(r"\$?(\d{0,9}\.?\d{1,9})", values["budget_usd"]):
                 args["budget_usd"] = float(amount[1])
             self._call("job.start", args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
 

@@ -23,7 +23,7 @@ const HELP = [
   ["n", "new session, task or job", '[data-key="n"]'],
   ["/", "search", '[data-key="/"]'],
   ["Esc", "leave the field, or close the detail"],
-  ["1 … 8", "sessions, inbox, tasks, machines, spend, hive, jobs, mail"],
+  ["1 … 8", "sessions, inbox, tasks, machines, spend, lessons, jobs, mail"],
   ["t", "dark or light"],
   ["?", "this help"],
 ];

@@ -54,4 +54,4 @@ export function redraw() {
 }
 
 export const redrawNow = () => draw();
-export const away = () => (state.peers ?? []).filter((peer) => peer.mine && ["stale", "gone"].includes(peer.state)).map((peer) => peer.name);
+export const away = () => (state.peers ?? []).filter((peer) => peer.mine && peer.roles.join() !== "relay" && ["stale", "gone"].includes(peer.state)).map((peer) => peer.name);
