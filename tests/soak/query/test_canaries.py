@@ -18,6 +18,7 @@ from tests.fakes.query_server import running
 from tests.integration.query.indexing.test_selection import MARK, PUBLIC, fuzz, indexed
 
 __all__ = ["indexed"]  # fixtures
+ECHOES = re.compile(r'"unknown_words\\?": ?\[[^]]*|words that the documents never use: [^<]*|<title>[^<]*')
 
 
 def by_http(server, token, name, given):
@@ -64,8 +65,11 @@ def exchange(server, send, tokens, name, given):
     """Send one request, check all bytes of the response, and return its result."""
     status, headers, body = send(server, next(tokens), name, given)
     assert status in ((200,) if name == "status" else (200, 400, 404)), (name, given, body)
-    # The page repeats the question in its form.
-    assert MARK not in re.sub(r'name="question" value="[^"]*"', "", f"{headers} {body.decode()}").lower(), given
+    # The page repeats the question in its form and title, and an answer lists its words that the index lacks.
+    text = re.sub(r'name="question" value="[^"]*"', "", f"{headers} {body.decode()}").lower()
+    if MARK in str(given.get("question")):
+        text = ECHOES.sub(lambda listed: re.sub(rf"\b{MARK}\b", "", listed[0]), text)
+    assert MARK not in text, given
     if send is by_page:
         return {"links": [{"id": found} for found in re.findall(r"id=(\w+)", body.decode())]}
     return json.loads(body)["result"].get("structuredContent", {}) if send is by_mcp else json.loads(body)
