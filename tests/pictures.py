@@ -14,7 +14,7 @@ from tests.browser.page import Page
 from tests.fakes.browser import open_browser
 from tests.process.nodes import ROOT, open_network
 
-PICTURES = (("dashboard", "sessions", 1440, 820, "dark", 1.25), ("phone", "inbox", 380, 780, "light", 1.5))
+PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "inbox", 380, 780, "light", 1.5))
 """Name, view, width, height, colour scheme and pixels per point."""
 
 
@@ -33,6 +33,7 @@ def main() -> None:
                 page.log_in(laptop)
                 page.find(".overview .plot" if view == "sessions" else ".request")
                 page.go(view)
+                page.find("main", "to apply")
                 page.settle()
                 assert folder not in page.text()
                 path = ROOT / "docs" / "pictures" / f"{name}.png"
