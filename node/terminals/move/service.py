@@ -58,6 +58,7 @@ class Moves:
         self._source = Source(context)
         self._target = Target(context)
         self._changed = Wakeup()
+        self._announcing: dict[Key, trio.CancelScope] = {}
         context.records.on_change = self._note_change
         self._note_change()
 
@@ -95,7 +96,10 @@ class Moves:
         """
         record = self.context.records.get(key)
         assert record is not None, "only a session that has moved is claimed"
-        return await self.context.records.advance(record, state.claim)
+        claimed = await self.context.records.advance(record, state.claim)
+        if key in self._announcing:  # The mark that waits for a link would start a second agent there.
+            self._announcing[key].cancel()
+        return claimed
 
     def locate(self, prefix: str) -> Location:
         """Say where a session is that this machine has or had.
@@ -228,7 +232,11 @@ class Moves:
         if (record := context.records.get(key)) is None or key in self._source.leaving:
             return
         if record.custody.state == state.MARKED:
-            await self._source.finish(record)
+            try:
+                with self._announcing.setdefault(key, trio.CancelScope()):
+                    await self._source.finish(record)
+            finally:
+                del self._announcing[key]
         elif record.custody.state == state.DUE:
             await self._target.resume(record)
         elif record.custody.claimed:
