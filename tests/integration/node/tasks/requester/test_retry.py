@@ -171,7 +171,7 @@ async def test_with_partition_kill_an_unreachable_worker_has_ended_the_task(tmp_
                 await until(lambda: asks.task(task.text_id).state == "running")
             fleet.network.cut(laptop.node, mini.node)
             async with laptop.up() as asks:
-                await trio.sleep(0.2)
+                await until(lambda: asks._tracker.unreachable_s(task.key) > 0.2)
                 assert asks.task(task.text_id).state == "running"
                 later(laptop, 60 + LEASE_SLACK_S + 1)
                 over = await asks.wait_final(task.key)
