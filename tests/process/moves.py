@@ -13,14 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from node.terminals.move.records import Records
-from tests.fakes.agents import Agents, open_agents
+from tests.fakes.agents import READY, Agents, open_agents
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, tmux
 
 FAULTS = str(Path(__file__).with_name("move_faults.py"))
 _NUMBERS = itertools.count()
-_READY = {"claude": re.compile(r"for shortcuts| mode on|shift\+tab"), "codex": re.compile(r" \u00b7 [/~\u2026]")}
 
 
 @dataclass
@@ -114,7 +113,7 @@ class Machine:
         self.until(
             terminal,
             "the agent shows itself",
-            lambda: asks.search(screen := self.screen(terminal)) or _READY[agent].search(screen),
+            lambda: asks.search(screen := self.screen(terminal)) or READY[agent].search(screen),
         )
         asked = bool(asks.search(self.screen(terminal)))
         if asked:
@@ -125,7 +124,7 @@ class Machine:
             self.until(
                 terminal,
                 "the agent takes a prompt",
-                lambda: _READY[agent].search(screen := self.screen(terminal)) and not asks.search(screen),
+                lambda: READY[agent].search(screen := self.screen(terminal)) and not asks.search(screen),
             )
         return asked
 

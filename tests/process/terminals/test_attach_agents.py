@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.fakes.agents import DIALOG, Agents, needs, open_agents
+from tests.fakes.agents import DIALOG, READY, Agents, needs, open_agents
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import name_answerers, relayed
 from tests.process.terminals import ask, open_terminal_network, row_of
@@ -54,7 +54,7 @@ def test_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does
     terminal = ask(tower, "terminal.new", cwd=str(shop), agent="shell")["terminal"]
     until("laptop knows the terminal", lambda: row_of(laptop, terminal))
     window = windows.attach(laptop, terminal, size=(120, 40))
-    window.type(b"sh start\r", lambda: re.search("for shortcuts| mode on|\u00b7 \\S*codex", window.screen()))
+    window.type(b"sh start\r", lambda: READY[agent].search(window.screen()))
     laptop.run(
         "type", terminal, f"HOLD {agent}\n{'DO' if agent == 'claude' else 'ESCALATE'} sh work.sh\nSAY over", "--enter"
     )
@@ -97,13 +97,14 @@ def test_shift_enter_makes_a_new_line_and_the_agent_copies_its_reply(desk: Desk,
     until("laptop knows the terminal", lambda: row_of(laptop, terminal))
     ask(laptop, "config.set", key="terminals.clipboard", value="on")
     window = windows.attach(laptop, terminal, size=(120, 40))
-    window.type(b"sh start\r", lambda: re.search("for shortcuts| mode on|\u00b7 \\S*codex", window.screen()))
+    window.type(b"sh start\r", lambda: READY[agent].search(window.screen()))
     for line, shift_enter in ((f"{agent}-first", b"\x1b[13;2u"), ("second", b"\x1b[27;2;13~")):
         window.type(line.encode(), line)
         window.type(shift_enter, lambda: window.state("#{cursor_x}") == "2")
-    window.type(b"SAY third", lambda: re.search("first *\n +second *\n +SAY third", window.screen()))
+    window.type(b"SAY", lambda: re.search("first *\n +second *\n +SAY", window.screen()))
     assert not agents.models.heard(f"{agent}-first")
-    laptop.run("type", terminal, "", "--enter")
+    # With a text, `type` pauses before its Enter, which Codex would otherwise take for part of a paste.
+    laptop.run("type", terminal, " third", "--enter")
     window.until("the turn ends", lambda: re.search("[\u25cf\u2022] third", window.screen()))
     laptop.run("type", terminal, "/copy", "--enter")
     if agent == "codex":
