@@ -58,7 +58,6 @@ class Moves:
         self._source = Source(context)
         self._target = Target(context)
         self._changed = Wakeup()
-        self._announcing: dict[Key, trio.CancelScope] = {}
         context.records.on_change = self._note_change
         self._note_change()
 
@@ -97,8 +96,7 @@ class Moves:
         record = self.context.records.get(key)
         assert record is not None, "only a session that has moved is claimed"
         claimed = await self.context.records.advance(record, state.claim)
-        if key in self._announcing:  # The mark that waits for a link would start a second agent there.
-            self._announcing[key].cancel()
+        self._source.stop_announcing(key)
         return claimed
 
     def locate(self, prefix: str) -> Location:
@@ -232,11 +230,7 @@ class Moves:
         if (record := context.records.get(key)) is None or key in self._source.leaving:
             return
         if record.custody.state == state.MARKED:
-            try:
-                with self._announcing.setdefault(key, trio.CancelScope()):
-                    await self._source.finish(record)
-            finally:
-                del self._announcing[key]
+            await self._source.finish(record)
         elif record.custody.state == state.DUE:
             await self._target.resume(record)
         elif record.custody.claimed:

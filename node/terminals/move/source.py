@@ -60,6 +60,7 @@ class Source:
 
     context: MoveContext
     leaving: dict[Key, NodeId] = field(default_factory=dict)
+    _announcing: dict[trio.CancelScope, Key] = field(default_factory=dict, init=False)
 
     async def release(self, order: Release, asker: NodeId, tell: Tell) -> Arrived:
         """Move or fork a session.
@@ -93,7 +94,7 @@ class Source:
                     )
                 raise
             try:
-                return await self.finish(record, tell)
+                arrived = await self.finish(record, tell)
             except Unreachable:
                 here, there = context.name(context.me), context.name(target)
                 message = f"the link broke after {here} had given the session up; it resumes on {there} when they meet"
@@ -101,6 +102,11 @@ class Source:
                     message,
                     hint=f"or type on the machine where it is to go on: hivemesh session move {key[1][:13]} --here",
                 ) from None
+            if arrived is None:
+                raise Refused(
+                    f"the move was taken back; the session stays on {context.name(context.me)}", reason="claimed"
+                )
+            return arrived
         finally:
             del self.leaving[key]
 
@@ -114,14 +120,27 @@ class Source:
         await self._transfer(order, record, tell)
         return await self._announce(record.key, order.move, NodeId(order.target), tell)
 
-    async def finish(self, record: Record, tell: Tell | None = None) -> Arrived:
-        """Tell the target of the mark, so that it resumes the session."""
-        context, custody = self.context, record.custody
-        arrived = await self._announce(record.key, custody.move, context.present(custody.peer), tell)
+    async def finish(self, record: Record, tell: Tell | None = None) -> Arrived | None:
+        """Tell the target of the mark, so that it resumes the session; None if a person has taken the move back."""
+        context, custody, arrived = self.context, record.custody, None
+        if (context.records.get(record.key) or record).custody.writes:
+            return None
+        self._announcing[scope := trio.CancelScope()] = record.key
+        try:
+            with scope:
+                arrived = await self._announce(record.key, custody.move, context.present(custody.peer), tell)
+        finally:
+            del self._announcing[scope]
         await context.records.advance(
             context.records.get(record.key) or record, partial(state.acknowledge, move=custody.move)
         )
         return arrived
+
+    def stop_announcing(self, key: Key) -> None:
+        """Drop a mark that still waits for a link, since it would start a second agent on the target."""
+        for scope, announced in self._announcing.items():
+            if announced == key:
+                scope.cancel()
 
     async def _announce(self, key: Key, move: bytes, target: NodeId, tell: Tell | None) -> Arrived:
         async with open_exchange(self.context, target, Marked(move, *key)) as exchange:

@@ -380,3 +380,18 @@ def test_terminals_move_after_the_mark_a_person_says_which(fleet: list[Machine],
     linked(*fleet)
     until("the other has heard", lambda: dead.state("claude", session) == "away")
     assert (keeps.state("claude", session), dead.running(session), len(keeps.running(session))) == ("here", [], 1)
+
+
+@pytest.mark.parametrize("step", ["after mark", "before announce"])
+def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine], step: str, tmp_path: Path):
+    laptop, mini, _ = fleet
+    session = ended_session(laptop, laptop.shop())
+    (hold := tmp_path / "hold").touch()
+    laptop.fault.write_text(f"hold {step} {hold}")
+    moving = laptop.node.begin("move", session, "mini")
+    until("the move waits", lambda: not laptop.fault.exists())
+    laptop.node.run("move", session, "--here", "--yes")
+    hold.unlink()
+    assert "taken back" in laptop.node.finish(moving, code=5).err
+    until("the target has heard", lambda: mini.state("claude", session) == "away")
+    assert (laptop.state("claude", session), mini.running(session)) == ("here", [])
