@@ -55,5 +55,10 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     page.click(".inside button", "Accept as it is")
     page.confirm()
     page.find(".detail .badge", "ready")
+
+    page.go("tasks")
+    page.find(".empty", "No tasks")
+    page.click("button", "Older")
+    page.find("a.row.task")
     page.leave(url)
     assert [line for line in browser.console() if "Failed to load resource" not in line] == []

@@ -6,17 +6,18 @@ import { state } from "../state.js";
 import { panel } from "../widgets.js";
 import { map } from "./map.js";
 import { bars, days, spendBy } from "./plot.js";
-import { taskRow } from "./task_row.js";
+import { isListed, taskRow } from "./task_row.js";
 
 const DAYS = 14;
 const TASKS_SHOWN = 4;
 
 export function overview() {
   const spend = spendBy("day", DAYS).value;
+  const tasks = state.tasks.filter(isListed);
   const live = state.peers.filter((peer) => peer.state === "live").length + 1;
   return h("div.pane.overview",
     panel("Machines", h("a", { href: "#/machines" }, `${live} live`), state.topology && map(state.topology, 360)),
     spend && panel("Cost", h("a", { href: "#/spend" }, `${spend.approximate ? "at least " : ""}${dollars(spend.total_usd)} in ${counted(DAYS, "day")}`),
       bars({ label: "Cost per day", rows: days(spend, DAYS), measure: "usd", width: 360, height: 120 })),
-    state.tasks.length > 0 && panel("Tasks", h("a", { href: "#/tasks" }, "all"), h("ul.list", state.tasks.slice(0, TASKS_SHOWN).map((task) => taskRow(task)))));
+    tasks.length > 0 && panel("Tasks", h("a", { href: "#/tasks" }, "all"), h("ul.list", tasks.slice(0, TASKS_SHOWN).map((task) => taskRow(task)))));
 }

@@ -6,6 +6,9 @@ import { dot, meta, tone } from "../widgets.js";
 
 export const stateWord = (task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
 
+/** A job has dozens of tasks; the finished ones would bury those that the person started. */
+export const isListed = (task) => !(task.job && isOver(task));
+
 export function taskRow(task, chosen) {
   const changed = task.result?.files_changed;
   return h("li", { key: `${task.task} ${task.attempt}` },
