@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError
 from node.base.journal.journal import Journal
 from node.base.messages.terminals import SHELL
 from node.base.supervisor import Supervisor
@@ -21,12 +21,11 @@ from node.limits.budgets.limit_lines import Subject
 from node.limits.pauses import Pauses
 from node.sessions.status.summary import SessionBody
 from node.sessions.watcher import Watcher
-from node.terminals.attach.text import type_keys
+from node.terminals.attach.send_prompt import send_command
 from node.terminals.host.drafts_and_background import DRAFT, read_input_box
 from node.terminals.host.host import TerminalHost
 from node.terminals.keystroke_guard import KeyGuard
 from node.terminals.terminal import Terminal
-from node.terminals.tmux import Pane
 
 BY_RULE = "rule:"
 """Start of the source of a ``when`` line's pause; the line's id follows."""
@@ -35,8 +34,6 @@ GRACE_S = 5.0
 TURN_S = 3_600.0
 """Longest wait for the end of a turn and an empty input box before a compaction; then it is only suggested."""
 _LOOK_S = 0.25
-SHOWN_S = 5.0
-"""Time in which an agent must show a typed command in its input box; else Enter is not pressed."""
 _BOX_LOOK_S = 1.0
 _COMPACT = "/compact"
 
@@ -168,7 +165,7 @@ class Acts:
                     if self._is_idle(subject):
                         box = await read_input_box(pane := await self.host.server.pane(terminal.id))
                         if box is not None and not box.text and self._is_idle(subject):
-                            await self._send_command(pane, _COMPACT)
+                            await send_command(self.guard, pane, _COMPACT)
                             return "compacts now"
                         if box is not None and box.text and not told:
                             told = True
@@ -184,19 +181,6 @@ class Acts:
         finally:
             self._compacting.discard(subject)
         return f"to compact it, type there: {_COMPACT}"
-
-    async def _send_command(self, pane: Pane, command: str) -> None:
-        """Type a command into an empty box, and press Enter only if the box then holds nothing else: a person may have
-        begun to type.
-        """
-        with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
-            await type_keys(pane, keyboard, command.encode())
-            with trio.move_on_after(SHOWN_S):
-                while True:
-                    await trio.sleep(_LOOK_S)
-                    if (box := await read_input_box(pane)) is not None and box.text == command:
-                        return await type_keys(pane, keyboard, b"\r")
-        raise Refused("its input box has changed, so Enter was not pressed", reason="changed")
 
     def _body(self, subject: Subject, status: str) -> SessionBody | None:
         bodies = (state.body for state in self.watcher.listed())

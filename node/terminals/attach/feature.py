@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from node.base.features import Feature, Node
@@ -9,11 +10,13 @@ from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
+from node.sessions.feature import DELIVERY
 from node.terminals.attach.handlers import AttachHandlers, find_tty
 from node.terminals.attach.prompts import PromptWatch
+from node.terminals.attach.send_prompt import send_message
 from node.terminals.attach.server import AttachServer
 from node.terminals.attach.wire import Connector
-from node.terminals.feature import KEY_GUARD, PANES, TERMINALS
+from node.terminals.feature import HOST, KEY_GUARD, PANES, TERMINALS
 
 
 def _open(node: Node, nursery: Supervisor) -> AttachHandlers:
@@ -22,7 +25,18 @@ def _open(node: Node, nursery: Supervisor) -> AttachHandlers:
     prompts = PromptWatch(guard, partial(find_tty, node))
     hooks.observe(prompts.observe)
     hooks.observe_unanswered(prompts.unanswered)
+    delivery = node.get(DELIVERY)
+    delivery.wake_codex = partial(_wake_codex, node, delivery.wake_codex)
     return AttachHandlers(node, server, Connector(node.get(TERMINALS), node.channels, server.serve))
+
+
+async def _wake_codex(node: Node, outside: Callable[[str, str], Awaitable[bool]], session: str, text: str) -> bool:
+    """Wake a sandboxed Codex through its terminal: a server started on its home would obey what the sandbox wrote."""
+    for one in node.get(TERMINALS).local():
+        if one.alive and one.sandboxed and one.session == session:
+            await send_message(node.get(KEY_GUARD), await node.get(HOST).server.pane(one.id), text)
+            return True
+    return await outside(session, text)
 
 
 ATTACH: Feature[AttachHandlers] = Feature(

@@ -83,13 +83,13 @@ async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def type_keys(pane: Pane, keyboard: Keyboard, text: bytes) -> None:
+async def type_keys(pane: Pane, keyboard: Keyboard, text: bytes, *, as_paste: bool = False) -> None:
     """Type a text of the node's own; a line break at its end is Enter.
 
     Raises:
         MeshError: It was not typed, or only in part.
     """
-    await _type(pane, keyboard, text, Submit(steady_ms(), steady_ms(), 0, enter=False))
+    await _type(pane, keyboard, text, Submit(steady_ms(), steady_ms(), 0, enter=False), as_paste=as_paste)
 
 
 async def _receive_text(wire: Wire) -> tuple[bytes, Submit]:
@@ -110,10 +110,10 @@ async def _wait_end(wire: Wire) -> None:
     raise PeerFault("a message followed the text to type")
 
 
-async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit) -> None:
+async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit, *, as_paste: bool = False) -> None:
     enter = submit.enter or text.endswith((b"\n", b"\r"))
     text = _LINE_END.sub(b"\r", text).removesuffix(b"\r")
-    as_paste = not _CONTROL.search(text) and (b"\r" in text or len(text) > KEYS_BYTES_MAX)
+    as_paste = not _CONTROL.search(text) and (as_paste or b"\r" in text or len(text) > KEYS_BYTES_MAX)
     if keyboard.prompt_ms is not None and keyboard.prompt_ms <= submit.seen_ms:
         await trio.sleep(max(0, keyboard.prompt_ms + DRAW_MS + 1 - steady_ms()) / 1000)
     # The command may be the answer to a prompt that is older than it.

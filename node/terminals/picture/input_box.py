@@ -6,6 +6,7 @@ Both draw a mark in the first column, indent further lines, keep the cursor in t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -15,6 +16,9 @@ _MARKS = ("\u276f", "\u203a", "!")
 """First character of the box: of Claude Code, of Codex, and of both while they take a shell command."""
 _RULE = "\u2500"
 _DIM, _INVERSE = 2, 7
+_UNRELIABLE = re.compile(r"[^!-~]")
+"""Characters that a picture may not show as they were typed: lines wrap, and terminals combine or drop letters."""
+_FOLDED_PASTE = re.compile(r"\[PastedContent[0-9]+chars\](?:#[0-9]+)?")
 
 
 class InputBox(NamedTuple):
@@ -29,6 +33,11 @@ class InputBox(NamedTuple):
     text: str
     stashed: bool = False
     around: str = ""
+
+    def shows_only(self, pasted: str) -> bool:
+        """Tell whether Codex's box shows a pasted text and nothing else. It folds long pieces, and scrolls."""
+        whole, parts = _UNRELIABLE.sub("", pasted), _FOLDED_PASTE.split(_UNRELIABLE.sub("", self.text))
+        return bool(self.text) and whole.endswith(parts[-1]) and all(part in whole for part in parts)
 
 
 def find_input_box(lines: Sequence[str], cursor_y: int) -> InputBox | None:

@@ -265,14 +265,15 @@ def test_a_restart_that_goes_back_to_the_resumed_session_is_no_second_writer(sce
 
 
 @needs_sandbox
-def test_mail_wakes_an_agent_in_a_sandbox_and_goes_with_its_next_call(scene):
+@pytest.mark.parametrize("agent", BOTH)
+def test_mail_wakes_an_agent_in_a_sandbox_and_goes_with_its_next_call(scene, agent):
     laptop, mini, agents, shop = scene
     agents.models.scripts[MAIL_SENTENCE] = "DO echo any call\nSAY woken inside"
-    terminal = new(laptop, "mini", "--agent", "claude", "--prompt", "Work.\nSAY waiting", cwd=shop)
+    terminal = new(laptop, "mini", "--agent", agent, "--prompt", "Work.\nSAY waiting", cwd=shop)
     session = reaches(laptop, mini, terminal, "your_turn", last_words="waiting")["session"]
-    laptop.run("send", session, "into the sandbox")
+    laptop.run("send", session, f"into the sandbox of {agent}")
     reaches(laptop, mini, terminal, "your_turn", last_words="woken inside")
-    assert agents.models.heard("| into the sandbox")
+    assert agents.models.heard(f"| into the sandbox of {agent}")
     ask(laptop, "terminal.rm", terminal=terminal)
 
 
@@ -337,4 +338,27 @@ def test_an_idle_claude_in_a_sandbox_takes_a_message_after_a_restart_of_its_node
     reaches(mini, mini, terminal, "your_turn")
     mini.run("say", session, "SAY after")
     reaches(laptop, mini, terminal, "your_turn", last_words="after")
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+@needs_sandbox
+def test_an_idle_codex_in_a_sandbox_takes_messages_but_keeps_a_draft(scene):
+    laptop, mini, agents, shop = scene
+    terminal = new(laptop, "mini", "--agent", "codex", "--prompt", "Work.\nSAY waiting", cwd=shop)
+    session = reaches(mini, mini, terminal, "your_turn", last_words="waiting")["session"]
+    texts = {
+        "foreign": "\u65e5\u672c\u8a9e \U0001f469\u200d\U0001f4bb\te\u0301\r\n",
+        "keys": "\x1b[201~\x03\x03\r/quit\r",
+        "tall": "a line\n" * 100,
+        "long": "many words " * 600,
+    }
+    for name, text in texts.items():
+        said = laptop.ask("say", session, f"SAY {name}\n{text}\nend of {name} @a\n")
+        assert said["state"] == "delivered", picture(mini, terminal)
+        reaches(mini, mini, terminal, "your_turn", last_words=name)
+        assert agents.models.heard(f"end of {name} @a")
+    mini.run("type", terminal, "half a thought")
+    wait_for(mini, terminal, "half a thought")
+    said = laptop.ask("say", session, "too early")
+    assert (said["state"], "draft" in said["reason"], "too early" in picture(mini, terminal)) == ("queued", True, False)
     ask(laptop, "terminal.rm", terminal=terminal)

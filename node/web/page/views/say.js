@@ -14,6 +14,7 @@ export function recipient(kind, id, row) {
     const sent = await post(path(kind, id, "say"), { text });
     if (kind === "tasks") location.hash = link("tasks", sent.task);
     else if (sent.state === "dropped") throw new Error(`The message was dropped: ${sent.reason}`);
+    else if (sent.state === "queued" && sent.reason) return `Queued: ${sent.reason.replace("`hivemesh inbox`", "the inbox")}.`;
     return kind === "tasks" ? "" : (STATES[sent.state] ?? sent.state);
   }
   return { name: `${kind} ${id}`, send, refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };

@@ -12,7 +12,7 @@ import pytest
 
 from node.base.system.process_table import process_table
 from node.terminals.host.drafts_and_background import find_commands
-from node.terminals.picture.input_box import find_input_box
+from node.terminals.picture.input_box import InputBox, find_input_box
 from tests.process.nodes import until
 
 RULE = "\x1b[0;38;5;244m" + "\u2500" * 20 + "\x1b[0m"
@@ -66,3 +66,20 @@ def test_a_background_command_is_named_and_the_agents_servers_are_not(agent: str
             )
         finally:
             os.killpg(process.pid, signal.SIGKILL)
+
+
+@pytest.mark.parametrize(
+    ("shown", "expected"),
+    [
+        ("one two\nthree", True),
+        ("three", True),
+        ("[Pasted Content 2047 chars][Pasted Content\n2047 chars] #2ree", True),
+        ("", False),
+        ("one two", False),
+        ("one two three x", False),
+        ("!one two three", False),
+        ("![Pasted Content 2047 chars]", False),
+    ],
+)
+def test_a_paste_is_recognised_wrapped_scrolled_or_folded_but_not_with_other_keys(shown: str, expected: bool) -> None:
+    assert InputBox(shown).shows_only("one two three ") is expected
