@@ -75,6 +75,7 @@ INSTALLERS: Mapping[str, Installer] = {
         PYTHON,
         "python3",
         manifests=("pyproject.toml", "setup.py", "requirements.txt"),
+        again="export PIP_QUIET=1; {}",
         kept=(".venv",),
         env={"PIP_DISABLE_PIP_VERSION_CHECK": "1"},
     ),

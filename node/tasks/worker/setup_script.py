@@ -65,6 +65,7 @@ install() {
 %s
 [ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
+case $left in ./*) printf 'hivemesh: the install wrote %%s, which is not cached, so later tasks may repeat it\n' "${left#./}" >&2 ;; esac
 """  # noqa: E501
 NOT_KEPT = "hivemesh: agents and later tasks do not get this file of the setup, since tasks.keep lacks its folder: ~/"
 """Start of a line in a setup's output; a path in the home follows."""

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.messages.auto_setup import Install
 from node.tasks.requester.submit import RunRequest
 from node.tasks.worker.setup_script import LOCKS_MAX, blob_id, lock_files, programs_in, setup_command
 from tests.fakes.launched import real_sandbox
@@ -99,3 +100,13 @@ async def test_a_program_of_the_script_that_the_sandbox_hides_is_named(tmp_path:
         begun = await p.asks.start(RunRequest(p.mini.node, ["true"], cwd=p.shop, yes=True, setup_yes=True))
         over = await p.asks.wait_final(begun.task.key)
         assert (over.reason, "tasks.sandbox_read" in over.detail) == ("setup", True), over.detail
+
+
+@pytest.mark.parametrize(("written", "is_named"), [("_version.py", True), (".venv/package.py", False)])
+def test_an_install_names_the_file_for_which_it_is_repeated(tmp_path: Path, written: str, is_named: bool):
+    (tree := tmp_path / "tree").mkdir()
+    install = Install("pip", "", f"mkdir .venv; touch -t 203701010000 {written}")
+    words = setup_command([".venv"], str(tmp_path), 1 << 20, [install])
+    env = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)}
+    done = subprocess.run(words, cwd=tree, env=env, capture_output=True, text=True, check=True)
+    assert (f"wrote {written}," in done.stderr) == (tmp_path / "files/again").exists() == is_named
