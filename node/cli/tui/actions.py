@@ -42,6 +42,8 @@ def _why_not(do: str, entry: Entry) -> str:
         return f"{entry.name} runs in no terminal of HiveMesh; Tab leads to its own"
     if do == "say" and entry.row.get("terminal") and not entry.row.get("session"):
         return f"{entry.name} takes no messages now; type in its terminal, which Enter opens from the list"
+    if do == "apply" and entry.row.get("result") and not entry.row["result"]["files_changed"]:
+        return "this task changed no files"
     return f"{entry.name} has no action '{do}' now; . lists those that it has"
 
 

@@ -42,6 +42,8 @@ _SEARCHED = (
     "what",
     "command",
 )
+_BEFORE_GOAL = re.compile(r"^job [a-z2-7]{12}: (?:approve the [^:]+: )?")
+"""Start of a job's request, which would fill its row of the list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -339,8 +341,10 @@ def _task(state: FleetState, task: Row) -> Entry:
 
 
 def _item(state: FleetState, item: Row) -> Entry:
-    key, place = f"item/{item['node']}/{item['id']}", f"{item['kind']} · {state.machine_name(item)}"
-    return Entry(key, "item", first_line(item["what"]), "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
+    kind = "to approve" if item["kind"] == "gate" else item["kind"]
+    key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
+    name = _BEFORE_GOAL.sub("", first_line(item["what"]))
+    return Entry(key, "item", name, "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
 
 
 def _ready(state: FleetState, ready: Row) -> Entry:

@@ -246,7 +246,8 @@ class ConversationPane(Pane):
         self.view.show(lines or [Line(empty, DIM)])
         back = "back" if self._callers or self._search else "close"
         say, terminal = ("", "") if row.get("status") == "ended" else ("i say  ", "o terminal  ")
-        keys = f"{say}Enter unfold  / search  Esc {back}  {terminal}d changes  ? keys"
+        answer = ". answer  " * (row.get("status") == "needs_you")
+        keys = f"{answer or say}Enter unfold  / search  Esc {back}  {terminal}d changes  ? keys"
         self.set_keys("reading earlier turns…" if self._reads_earlier else keys)
 
     def press(self, key: str, event: events.Key) -> bool:

@@ -103,7 +103,7 @@ class LessonsPane(ListPane):
                 if rows
                 else "Nothing matches; Esc clears the filter."
                 if self._rows
-                else "No lessons yet. They come from steps and jobs that went badly."
+                else "No lessons yet. To learn from past sessions: hivemesh lesson add"
             )
             self.show_detail(None, [Line("reading…" if self._rows is None else empty, DIM)])
             return

@@ -199,3 +199,10 @@ def test_options_have_the_defaults_of_the_settings_and_a_bad_value_keeps_its_own
     path.write_text('terminals.prefix = "F1"')
     with pytest.raises(Usage, match="no usable control key"):
         read_options(path, {})
+
+
+def test_a_plan_is_listed_by_its_goal():
+    what = "job fj4yynilnvys: approve the plan (2 steps): Docs: error codes"
+    state = state_of(inbox=(item(row("a"), "", kind="gate", session=None, what=what),))
+    _, name, place = listed(state)
+    assert ("◆ Docs: error codes" in name, place) == (True, "to approve · laptop")
