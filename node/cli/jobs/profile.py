@@ -109,7 +109,7 @@ def _print_keys(console: Console, found: _Found, *, is_review: bool) -> None:
         console.text(f"left out     {shown(one['command'])}: {shown(one['why'])}", indent=13)
     for command in found["unproved"]:
         console.text(f"would run    {shown(command)}", indent=13)
-    for one in found["tried"] if found["state"] != "ready" or console.verbose else ():
+    for one in found["tried"] if found["state"] not in ("ready", "detecting") or console.verbose else ():
         console.text(f"tried        {shown(one['command'])}", indent=13)
         _print_tail(console, one["checked"], 15, TAIL_LINES if one is found["tried"][0] else 3)
 

@@ -568,7 +568,7 @@ class RemoteMachine:
         try:
             return self._call(*words)
         except MeshError as error:
-            self._console.warn(f"warning: {shown(error.message)}")
+            self._console.warn(f"warning: {shown(error.message)}" + f"; {shown(error.hint)}" * bool(error.hint))
             return None
 
 

@@ -41,7 +41,7 @@ const mayInstall = () => draft("project") && may("terminal");
 
 function question({ reason, message }, agreed, repeat) {
   if (reason !== "auto_setup") return confirmation(`start ${reason}`, message, "Yes, start it anyway", () => repeat({ agreed: [...agreed, reason] }));
-  return confirmation("start install", `${message}. Do that from now on?`, "Yes", () => repeat({ install: "yes" }), button("No", () => repeat({ install: "no" })));
+  return confirmation("start install", `${message[0].toUpperCase()}${message.slice(1)}. Do that from now on?`, "Yes", () => repeat({ install: "yes" }), button("No", () => repeat({ install: "no" })));
 }
 
 /** A form in the pane beside a list. It posts `body` to `route`, and then opens the address that `linkOf` makes of the reply. */
