@@ -37,9 +37,10 @@ def posts(page: Page) -> int:
 
 
 def count_posts(page: Page) -> None:
+    """Count answers as their bodies are written. They are sent later, after a POST that also precedes every read."""
     page.browser.evaluate(
-        "void (window.posts = 0, window.fetch = (real => (url, more) => (posts += more.method === 'POST', real(url, "
-        "more)))(fetch))"
+        "void (window.posts = 0, JSON.stringify = (real => (body, ...more) => "
+        "(posts += Boolean(body?.digest && body.answer), real(body, ...more)))(JSON.stringify))"
     )
 
 
@@ -106,7 +107,7 @@ def test_all_of_a_command_and_its_folder_stand_above_allow(page: Page, machines:
     assert posts(page) == 0, "the first y only brings the button into sight"
     page.settle()
     page.browser.keys("y")
-    assert reply(hook) == ALLOW
+    assert (posts(page), reply(hook)) == (1, ALLOW)
 
 
 def test_typed_text_and_focus_outlive_updates_and_the_reason_reaches_the_agent(page: Page, machines: list[Node]):
