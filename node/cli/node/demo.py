@@ -39,7 +39,7 @@ def _demo(arguments: argparse.Namespace, console: Console) -> int:
     say(
         console.advice(
             f"\nAll {len(rows)} steps passed in {seconds:.0f} s, and the directory is deleted. Next: "
-            "hivemesh up -d, then hivemesh invite"
+            "type hivemesh on two machines, and press A on both"
         )
     )
     return 0

@@ -118,9 +118,11 @@ def refuse_running_tasks(home: Home) -> None:
     """
     in_clusters = running_in_clusters(home)
     if in_clusters or running_tasks(home):
-        by_node = in_clusters or lock_holder(home) not in (None, os.getpid()) or not stopping_file(home)
+        is_up = lock_holder(home) not in (None, os.getpid())
+        by_node = in_clusters or is_up or not stopping_file(home)
         hint = (
-            "find it with `hivemesh task list --terminals`, end it with `hivemesh task cancel ID`"
+            "run `hivemesh up -d`, " * (not is_up)
+            + "find it with `hivemesh task list --terminals`, end it with `hivemesh task cancel ID`"
             if by_node
             else "to end it and keep its files: hivemesh down --terminals"
         )
