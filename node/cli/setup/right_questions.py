@@ -27,29 +27,35 @@ def settle_answer_from(console: Console) -> None:
     if KEY in stated:
         return
     try:
-        peers: Any = call(console.home, "peers")
+        own = _own_members(console)
     except MeshError:
         return
-    own = [
-        machine(peer)
-        for peer in peers
-        if peer["mine"] and "member" in peer["roles"] and peer["state"] not in ("expelled", "expired")
-    ]
     if not own:
         return
     if console.yes or not console.may_ask():
         console.note(
             "to allow the prompts of sessions here from another machine: "
-            f"hivemesh config add {KEY} {shown(quote(own[0]))}"
+            f"hivemesh config add {KEY} {shown(quote(machine(own[0])))}"
         )
         return
     console.warn("A machine that may answer the agent sessions here can make them run commands as you.")
-    named = [name for name in own if console.ask(f"May {shown(name)} allow their prompts and speak to them?")]
+    agreed = {
+        peer["node"]
+        for peer in own
+        if console.ask(f"May {shown(machine(peer))} allow their prompts and speak to them?")
+    }
+    # A machine that has just joined may only now have heard who has left.
+    named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
     call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
     # Who trusts no machine with prompts will not give all of them a shell.
     question = "May all your machines, also later ones, open terminals here as you, without asking?"
     if named and "terminals.allow" not in stated and console.ask(question):
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
+
+
+def _own_members(console: Console) -> list[dict[str, Any]]:
+    peers: Any = call(console.home, "peers", {"members": True})
+    return [peer for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] != "expired"]
 
 
 def settle_runs(console: Console) -> None:

@@ -7,9 +7,12 @@ from __future__ import annotations
 import resource
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from node.base.home.paths import find_home
+from node.cli.setup.right_questions import settle_answer_from
 from node.inbox.sources.session_answers import DENIED
 from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
@@ -114,6 +117,25 @@ def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
         assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
         assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
+
+
+def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_named(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, tower, early, late = network.mesh("laptop", "tower", "early", "late")
+
+        def leave(node: Node) -> None:
+            node.run("leave", "--yes")
+            until("laptop knows it", lambda: node.id not in str(verb(laptop, "peers", members=True)))
+
+        def agree(question: str) -> bool:
+            assert "early~" not in question
+            if "late~" in question:
+                leave(late)
+            return True
+
+        leave(early)
+        settle_answer_from(Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask=agree))
+        assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
 
 
 def test_answers_work_on_a_full_disk_and_the_other_machine_catches_up_afterwards(tmp_path: Path) -> None:
