@@ -133,6 +133,7 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.click(".request button.primary", "Approve")
     until("the job is ready", lambda: fleet.call("ready"), 180)
     page.go("tasks")
+    page.click("button", "Older")
     page.find("a.task", "Rate limit the login: limit")
     waits(page, 1)
     page.click("a.row", "to accept")

@@ -196,7 +196,7 @@ def test_a_goal_from_the_form_keeps_its_draft_and_attach_opens_its_page(user: Us
         window.shows("per account", "captcha")
         after_prefix(window, "T")
         window.shows("Jobs", "◆ add rate limiting", "○ two")
-        window.click("◆ add rate limiting")
+        window.click("… ├─┬")  # The job, with its two steps; its request has the same name.
         window.shows("needs you", "0/2")
         window.keys(".")
         window.shows("a  Approve")
