@@ -30,7 +30,7 @@ PLACES = f"{os.environ.get('HIVEMESH_AGENTS', '/nonexistent')}/node_modules/.bin
 DIALOG = {"claude": "Do you want to", "codex": "Would you like to"}
 """Words of each agent's permission dialog. Enter says yes, Escape no."""
 READY = {"claude": re.compile(r"for shortcuts| mode on|shift\+tab"), "codex": re.compile(r" \u00b7 [/~\u2026]")}
-"""What each agent shows once it takes a prompt. Codex shows "for shortcuts" earlier, while it may still drop Enter."""
+"""Text of an agent that takes prompts. Codex shows "for shortcuts" earlier, while it may still drop Enter."""
 _CURSOR = {"claude": "\u276f", "codex": "\u203a"}
 _KEY = "key-of-the-test"
 _MARK = "TEST_AGENTS_OF"
