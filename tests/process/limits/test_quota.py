@@ -181,6 +181,7 @@ def test_without_further_readings_the_brake_holds_until_the_reset_despite_a_cras
     assert refused["reason"] == "quota"
     service.quota = {}
     waiting = scene.delegate("mini", "claude", "SAY after the reset")
+    scene.task(waiting, state="accepted", reason="quota")  # A crash during the offer would leave it lost.
     mini.kill()
     [file] = mini.home.rglob("quota.json")
     file.write_text("damaged")

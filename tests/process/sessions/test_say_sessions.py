@@ -29,9 +29,14 @@ class Scene(NamedTuple):
         return self.agents.terminal(agent, repository(self.mini, project), *options)
 
     def session(self, project: str, status: str) -> str:
-        """Wait until the laptop shows a project's session in a status; returns its id."""
-        home, wanted = find_home(str(self.laptop.home), {}), {"project": project, "status": status}
-        return str(until(f"{project} is {status}", lambda: call(home, "fleet", wanted))[0]["session"])
+        """Wait until both machines show a project's session in a status; returns its id.
+
+        The laptop alone may still show the status from before the last turn.
+        """
+        for node in (self.mini, self.laptop):
+            home = find_home(str(node.home), {})
+            rows = until(f"{project} is {status}", lambda: call(home, "fleet", {"project": project, "status": status}))
+        return str(rows[0]["session"])
 
     def hold(self, terminal: Terminal, project: str) -> str:
         """Begin a turn that lasts until the project's name is released; returns the session's id."""
@@ -191,8 +196,9 @@ def test_a_wake_up_that_claude_holds_back_is_not_called_delivered(scene: Scene):
     terminal.prompt("SAY ready")
     terminal.wait_said("ready")
     for turn in range(15):
-        if (state := scene.say(scene.session("long", "your_turn"), f"SAY turn {turn}.")["state"]) != "delivered":
-            assert state == "handed"
+        said = scene.say(scene.session("long", "your_turn"), f"SAY turn {turn}.")
+        if said["state"] != "delivered":
+            assert said["state"] == "handed", said["reason"]
             terminal.wait("wake limit")
             terminal.prompt("hello")
         terminal.wait_said(f"turn {turn}.")
