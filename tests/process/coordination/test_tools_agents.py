@@ -180,6 +180,11 @@ def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_r
     def files(node: Node) -> dict[Path, bytes | None]:
         return tree(node.user / ".claude") | tree(node.user / ".codex")
 
+    def doubts_hooks(node: Node) -> bool:
+        return any(
+            re.search("not trusted yet|rules may not hold", warning) for warning in node.ask("status")["warnings"]
+        )
+
     with open_fleet(tmp_path, *machines(2), real=True) as fleet:
         for node in fleet.nodes:
             agents, shop = fleet.agents[node.name], repository(node, node.name)
@@ -189,7 +194,10 @@ def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_r
             before = files(node)
             node.run("init", "--yes", "--role", "planner", cwd=shop)
             written = {path for path, _ in before.items() ^ files(node).items()}
+            # The node starts Codex to check a change of trust, and Codex then writes into its folder.
+            until("the node sees untrusted hooks", lambda: doubts_hooks(node))
             agents.trust_hooks()
+            until("the node has asked Codex", lambda: not doubts_hooks(node))
             for agent in AGENTS:
                 agents.models.seen.clear()
                 agents.headless(agent, shop, "MCP whoami {}")
