@@ -51,7 +51,7 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
 
     (mini.home / ".local/lib/hivemesh/build").write_text("another build of this version")
     before = json.loads(mini.run("--json", "status").stdout)["node"]
-    updated = json.loads(laptop.run("--json", "invite", "--ssh", "mini", timeout_s=180).out)
+    updated = laptop.ask("invite", "--ssh", "mini", timeout_s=180)
     assert updated == again | {"installed": True}
     after = json.loads(mini.run("--json", "status").stdout)["node"]
     assert (after["id"], after["boot"] != before["boot"]) == (before["id"], True)
