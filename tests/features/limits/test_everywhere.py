@@ -70,7 +70,9 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     assert "of $3.00 used today" in verdict(third, "end_turn")
     linked(*fleet)
 
-    answer(laptop, until("laptop asks", lambda: items(laptop, "limit of $3.00"))[0], "allow")
+    # Each machine with a stopped session asks, in any order; laptop can accept only its own item.
+    (own,) = until("laptop asks", lambda: [one for one in items(laptop, "limit of $3.00") if one["name"] == "laptop"])
+    answer(laptop, own, "allow")
     until("mini may go on", lambda: ask(mini, "spend")["limits"][0]["limit_usd"] > 6)
     verdict(second, "none")
     assert " of $6." in mini.run("spend").out
