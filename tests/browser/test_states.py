@@ -45,6 +45,25 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     page.lacks("a.lesson", "project:other")
 
 
+def test_a_late_reply_does_not_change_the_view(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    laptop.run("lesson", "add", "Sizes are whole bytes.", "--project", "shop")
+    page.go("hive")
+    page.click("a.lesson", "Sizes are whole")
+    page.find(".detail button", "Forget")
+    request = "lesson " + page.browser.evaluate("location.hash.split('/').pop()")
+    page.click(".detail button", "Forget")
+    laptop.process.send_signal(signal.SIGSTOP)
+    try:
+        page.confirm()
+        page.go("inbox")
+    finally:
+        laptop.process.send_signal(signal.SIGCONT)
+    answered = "import('/page/widgets.js').then(({ action }) => 'result' in action(arguments[0]))"
+    until("the page has the reply", lambda: page.browser.evaluate(answered, request))
+    assert page.browser.evaluate("location.hash") == "#/inbox"
+
+
 def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
     machines[1].run("hold", "on", "--reason", "over budget")
     page.find(".banner", "over budget")

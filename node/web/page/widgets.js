@@ -126,6 +126,14 @@ export function action(name) {
   return { ...last, run, blocked: Boolean(last.busy) || state.connection !== "live" };
 }
 
+/** Waits for a request and opens the address that `linkOf` makes of its reply, unless the person has gone elsewhere. */
+export async function openAfter(request, linkOf) {
+  const from = location.hash;
+  const reply = await request;
+  if (location.hash === from) location.hash = linkOf(reply);
+  return reply;
+}
+
 const modules = new Map();
 
 /** A function of a file in views/ that is fetched when it is first drawn, so that the first view stays small. */

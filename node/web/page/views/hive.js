@@ -6,7 +6,7 @@ import { age, link } from "../format.js";
 import { isArmed } from "../guard.js";
 import { resource } from "../resource.js";
 import { may, state } from "../state.js";
-import { action, badge, button, detail, dot, draft, empty, facts, heading, loading, matching, meta, paged, problem, refusal, search, tone } from "../widgets.js";
+import { action, badge, button, detail, dot, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search, tone } from "../widgets.js";
 
 const subject = (row) => row.text || (row.tool ? `${row.tool}(${row.pattern})` : row.pattern);
 const people = (row) => (row.owners ?? []).join(", ");
@@ -25,8 +25,9 @@ function lessonDetail(id) {
   const frame = { key: id, title: `Lesson ${id}`, close: "#/hive" };
   if (!row) return detail(frame, problem(error) ?? loading());
   const teaching = action(`lesson ${id}`);
-  const send = (verb, body) => teaching.run(() => post(path("hive", "lessons", id, verb), body).finally(() => (state.lessonChanges += 1)));
-  const forget = () => send("forget").then(() => action(`lesson ${id}`).error || (location.hash = "#/hive"));
+  const send = (verb, body) => post(path("hive", "lessons", id, verb), body).finally(() => (state.lessonChanges += 1));
+  const accept = () => teaching.run(() => send("accept", { content: row.content }));
+  const forget = () => teaching.run(() => openAfter(send("forget"), () => frame.close));
   const guard = `${id} ${row.content}`;
   const inert = () => teaching.blocked || !isArmed(guard);
   const offered = (verb) => may("teach") && refusal(row, verb) === "";
@@ -42,7 +43,7 @@ function lessonDetail(id) {
     }),
     offered("accept") && h("p.hint", "An accepted lesson goes into the prompts of agents on this machine."),
     h("div.tools",
-      offered("accept") && button("Accept", () => inert() || send("accept", { content: row.content }), { class: "primary", "data-guard": guard, "aria-disabled": String(inert()) }),
+      offered("accept") && button("Accept", () => inert() || accept(), { class: "primary", "data-guard": guard, "aria-disabled": String(inert()) }),
       offered("forget") && button("Forget", () => confirm("Forget this lesson?") && forget(), { class: "danger", disabled: teaching.blocked })),
     problem(teaching.error ?? error));
 }

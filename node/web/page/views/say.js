@@ -4,18 +4,19 @@ import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { link } from "../format.js";
 import { drafts, may } from "../state.js";
-import { action, draft, field, form, problem, refusal } from "../widgets.js";
+import { action, draft, field, form, openAfter, problem, refusal } from "../widgets.js";
 
 const STATES = { queued: "Queued: the agent gets it at the end of its turn, or when it is woken.", handed: "The agent has it.", delivered: "Delivered." };
 
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
 export function recipient(kind, id, row) {
   async function send(text) {
-    const sent = await post(path(kind, id, "say"), { text });
-    if (kind === "tasks") location.hash = link("tasks", sent.task);
-    else if (sent.state === "dropped") throw new Error(`The message was dropped: ${sent.reason}`);
-    else if (sent.state === "queued" && sent.reason) return `Queued: ${sent.reason.replace("`hivemesh inbox`", "the inbox")}.`;
-    return kind === "tasks" ? "" : (STATES[sent.state] ?? sent.state);
+    const request = post(path(kind, id, "say"), { text });
+    if (kind === "tasks") return openAfter(request, ({ task }) => link("tasks", task)).then(() => "");
+    const sent = await request;
+    if (sent.state === "dropped") throw new Error(`The message was dropped: ${sent.reason}`);
+    if (sent.state === "queued" && sent.reason) return `Queued: ${sent.reason.replace("`hivemesh inbox`", "the inbox")}.`;
+    return STATES[sent.state] ?? sent.state;
   }
   return { name: `${kind} ${id}`, send, refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
 }

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, may, redraw, state } from "../state.js";
-import { action, button, choice, confirmation, detail, draft, empty, field, form, problem, refusal } from "../widgets.js";
+import { action, button, choice, confirmation, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
 
 const AGENTS = [["claude", "Claude Code"], ["codex", "Codex"]];
 /** Refusals that a yes lifts. Each is asked by itself, and a yes counts only for the one that was shown. */
@@ -52,10 +52,9 @@ function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
   const off = starting.blocked || !ready;
   const start = (answers) =>
     starting.run(async () => {
-      const started = await post(path(route), { ...body, ...answers });
+      const started = await openAfter(post(path(route), { ...body, ...answers }), linkOf);
       drafts.delete("install");
       drafts.delete(`new ${noun}`);
-      if (location.hash === `#/${noun}s/new`) location.hash = linkOf(started);
       return started;
     }, { body, answers });
   const { error, sent } = starting;
