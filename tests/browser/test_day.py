@@ -18,6 +18,7 @@ from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = [needs_browser, needs_tmux, needs("claude")]
 BACKSPACE = "\ue003"
+ANSWER = "document.querySelector('.options input').value"
 SETTINGS = """hive.distil = false
 terminals.allow = "mine"
 rules = ['ask command="touch asked"']"""
@@ -130,6 +131,11 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.click("button", "Start job")
     page.find(".detail .request", "Count the tries")
     waits(page, 1)
+    page.type(".options input", "less")
+    for option, answer in (("reject", "reject: less"), ("changes", "changes: less"), ("changes", "less")):
+        page.click(".options button", option)
+        until(f"the field has {answer!r}", lambda: page.browser.evaluate(ANSWER) == answer)
+    page.type(".options input", BACKSPACE * len("less"))
     page.click(".request button.primary", "Approve")
     until("the job is ready", lambda: fleet.call("ready"), 180)
     page.go("tasks")

@@ -53,15 +53,24 @@ const pressing = (key) => (event) => {
   if (event.key === "Enter" && !event.repeat && !event.isComposing) event.target.closest(".request").querySelector(`[data-answer="${key}"]`)?.click();
 };
 
+/** Split the answer to a decision, such as "retry: use the other port", into its option and the person's own words. */
+function splitDecision(answer, options) {
+  const option = options.find((one) => answer === one || answer.startsWith(`${one}:`));
+  return option ? [option, answer.slice(option.length + 1).trim()] : ["", answer.trim()];
+}
+
 function questionFields(item) {
   return questionsOf(item).map(({ several, options }, at, all) => {
     const name = `answer ${item.id} ${at}`;
     const label = all.length > 1 ? `Answer ${at + 1}` : "Your answer";
-    const chosen = several ? draft(name).split(", ").filter(Boolean) : [draft(name)];
+    const split = () => (decides(item) && item.kind !== "proposal" ? splitDecision(draft(name), options) : [draft(name), ""]);
+    const chosen = several ? draft(name).split(", ").filter(Boolean) : [split()[0]];
     const pick = (option) => {
+      const [current, words] = split();
       const others = chosen.filter((one) => one !== option);
       const answer = item.kind === "proposal" && option === "edit" ? item.command.split("\n")[0] : option;
-      drafts.set(name, !several ? (usualOf(item) && draft(name) === answer ? "" : answer) : (others.length < chosen.length ? others : [...others, option]).join(", "));
+      const single = [usualOf(item) && current === answer ? "" : answer, words].filter(Boolean).join(": ");
+      drafts.set(name, !several ? single : (others.length < chosen.length ? others : [...others, option]).join(", "));
       redraw();
     };
     return h("div.tools.options",
