@@ -11,6 +11,7 @@ import unicodedata
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
+from itertools import dropwhile
 
 from hive.redaction.redact import PLACEHOLDERS, strip_hidden
 from node.base.agents.transcript import Kind, Row, one_line
@@ -45,7 +46,9 @@ def _searched(text: str) -> str:
 
 def words_of(text: str) -> list[str]:
     """Return the words of a search; none of them is, or is part of, something that redaction has put in."""
-    return _searched(visible(text)).split()
+    # Whether a leading combining mark is found depends on the character before it, which may be part of a secret.
+    words = ("".join(dropwhile(unicodedata.combining, word)) for word in _searched(visible(text)).split())
+    return [word for word in words if word]
 
 
 def line_filter(words: list[str]) -> Callable[[bytes], bool]:

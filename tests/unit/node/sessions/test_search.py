@@ -81,6 +81,7 @@ PIECES += ["<secret>", "~", "…", "...", " ", "\n", "user", "'", "\u200b", "\u0
 @given(st.lists(st.sampled_from(PIECES), max_size=6).map("".join), st.booleans(), st.integers(0, 90), st.integers(1, 9))
 @example("password=hunter2secret", True, 16, 6)
 @example("\n\u0301", False, 0, 2)
+@example("<secret>\u0338", False, 8, 1)
 def test_a_result_depends_only_on_the_redacted_text(text: str, from_raw: bool, start: int, length: int):
     redacted = redacted_prose(text, redact)
     source = text if from_raw else redacted
