@@ -51,8 +51,9 @@ def command_lines(word: str) -> list[list[str]]:
         ["join", "-"],
         ["rules", "add", "-"],
         ["run", "mini", "--", "true"],
-        ["down", "--terminals"],
-        *lines[-2:],
+        lines[-2],
+        ["down", "--terminals"],  # This stops the node if no terminal runs, so only `down` may follow.
+        lines[-1],
     ]
 
 

@@ -395,7 +395,10 @@ def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
         twin.program, twin.environ = pair.mini.program, pair.mini.environ | {"HOME": str(twin.user)}
         pair.network.pair(pair.laptop, twin.up("--runs", "mine"))
         wheel = variant("7.0.0", MIGRATING)
-        assert [pair.offer(wheel, to=name)["state"] for name in ("mini", "twin")] == ["updated", "same"]
+        assert pair.offer(wheel)["state"] == "updated"
+        # It may have begun its restart already, and an offer does not wait for a machine that is away.
+        until("twin is live", lambda: all(peer["state"] == "live" for peer in pair.laptop.peers()))
+        assert pair.offer(wheel, to="twin")["state"] == "same"
         assert twin.process is not None
         assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (
             wheel.build,

@@ -36,7 +36,9 @@ def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(s
     tasks = [one for one in laptop.ask("tasks") if one["agent"] == agent]
     tokens = sum(sum(one["tokens"].values()) for one in tasks)
     until("both count once", lambda: used(laptop)["tokens"] - before["tokens"] == tokens)
-    assert "unknown" not in {row["key"] for row in used(laptop)["rows"]}
+    # A machine announces its sums before its entries, which name the model.
+    until("all use has a model", lambda: "unknown" not in {row["key"] for row in used(laptop)["rows"]})
+    assert used(laptop)["tokens"] - before["tokens"] == tokens
     cost = sum(one["cost_usd"] for one in tasks)
     assert cost > 0
     until("their cost counts", lambda: used(laptop)["total_usd"] - before["total_usd"] == pytest.approx(cost, abs=5e-6))
