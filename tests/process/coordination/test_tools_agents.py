@@ -178,7 +178,12 @@ def test_remove_undoes_what_init_wrote_after_both_agents_used_it_and_keeps_the_r
     """The agents write into their folders too, so each file must be as before ``init`` or as they left it."""
 
     def files(node: Node) -> dict[Path, bytes | None]:
-        return tree(node.user / ".claude") | tree(node.user / ".codex")
+        # The node may read Codex's log at any time. SQLite then creates a -shm and an empty -wal, which hold no data.
+        return {
+            path: data
+            for path, data in (tree(node.user / ".claude") | tree(node.user / ".codex")).items()
+            if not (path.match("logs_*.sqlite-shm") or (path.match("logs_*.sqlite-wal") and not data))
+        }
 
     def doubts_hooks(node: Node) -> bool:
         return any(
