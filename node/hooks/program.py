@@ -52,9 +52,9 @@ INPUT_BYTES_MAX = 16 << 20
 INPUT_S = 0.2
 """Seconds of silence on the standard input after which an incomplete input counts as unreadable."""
 REPLY_S = 0.2
-"""Seconds that the node has for a reply that needs no person, such as an earlier yes; then the call is denied."""
+"""Seconds that the node has for a reply without which the agent can go on."""
 GATE_S = 2.0
-"""Seconds that a node which has taken a prompt has for its advice or answer."""
+"""Seconds that the node has for its advice or answer to a call, such as an earlier yes."""
 LESSONS_S = 1.0
 """Seconds that the node has to take a question for lessons; then the call goes on without them."""
 CONSULT_S = 4.0
@@ -398,7 +398,7 @@ class Hook:
         if not self._report["complete"]:
             self._tell()
             self._reply("deny", f"{reason} {_TOO_LARGE}")
-        reply = self._ask(REPLY_S, REPLY_S)
+        reply = self._ask(GATE_S, GATE_S)
         self._spool()
         if reply.get("verdict") == "allow":
             self._save(allowed := ("allow", "HiveMesh: a person allowed this call once.", None))

@@ -105,6 +105,18 @@ async def test_a_prompt_gets_its_answer_unless_it_was_cut_or_has_no_dialog(home)
         assert (await hook(home, "PermissionRequest", entrypoint="sdk-cli")).stdout == b""
 
 
+async def test_an_earlier_yes_counts_when_the_node_is_busy(home):
+    async def allow(_):
+        await trio.sleep(0.4)
+        return HookReply("allow")
+
+    async with serving(home) as (hooks, _):
+        hooks.respond("PreToolUse", allow)
+        call = CALL | {"tool_input": {"command": "terraform destroy"}}
+        reply = json.loads((await hook(home, "PreToolUse", call, entrypoint="sdk-cli")).stdout)
+        assert reply["hookSpecificOutput"]["permissionDecision"] == "allow"
+
+
 async def test_a_waiting_hook_and_its_responder_end_with_the_agent(home):
     ended = trio.Event()
 
