@@ -109,6 +109,7 @@ class ProtectionWatch:
                 self._running_at_mend[plugin.agent] = {state.pid for state in running}
         problem = check_reach(plugin)
         if problem or plugin.agent != CODEX or not plugin.is_installed():
+            self._trust.pop(plugin.receipt.folder, None)  # Codex may have answered while the plugin was being removed.
             return problem
         with suppress(MeshError):
             version, (asked, problem) = trust_version(plugin), self._trust.get(plugin.receipt.folder, (None, None))

@@ -6,6 +6,7 @@ import re
 import shutil
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +16,8 @@ from node.hooks.last_event import note_heard
 from node.hooks.plugins import broken_hooks
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
 from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.verify import Problem
+from node.machines.doctor import watch_protections
 
 TRUST = '\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
 BOTH = pytest.mark.parametrize("agent", ["claude", "codex"])
@@ -135,3 +138,22 @@ def test_codex_goes_on_using_the_tools_of_a_plugin_from_0_2_0_unasked(tmp_path: 
 
     assert not mend(plugin(tmp_path, "codex"), 2), "the hooks stay, so no session needs a restart"
     assert files(tmp_path) == now
+
+
+def test_codex_is_asked_again_after_the_plugin_was_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    """An answer given during the removal is wrong for the next installation, although that has the same files."""
+    unloaded = Problem("Codex does not load the hooks", "")
+    answers = iter([unloaded, None])
+    monkeypatch.setattr(watch_protections, "ask_trust", lambda *_: next(answers))
+    settings = SimpleNamespace(programs={"codex": "codex"})
+    watch = watch_protections.ProtectionWatch(plugin(tmp_path, "codex").home, lambda: settings, list)
+
+    def check() -> Problem | None:
+        return watch._check(plugin(tmp_path, "codex"), settings, [])
+
+    install(tmp_path, "codex")
+    assert [check(), check()] == [unloaded, unloaded]
+    plugin(tmp_path, "codex").remove()
+    assert check() is None
+    install(tmp_path, "codex")
+    assert check() is None
