@@ -95,7 +95,7 @@ def written(observation: Observation) -> bytes:
 def read(data: bytes) -> Observation:
     """An observation from nine texts; what is missing is empty."""
     texts = [*data.decode("utf-8", "replace").split(SEPARATOR), *[""] * 9][:9]
-    at_ms = int(texts[7]) if texts[7].isascii() and texts[7].lstrip("-").isdigit() and len(texts[7]) < 30 else 0
+    at_ms = int(texts[7]) if texts[7].isascii() and texts[7].removeprefix("-").isdigit() and len(texts[7]) < 30 else 0
     source = texts[8].encode()[:32]
     return Observation(
         source_id=bytes.fromhex(texts[8])
