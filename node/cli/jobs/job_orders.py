@@ -193,10 +193,16 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def edit(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job edit``. An edited file that is refused is kept."""
+    """Run ``job edit``."""
+    edit_document(console, arguments.id, arguments.file, arguments.gate)
+    return 0
+
+
+def edit_document(console: Console, id_: str, file: str | None = None, kind: str | None = None) -> None:
+    """Replace the document at a job's gate, from a file or the user's editor. An edit that is refused is kept."""
     from node.cli.jobs.job_file import read_file
 
-    named, _, name = arguments.id.partition("/")
+    named, _, name = id_.partition("/")
     job = _job(console, named)
     if not (gate := _gate(job, name)):
         raise Refused(
@@ -204,12 +210,12 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
             reason="state",
             hint=f"to change a job that runs: hivemesh job revise replace {short(job)} FILE",
         )
-    _check_kind(named, gate, arguments.gate)
+    _check_kind(named, gate, kind)
     document = gate["kind"] if gate["kind"] in ("brainstorm", "spec") else "plan"
-    path = arguments.file or _edit_copy(console, job, document)
+    path = file or _edit_copy(console, job, document)
     if path is None:
         console.note("nothing was changed")
-        return 0
+        return
     args, data = {"verb": "edit", "step": name, "digest": gate["digest"]}, read_file(path)
     try:
         if document == "plan":
@@ -217,14 +223,11 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
         else:
             _order(console, {"job": job["job"], "text": data.decode(errors="replace"), **args})
     except MeshError as error:
-        if arguments.file is None:
-            error.hint = (
-                f"your version is kept; correct it, then: hivemesh job revise edit {arguments.id} {quote(path)}"
-            )
+        if file is None:
+            error.hint = f"your version is kept; correct it, then: hivemesh job revise edit {id_} {quote(path)}"
         raise
-    if arguments.file is None:
+    if file is None:
         os.unlink(path)
-    return 0
 
 
 def _edit_copy(console: Console, job: Any, document: str) -> str | None:

@@ -21,6 +21,8 @@ from tests.fakes.fleet_screen import on_asyncio, press, shows, until
 from tests.fakes.http_client import Client
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
 from tests.process.jobs import Fleet
+from tests.process.terminals import needs_tmux
+from tests.process.tui import open_window
 from tests.process.web.test_metrics import samples
 
 
@@ -135,3 +137,19 @@ async def test_a_job_is_approved_watched_and_accepted_on_80x24(fleet: Fleet) -> 
         counted['claudectl_retries_total{cause="step"}'],
         counted['claudectl_verifier_pass_rate{kind="agent"}'],
     ) == (1, 2 / 3)
+
+
+@needs_tmux
+def test_a_plan_is_edited_in_the_users_editor_from_the_full_screen(fleet: Fleet) -> None:
+    job = job_at_gate(fleet, "editor")["job"]
+    editor = 'echo "Limit per what?"; read -r word; sed -i "s/per account/per $word/"'
+    with open_window(fleet.home, ["env", f"VISUAL={editor}", *fleet.home.words("tui", job)]) as window:
+        window.shows("e edit")
+        window.keys("e")
+        window.shows("Limit per what?")
+        window.keys("address", "Enter")
+        window.shows("e edit")
+        window.keys("p")
+        window.shows("per address")
+    assert fleet.show(job)["gate"], "an edit is no approval"
+    fleet.home.ask("job", "cancel", job)

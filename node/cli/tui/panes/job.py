@@ -6,7 +6,6 @@ was.
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
@@ -238,14 +237,14 @@ class JobPane(ListPane):
 
     def _edit(self) -> None:
         """Leave the screen to the user's editor, as ``job edit`` does."""
-        from node.cli.jobs.job_orders import edit
+        from node.cli.jobs.job_orders import edit_document
 
         failure, console = "", Console(None, os.environ, quiet=True)
         console.home = self.client.home
         try:
             with self.app.suspend():
                 try:
-                    edit(argparse.Namespace(id=self._id, file=None), console)
+                    edit_document(console, self._id)
                 except MeshError as error:
                     failure = explained(error)
         except SuspendNotSupported:
