@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar
@@ -241,6 +242,8 @@ class JobPane(ListPane):
 
         failure, console = "", Console(None, os.environ, quiet=True)
         console.home = self.client.home
+        # Ctrl-C must end only the editor, which would inherit SIG_IGN but does not inherit a handler.
+        on_interrupt = signal.signal(signal.SIGINT, lambda *_: None)
         try:
             with self.app.suspend():
                 try:
@@ -249,6 +252,8 @@ class JobPane(ListPane):
                     failure = explained(error)
         except SuspendNotSupported:
             failure = f"this terminal cannot run an editor; use hivemesh job revise edit {self._id[:12]}"
+        finally:
+            signal.signal(signal.SIGINT, on_interrupt)
         if failure:
             self.tell(failure, error=True)
         self.reload()
