@@ -263,6 +263,14 @@ def test_back_and_rethink_return_to_earlier_gates():
     assert not world.job.lead.spec
 
 
+def test_if_both_drafts_fail_the_specification_is_approved_first_and_rethink_drafts_again():
+    world = designed()
+    drafts, world.agents["/draft"] = world.agents["/draft"], in_turn(Reply())
+    assert (gate_kind(world.run()), world.of("brainstorm"), world.of("plan")) == ("spec", [], [])
+    world.agents["/draft"] = drafts
+    assert gate_kind(world.order("rethink").run()) == "brainstorm"
+
+
 def test_design_off_makes_the_goal_one_reviewed_step():
     world = goal(design="off").run()
     assert (world.job.state, world.of("plan"), world.of("gate"), len(world.of("review"))) == ("ready", [], [], 1)
