@@ -16,6 +16,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.live import LiveSettings
 from node.base.config.shared_rules import SharedRules, changed, short_hash, store_shared
 from node.base.journal.journal import Journal
@@ -127,7 +128,9 @@ class Everywhere:
 
     def binds_others(self, line: str) -> bool:
         """Return whether a line is for all machines, and there are others."""
-        return bool(self.state.ids_of(line) and self.others())
+        # A new line is counted as soon as it is in force, which is before ``state`` has it.
+        in_force = map(parse_rule_untrusted, self.live.current.shared_rules)
+        return parse_rule_untrusted(line) in in_force and bool(self.others())
 
     async def grant(self, key: str, bound: int) -> None:
         """Pass on a person's allowance beyond such a limit.

@@ -6,7 +6,10 @@ import shlex
 from collections.abc import Iterator
 
 import pytest
+import trio
 
+from node.base.config.live import LiveSettings
+from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.everywhere import service
 from tests.features.fleet import open_network
 from tests.features.limits.test_budgets import verdict
@@ -176,3 +179,30 @@ def test_a_worker_is_bound_too_and_binds_nobody(tmp_path):
         until("the worker has it", lambda: lines(box) == [DENY])
         assert states(box.ask("spend", "limit", "3", "--per", "day")) == {"box": "bound", "laptop": "refused"}
         assert lines(laptop) == [DENY]
+
+
+def test_a_limit_that_is_already_reached_never_shows_the_item_of_an_idle_machine(tmp_path, monkeypatch):
+    asked: list[Proposal] = []
+    ask_person, edit_shared = NodeQuestions.ask_person, LiveSettings.edit_shared
+
+    async def record(questions: NodeQuestions, proposal: Proposal) -> str:
+        asked.append(proposal)
+        return await ask_person(questions, proposal)
+
+    async def edit_on_a_slow_disk(*arguments) -> None:
+        await edit_shared(*arguments)
+        await trio.to_thread.run_sync(until, "the new limit is counted", lambda: asked)
+
+    monkeypatch.setattr(LiveSettings, "edit_shared", edit_on_a_slow_disk)
+    # The next count replaces a wrong item, so reading the inbox could miss it.
+    monkeypatch.setattr(NodeQuestions, "ask_person", record)
+    with open_network(tmp_path) as network:
+        laptop, mini = nodes = [network.node(name) for name in ("laptop", "mini")]
+        Spender(laptop, repository(laptop, "shop")).spend(1_000_000)
+        up(*nodes)
+        mini.ask("join", laptop.ask("invite")["link"])
+        linked(*nodes)
+        until("both have the sum", lambda: all("$3.00" in node.run("spend").out for node in nodes))
+        laptop.ask("spend", "limit", "2", "--per", "day")
+        until("both ask", lambda: all(items(node, "limit of $2.00") for node in nodes))
+    assert {one.published for one in asked if "limit of $2.00" in one.what} == {False}
