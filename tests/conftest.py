@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import faulthandler
 import gc
 import logging
 import os
@@ -185,6 +186,13 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             test._hypothesis_internal_use_settings = settings(
                 full, max_examples=max(EXAMPLES_MIN, full.max_examples // 3)
             )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Let long runs exceed ``faulthandler_timeout``: a stack dump of running threads can crash the process."""
+    if item.config.option.soak:
+        faulthandler.cancel_dump_traceback_later()
 
 
 def _skips(config: pytest.Config) -> Counter[str]:
