@@ -7,6 +7,7 @@ long there.
 from __future__ import annotations
 
 import os
+import stat
 import time
 from contextlib import suppress
 from typing import NamedTuple, Protocol
@@ -70,8 +71,8 @@ class ProcessTable(Protocol):
         """Read one environment variable of a process; empty if it is not set or cannot be read."""
         ...
 
-    def open_files(self, pid: int) -> list[str]:
-        """List the paths of open files; empty if they cannot be read."""
+    def open_files(self, pid: int, *, only_writable: bool = False) -> list[str]:
+        """List the paths of open files; empty if they cannot be read. A file of unknown mode counts as writable."""
         ...
 
 
@@ -132,13 +133,16 @@ class LinuxProcesses:
         except OSError:
             return ""
 
-    def open_files(self, pid: int) -> list[str]:
+    def open_files(self, pid: int, *, only_writable: bool = False) -> list[str]:
         """List the paths of a process's open files."""
         found = []
         with suppress(OSError):
             for handle in os.listdir(f"/proc/{pid}/fd")[:HANDLES_MAX]:
+                link = f"/proc/{pid}/fd/{handle}"
                 with suppress(FileNotFoundError):  # It was closed meanwhile.
-                    found.append(os.readlink(f"/proc/{pid}/fd/{handle}"))
+                    # The link's own permissions are the mode in which the file was opened.
+                    if not only_writable or os.lstat(link).st_mode & stat.S_IWUSR:
+                        found.append(os.readlink(link))
         return found
 
 
@@ -207,12 +211,13 @@ class OtherProcesses:
         except self._psutil.Error:
             return ""
 
-    def open_files(self, pid: int) -> list[str]:
-        """List the paths of a process's open files."""
+    def open_files(self, pid: int, *, only_writable: bool = False) -> list[str]:
+        """List the paths of a process's open files; on macOS, psutil does not know their mode."""
         try:
-            return [file.path for file in self._psutil.Process(pid).open_files()[:HANDLES_MAX]]
+            files = self._psutil.Process(pid).open_files()[:HANDLES_MAX]
         except self._psutil.Error:
             return []
+        return [file.path for file in files if not only_writable or getattr(file, "mode", None) != "r"]
 
 
 def process_table() -> ProcessTable:

@@ -297,7 +297,8 @@ class AgentProcesses:
 
     def _examine(self, look: ProcessLook, agent: str, pid: int, facts: ProcessFacts, now: Now) -> None:
         arguments, folder = self._table.command(pid)
-        files = self._table.open_files(pid) if agent == _CODEX else []
+        # Codex also reads the transcripts of earlier sessions as it starts.
+        files = self._table.open_files(pid, only_writable=True) if agent == _CODEX else []
         paths = sorted({path for path in files if path.startswith(self._rollouts) and path.endswith(".jsonl")})
         if agent == _CODEX:
             helper = _SERVER in arguments or self._table.name(pid).startswith(_CODEX_HELPERS)

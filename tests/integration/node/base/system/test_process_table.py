@@ -49,6 +49,7 @@ def test_what_a_process_is(table: LinuxProcesses | OtherProcesses, parent: tuple
     arguments, folder = table.command(child)
     assert (arguments[:2], folder) == (["sleep", "60"], os.getcwd())
     assert os.path.realpath(tmp_path / "held") in table.open_files(pid)
+    assert os.path.realpath(tmp_path / "held") in table.open_files(pid, only_writable=True)
     assert (table.children(pid), table.children(child)) == ([child], [])
     facts = table.facts(child)
     assert facts is not None

@@ -175,12 +175,13 @@ def test_a_process_that_uses_the_processor_is_not_idle(tmp_path):
 
 
 def test_a_codex_process_is_recognised_by_its_open_transcript(tmp_path):
-    session = Codex("a")
-    path = session.write(tmp_path)
+    """Codex also reads the transcripts of earlier sessions as it starts; only Linux tells reading from writing."""
+    path = Codex("a").write(tmp_path)
+    earlier = Codex("b").write(tmp_path if sys.platform == "linux" else tmp_path / "unwatched")
     program = tmp_path / "codex"
     shutil.copy(shutil.which("sleep"), program)
-    with path.open("a") as held, (tmp_path / "other").open("w") as other:
-        process = subprocess.Popen([str(program), "60"], stdout=held, stderr=other)
+    with path.open("a") as held, (tmp_path / "other").open("w") as other, earlier.open() as read:
+        process = subprocess.Popen([str(program), "60"], stdin=read, stdout=held, stderr=other)
     try:
         processes = AgentProcesses([tmp_path], [os.path.realpath(tmp_path / "sessions")])
         deadline = time.monotonic() + 10
