@@ -135,7 +135,7 @@ async def test_the_setup_of_the_base_serves_other_commits_until_it_is_run_withou
 
         async def made(commit: str, **more: bool) -> str:
             ended = await site.run(site.command("cat .venv/id", commit=commit, is_check=True, **more))
-            await eventually(lambda: not any(tmp_path.glob("**/tasks/*/kept")))
+            await eventually(lambda: not any(tmp_path.glob("*/tasks/*/kept")))
             return ended.tail.splitlines()[-1]
 
         first = await made(site.commit)
