@@ -4,6 +4,7 @@ the job's light agents at home.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import time
@@ -14,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from node.base.home.paths import find_home
+from node.base.system.late_keys import PAUSE_MS
 from node.cli.tui import app as app_module
 from node.cli.tui import state as state_module
 from node.cli.tui.app import FleetApp
@@ -86,6 +88,7 @@ async def type_and_see(app: FleetApp, keys: list[str], text: str) -> None:
         await press(app, *keys)
         if await until(lambda: text_of(app), lambda: text in text_of(app) or app._notice) is True:
             return
+        await asyncio.sleep(1.2 * PAUSE_MS / 1000)  # After a loss, keys are refused until the typing pauses.
     raise AssertionError(text_of(app))
 
 
