@@ -106,7 +106,8 @@ def test_health_checks_mark_sessions_of_the_real_agents(network, monkeypatch, ag
         terminal.prompt("DO python3 gone.py", "SAY looped")
         terminal.wait_said("looped")
         assert sentence("loop") == "`python3 gone.py` failed 3 times with the same error"
-        until("the hook knows", lambda: any(b'"loop"' in path.read_bytes() for path in node.home.glob("**/facts.json")))
+        facts = node.home / "gate/facts.json"
+        until("the hook knows", lambda: facts.exists() and b'"loop"' in facts.read_bytes())
         terminal.prompt("DO touch after", "SAY denied")
         terminal.wait_said("denied")
         assert ((shop / "before").exists(), (shop / "after").exists()) == (True, False)
