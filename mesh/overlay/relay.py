@@ -25,7 +25,9 @@ from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import MOVED
+from mesh.overlay.peer_selection import DEGREE_MAX
 from mesh.overlay.relay_routes import (
+    ASKED_S,
     WORDS,
     Circuit,
     RefusalReason,
@@ -52,7 +54,7 @@ HURRY_S = 3.0
 """
 HURRY_LOOK_S = 0.1
 WATCH_S = 10.0
-"""Interval at which this machine checks which circuits through it must be closed, unless a change of
+"""Interval at which this machine checks which circuits must be closed, unless a change of
 records triggers it earlier."""
 OPEN_S = 10.0
 """Time limit for opening a circuit over one route, handshake included."""
@@ -99,6 +101,11 @@ class RoutedLink(Protocol):
     @property
     def link(self) -> Link:
         """The link itself."""
+        ...
+
+    @property
+    def since(self) -> Now:
+        """When the link was established."""
         ...
 
     @property
@@ -420,7 +427,17 @@ class RelayService:
     async def _run_watch(self) -> None:
         while True:
             self._end_overdue()
+            self._end_surplus()
             await trio.sleep(WATCH_S)
+
+    def _end_surplus(self) -> None:
+        """Close this machine's idle circuits beyond the limit of links; their pings would keep them open for ever."""
+        now_s = self._now_s()
+        # The other end opens a circuit again for as long as it needs this machine, so a young one stays.
+        old = {node: held for node, held in self._links.items() if held.via and now_s - held.since.steady_s >= ASKED_S}
+        idle = [held.link for node, held in old.items() if not (held.link.busy or self._openings.asked(node, now_s))]
+        for link in idle[: max(0, len(self._links) - DEGREE_MAX)]:
+            link.close_nowait("idle")
 
     async def _run_news(self) -> None:
         async for _ in self._replica.changes({CERTIFICATE, EXPULSION}):

@@ -17,6 +17,7 @@ import pytest
 from mesh.base.clock import read_clock
 from mesh.base.names import node_id
 from mesh.overlay.peer_selection import DEGREE_MAX
+from mesh.overlay.relay_routes import ASKED_S
 from mesh.replica.join_credentials import decide_move
 from tests.bench.bench_big_fleet import certify
 from tests.fakes.ports import free_port
@@ -66,6 +67,15 @@ def linked(node: Node) -> set[str]:
     return {peer["name"] for peer in node.peers() if peer["link"]}
 
 
+def wait_for_idle_links_to_close(fleet: Fleet) -> None:
+    """A command needs a machine for ASKED_S, and a circuit that is opened at the end of that time stays as long."""
+    until(
+        "no machine has too many links",
+        lambda: all(len(linked(node)) <= DEGREE_MAX for node in fleet.nodes),
+        3 * ASKED_S,
+    )
+
+
 def quiet(fleet: Fleet) -> Node:
     """Choose a machine with few links."""
     return min(fleet.nodes[1:], key=lambda node: len(linked(node)))
@@ -101,6 +111,21 @@ def machines_of_job(node: Node, plan: str) -> list[str]:
     job = node.ask("job", "run", str(file), "--detach", cwd=shop(node))["job"]
     node.run("wait", job, timeout_s=120)
     return [step["name"] for step in node.ask("job", "show", job)["steps"]]
+
+
+def test_hold_reaches_all_machines_without_links_to_them(fleet: Fleet) -> None:
+    """Comes first, because the temporary links of other commands would be counted too."""
+    here = quiet(fleet)
+    try:
+        here.run("hold", "on")
+        until(
+            "all are held",
+            lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["held"] * SIZE,
+        )
+        assert len(linked(here)) <= DEGREE_MAX
+    finally:
+        here.run("hold", "off")
+    until("all are free", lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["free"] * SIZE)
 
 
 def test_promote(fleet: Fleet) -> None:
@@ -187,20 +212,6 @@ def test_skills(fleet: Fleet) -> None:
     assert "Tidy up." in stranger(fleet, there).run("skills", "show", "tidy", "--from", there.name).out
 
 
-def test_hold_reaches_all_machines_without_links_to_them(fleet: Fleet) -> None:
-    here = quiet(fleet)
-    try:
-        here.run("hold", "on")
-        until(
-            "all are held",
-            lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["held"] * SIZE,
-        )
-        assert len(linked(here)) <= DEGREE_MAX
-    finally:
-        here.run("hold", "off")
-    until("all are free", lambda: [one["state"] for one in operate(here, "hold.status")["machines"]] == ["free"] * SIZE)
-
-
 def test_role_list_has_a_role_without_a_session(fleet: Fleet) -> None:
     there = quiet(fleet)
     there.run("role", "bind", "waiter", "--cwd", str(shop(there)))
@@ -210,6 +221,7 @@ def test_role_list_has_a_role_without_a_session(fleet: Fleet) -> None:
 def test_every_machine_hears_all_others_while_links_come_and_go(fleet: Fleet) -> None:
     for node in fleet.nodes:
         assert "no answer" not in node.run("role", "list").err
+    wait_for_idle_links_to_close(fleet)
 
 
 def test_any_machine_is_one_without_a_link_if_no_other_takes_tasks(fleet: Fleet) -> None:

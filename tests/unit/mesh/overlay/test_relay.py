@@ -376,3 +376,32 @@ def test_a_large_mesh_is_listed_only_after_a_change_a_minute_or_a_request(
     node.replica.stored_nowait(cast.mesh.records)
     assert set(service._apart(10_001)) == {cast.mini.node, cast.bens.node, cast.viewer.node}
     node.database.close()
+
+
+async def test_a_circuit_beyond_the_limit_of_links_is_closed_once_it_is_idle(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    async with open_line(tmp_path) as (left, between, right):
+        await linked(left, between, right)
+        link, inbox = left.overlay.links[right.id].link, right.overlay.incoming(PURPOSES)
+        monkeypatch.setattr(relaying, "CIRCUIT_MESH_MAX", 2)
+
+        def survives(links_max: int, age_s: float) -> bool:
+            monkeypatch.setattr(relaying, "DEGREE_MAX", links_max)
+            monkeypatch.setattr(relaying, "ASKED_S", age_s)
+            left.overlay.relaying._end_surplus()
+            return not link.close_reason
+
+        assert survives(2, 0), "within the limit"
+        assert survives(1, 120), "just opened"
+        channel = await left.overlay.open_channel(right.id, PURPOSES[0], b"hello")
+        await inbox.receive()
+        assert survives(1, 0), "in use"
+        await channel.aclose()
+        await until(lambda: not (via(left, right) or via(right, left) or between.overlay.relaying.relay.circuits))
+        assert between.linked(left, right)
+        monkeypatch.setattr(relaying, "ASKED_S", 120)
+        left.overlay.look_for(right.id)
+        await linked(left, between, right)
+        link = left.overlay.links[right.id].link
+        assert survives(1, 0), "needed by a command"
