@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from mesh.discovery.announcements import LIFE_S, SIGHTINGS_MAX, may_dial
+from mesh.discovery.discovery import Timings
 from tests.lan.lab import Lab, Watcher, open_lab
 
 SQUATTER = (
@@ -283,7 +284,7 @@ def test_many_addresses_and_many_peers_cost_little() -> None:
         node = _announce(lab, "a", fast=False)
         node.wait(lambda line: len(line["heard"]) == 100, 60)
         node.gather(4)
-        time_s = 6
+        time_s = max(Timings().round_s)  # The work comes in bursts, so only a whole round gives its average.
         before_s = _cpu_s(node.process.pid)
         node.gather(time_s)
         assert (_cpu_s(node.process.pid) - before_s) / time_s < 0.02
