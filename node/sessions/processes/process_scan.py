@@ -50,6 +50,7 @@ _MANAGED = "--managed-daemon"
 """Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the
 editor.
 """
+_STANDALONE = "--no-daemon"
 _NOTE = re.compile(r"[0-9]{1,10}\.json\Z")
 
 
@@ -310,9 +311,10 @@ class AgentProcesses:
         life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
         look.found.extend(AgentProcess(agent, "", pid, life, path, served=_MANAGED in arguments) for path in paths)
         if terminal and folder:
-            look.terminals.append(
-                AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths))
-            )
+            # While it starts or ends, it has no transcript open.
+            standalone = bool(paths) or _STANDALONE in arguments
+            resumes = not _RESUME.isdisjoint(arguments)
+            look.terminals.append(AgentTerminal(agent, pid, folder, life, resumes, standalone))
 
     def _has_other_home(self, pid: int) -> bool:
         """Check whether a Codex keeps its sessions in a folder that is not watched, so that it shows none of ours."""

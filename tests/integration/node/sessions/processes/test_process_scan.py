@@ -198,6 +198,24 @@ def test_a_codex_process_is_recognised_by_its_open_transcript(tmp_path):
     assert processes.look(read_clock()).found == []
 
 
+@pytest.mark.skipif(not shutil.which("setsid"), reason="setsid is not installed")
+@pytest.mark.parametrize("options", [["--no-daemon"], []], ids=["standalone", "served"])
+def test_a_standalone_codex_is_known_as_such_while_it_has_no_transcript_open(tmp_path, options):
+    """Otherwise it would be given one of the background server's sessions as it starts or ends."""
+    Codex("a").write(tmp_path)
+    program = shutil.copy("/bin/sh", tmp_path / "codex")
+    words = ["setsid", "--ctty", program, "-c", "echo; read line", "resume", *options]
+    outer, inner = os.openpty()
+    with subprocess.Popen(words, stdin=inner, stdout=subprocess.PIPE, env={"CODEX_HOME": str(tmp_path)}) as process:
+        try:
+            process.stdout.readline()
+            terminals = AgentProcesses([], [os.path.realpath(tmp_path / "sessions")]).look(read_clock()).terminals
+        finally:
+            os.close(outer)
+            os.close(inner)
+    assert [one.standalone for one in terminals if one.pid == process.pid] == [bool(options)]
+
+
 def test_a_missing_folder_has_no_sessions(tmp_path):
     assert look(tmp_path / "missing") == []
 
