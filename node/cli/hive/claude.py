@@ -117,7 +117,9 @@ def _sync(arguments: argparse.Namespace, console: Console) -> int:
 def _print_sent(console: Console, found: Any) -> None:
     if not found["machines"]:
         console.text(
-            "you have no other machine" if found["offers"] else shown(f"nothing to offer in {found['folder']}")
+            "you have no other machine that may read your files; --to names a worker"
+            if found["offers"]
+            else shown(f"nothing to offer in {found['folder']}")
         )
     for machine in found["machines"]:
         lines = []

@@ -101,7 +101,8 @@ class Questions:
             member for member in node.replica.members() if member.mine and member.is_in and is_reachable(member)
         )
         here, problems = [node.replica.me] * (node.home.index_dir / f"{project}.db").exists(), []
-        for member in (*here, *sorted(others, key=lambda member: not member.linked)):
+        # A worker or relay can have a published index, but learns the question only if no other machine answers.
+        for member in (*here, *sorted(others, key=lambda member: (not member.is_reader, not member.linked))):
             args = {"project": project, "question": question, "limit": QUOTES, "node": title(member), "also": also}
             try:
                 found: Any = await node.get(SHARES).ask(Call("query.ask", args, agent=call.agent))

@@ -173,6 +173,8 @@ class ClaudeHandlers:
             members = [find_machine(to, [self._replica.me, *members])]
             if not members[0].mine or members[0].node == self._replica.me.node:
                 raise Refused(f"{members[0].name} is not another machine of yours", reason="policy")
+        else:
+            members = [member for member in members if member.is_reader]
         folder, named = self._claude_dir(), call.texts("names", count_max=OFFERS_MAX, bytes_max=256 * OFFERS_MAX)
         exported = {
             copy.text for path, copy in self._exports.copies() if path.parent == folder and copy.form == "allow"
@@ -185,7 +187,7 @@ class ClaudeHandlers:
 
         async with trio.open_nursery() as nursery:
             for member in members:
-                if member.mine and offers:
+                if offers:
                     nursery.start_soon(send, member)
         return {
             "folder": str(folder),

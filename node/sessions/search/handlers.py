@@ -72,7 +72,10 @@ class SearchHandlers:
     def _machines(self, call: Call) -> list[Member]:
         own = [self.replica.me, *(one for one in self.replica.members() if one.mine and one.is_in)]
         named = call.optional_text("machine", bytes_max=256)
-        return own if named is None else [find_machine(named, own)]
+        if named is not None:
+            return [find_machine(named, own)]
+        # A relay must not learn the words.
+        return [own[0], *(one for one in own[1:] if not one.is_mere_relay)]
 
     async def _ask(self, member: Member, request: AskSearch) -> Found:
         if member.node == self.replica.me.node:

@@ -10,6 +10,7 @@ import pytest
 from tests.features.coordination.test_interrupts import denial, interrupt, item_with, read_until
 from tests.features.fleet import open_fleet
 from tests.features.jobs.test_job_service import reaches, start, step
+from tests.features.learning.test_claude_sync import save
 from tests.process.budgets import Spender, items, rules
 from tests.process.coordination import Fleet, operate
 from tests.process.lessons import accept
@@ -109,6 +110,17 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
     assert {row["name"]: row["may"] for row in ana.ask("peers")} == {"ben": ["read", "brake", "run"], "box": []}
     assert "  speak    no   not in sessions.answer_from\n" in ana.run("peers", "--rights").out
     assert not [text for node in (ana, box) for text in operate(node, "status")["warnings"] if "key" in text]
+
+
+def test_files_go_to_a_worker_and_search_words_to_a_relay_only_if_it_is_named(fleet: Fleet, box: Node) -> None:
+    ana, vps = fleet.nodes[0], fleet.network.node("vps")
+    fleet.network.pair(ana, vps.up(), "--role", "relay")
+    save(ana, "CLAUDE.md", "private\n")
+    assert ana.run("lesson", "sync", "--mine").out == "ben: offered CLAUDE.md\n"
+    assert ana.run("lesson", "sync", "--mine", "--to", "box").out == "box: offered CLAUDE.md\n"
+    vps.run("down")
+    assert operate(ana, "session.search", text="private")["unheard"] == []
+    assert operate(ana, "session.search", text="private", machine="vps")["unheard"] == ["vps"]
 
 
 def test_a_worker_obeys_holds_and_limits_gets_its_lessons_and_reports_prompts_and_cost(fleet: Fleet, box: Node) -> None:
