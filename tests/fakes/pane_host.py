@@ -86,3 +86,10 @@ async def hosting(pane: Pane, size: tuple[int, int] = (49, 23)) -> AsyncIterator
     async with host.run_test(size=size):
         host.screen.set_focus(pane)
         yield host
+        if not isinstance(pane, Pane):  # A terminal's pane has no such requests.
+            return
+        # What a request does if its answer comes after the pane was closed.
+        await pane.remove()
+        pane.draw()
+        pane.reload()
+        assert all(worker.is_cancelled or worker.is_finished for worker in host.workers if worker.node is pane)

@@ -363,6 +363,19 @@ async def test_the_form_edits_a_proposal_and_after_a_failure_saves_or_reverts(fl
 
 
 @pytest.mark.parametrize("shared", ["light"], indirect=True)
+@pytest.mark.parametrize(("code", "notice"), [(0, "saved"), (1, "check was not changed: failed on")])
+@in_asyncio
+async def test_an_edit_goes_on_after_the_form_is_closed(fleet, monkeypatch, code, notice):
+    monkeypatch.chdir(top := repository(fleet, f"closed{code}", {"check.sh": f"sleep 1; exit {code}\n"}))
+    async with hosting(ProfilePane(NodeClient(find_home(str(fleet.home.home), {})))) as host:
+        await host.sees("none: ")
+        await host.press("e", *"sh check.sh", "enter")
+        await host.pane.remove()
+        await host.told(notice)
+    assert profile(fleet, "show", top)["in_use"] is (code == 0)
+
+
+@pytest.mark.parametrize("shared", ["light"], indirect=True)
 @in_asyncio
 async def test_the_form_picks_models_for_a_repository(fleet, monkeypatch):
     monkeypatch.chdir(top := repository(fleet, "picked", {}))

@@ -227,7 +227,7 @@ class ConversationPane(Pane):
     def moved(self) -> None:
         """Read further back at the top."""
         if not round(self.view.scroll_y):
-            self.start(self._read_earlier)
+            self.start_reading(self._read_earlier)
 
     def draw(self) -> None:
         """Show the conversation."""

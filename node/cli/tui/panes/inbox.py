@@ -238,7 +238,7 @@ class InboxPane(ListPane):
             return item | {name: self._whole[1][name] for name in ("what", "command", "digest", "complete")}
         if self._fetching != _identity(item):
             self._fetching = _identity(item)
-            self.start(partial(self._fetch, item))
+            self.start_reading(partial(self._fetch, item))
         return item
 
     async def _fetch(self, item: Item) -> None:

@@ -191,15 +191,15 @@ class JobPane(ListPane):
         elif key == "b" and step is not None:
             self._page = f"Brief of {step['step']}", brief_lines(step)
         elif key == "p":
-            self.start(self._read_plan)
+            self.start_reading(self._read_plan)
         elif key == "d":
-            self.start(partial(self._read_diff, step["step"] if step else None))
+            self.start_reading(partial(self._read_diff, step["step"] if step else None))
         elif key == "e":
             self._edit()
         elif key == "i" and self._items:
             self.post_message(ShowPane("inbox", dict(self._items[0])))
         elif key == "enter" and step is not None and step["task"]:
-            self.start(partial(self._watch, job, step))
+            self.start_reading(partial(self._watch, job, step))
         elif key == "enter":
             self.tell("this step has no task yet" if step else "choose a step to watch its worker")
         else:
@@ -242,7 +242,7 @@ class JobPane(ListPane):
 
         failure, console = "", Console(None, os.environ, quiet=True)
         console.home = self.client.home
-        # Ctrl-C must end only the editor, which would inherit SIG_IGN but does not inherit a handler.
+        # A Ctrl-C just before or after the editor must not end the screen.
         on_interrupt = signal.signal(signal.SIGINT, lambda *_: None)
         try:
             with self.app.suspend():
@@ -250,6 +250,8 @@ class JobPane(ListPane):
                     edit_document(console, self._id)
                 except MeshError as error:
                     failure = explained(error)
+                except KeyboardInterrupt:
+                    failure = "the editor ended after Ctrl-C; nothing was changed"
         except SuspendNotSupported:
             failure = f"this terminal cannot run an editor; use hivemesh job revise edit {self._id[:12]}"
         finally:

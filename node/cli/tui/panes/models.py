@@ -116,7 +116,7 @@ class ModelsPane(ListPane):
         row = next((self._shown(row) for row in self._rows if row["role"] == self.entries.item), None)
         if key == "r":
             self.tell("asking the agents")
-            self.start(partial(self._read, refresh=True))
+            self.start_reading(partial(self._read, refresh=True))
         elif self._picking:
             return key in ("enter", "q", "escape") and self._picked(
                 *self._picking, str(self.entries.item) if key == "enter" else None

@@ -106,7 +106,8 @@ class Pane(Widget, can_focus=True):
 
     def reload(self) -> None:
         """Run ``follow`` from its start, and again after each error."""
-        self.run_worker(self._keep_following, group="follow", exclusive=True)  # type: ignore[arg-type]  # it takes functions too
+        if self.is_running:
+            self.run_worker(self._keep_following, group="follow", exclusive=True)  # type: ignore[arg-type]  # it takes functions too
 
     async def _keep_following(self) -> None:
         while True:
@@ -164,18 +165,21 @@ class Pane(Widget, can_focus=True):
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a line until the next key."""
-        self.post_message(Notice(text, error))
+        self.app.post_message(Notice(text, error))
 
     def start(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Run a request in the background; its error is told."""
+        """Run a request that changes something in the background. It goes on if the pane is closed."""
+        self.app.run_worker(partial(self._tell_error, work))  # type: ignore[arg-type]  # it takes functions too
 
-        async def told() -> None:
-            try:
-                await work()
-            except MeshError as error:
-                self.tell(explained(error), error=True)
+    def start_reading(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run a request in the background that ends with the pane."""
+        self.run_worker(partial(self._tell_error, work))  # type: ignore[arg-type]  # it takes functions too
 
-        self.run_worker(told, group="requests")  # type: ignore[arg-type]  # it takes functions too
+    async def _tell_error(self, work: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await work()
+        except MeshError as error:
+            self.tell(explained(error), error=True)
 
     def ask_text(self, question: str, typed: Callable[[str], object], text: str = "") -> None:
         """Ask for a line; Enter passes it on and Esc cancels."""
@@ -184,6 +188,9 @@ class Pane(Widget, can_focus=True):
 
     def ask_key(self, question: str, choices: Mapping[str, Callable[[], object]]) -> None:
         """Ask for one key; any other cancels."""
+        if not self.is_running:
+            self.tell("nothing was done, because it needs your confirmation; try it again", error=True)
+            return
         self._question, self._choices, self._typed = question, choices, None
         self.set_keys(self._hint)
 

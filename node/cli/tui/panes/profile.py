@@ -183,4 +183,6 @@ class ProfilePane(ListPane):
             self.tell("changed in the proposal; u uses it" if of_proposal else "saved")
         else:
             self._edits[key] = text, found["checked"]
+            if not self.is_running:
+                self.tell(f"the profile's {key} was not changed: {proof_text(found['checked'])}", error=True)
         self.draw()

@@ -56,7 +56,7 @@ class SearchPane(Pane):
             self._state = state = {"text": text.strip(), "found": None, "chosen": 0}
             self.view.rewind()
             self.draw()
-            self.start(partial(self._search, state))
+            self.start_reading(partial(self._search, state))
 
     async def _search(self, state: dict[str, Any]) -> None:
         try:

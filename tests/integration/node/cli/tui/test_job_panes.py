@@ -41,6 +41,16 @@ async def test_an_action_asks_first_and_goes_to_the_chosen_step(tmp_path):
 
 
 @in_asyncio
+async def test_a_question_that_comes_after_the_pane_was_closed_is_reported(tmp_path):
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"job.show": running_job()}):
+        async with hosting(pane := JobPane(NodeClient(home), {"job": "j"})) as host:
+            await pane.remove()
+            pane.ask_key("Accept it all the same? Y yes", {})
+            await host.told("needs your confirmation")
+
+
+@in_asyncio
 async def test_a_job_of_an_unknown_form_does_not_end_the_screen(tmp_path):
     home = find_home(str(tmp_path), {})
     with FakeDaemon(home, {"job.show": running_job() | {"steps": [{"step": 1}]}}):
