@@ -72,7 +72,8 @@ def open_window(
     with tempfile.TemporaryDirectory(prefix="tui-") as folder:
         window = Window(Path(folder, "socket"), node.environ | {"LANG": "C.UTF-8", "SHELL": "/bin/sh"})
         options = ("set", "-g", "status", "off", ";")
-        command = f"env -u TMUX {shlex.join(words)}; echo exit=$?=; exec cat"
+        # Like an interactive shell, this one outlives a Ctrl-C.
+        command = f"trap : INT; env -u TMUX {shlex.join(words)}; echo exit=$?=; exec cat"
         window.tmux(
             *options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command
         )

@@ -14,6 +14,7 @@ from node.cli.console import Console, shown
 from node.cli.jobs.job_text import ENDED, check_lead, read_text, short, standing
 
 ORDER_S = 180.0
+_INTERRUPTED = 130
 _DONE = {
     "approve": "approved",
     "reject": "rejected",
@@ -232,9 +233,10 @@ def edit_document(console: Console, id_: str, file: str | None = None, kind: str
 
 def _edit_copy(console: Console, job: Any, document: str) -> str | None:
     """Open a document in the user's editor; returns the file, or None if it was not changed."""
-    import subprocess
     import tempfile
     from pathlib import Path
+
+    from node.cli.foreground import run_in_foreground
 
     editor = console.environ.get("VISUAL") or console.environ.get("EDITOR") or ("vi" if console.may_ask() else "")
     if not editor:
@@ -250,14 +252,18 @@ def _edit_copy(console: Console, job: Any, document: str) -> str | None:
         handle, path = tempfile.mkstemp(".toml" if document == "plan" else ".md", f"{document}-")
         with open(handle, "wb") as file:
             file.write(found["text"].encode())
-        code = subprocess.run(
-            ["/bin/sh", "-c", f'{editor} "$1"', "sh", path], env=console.environ, check=False
-        ).returncode
+        try:
+            # Without the trap, dash dies of a Ctrl-C that the editor has handled.
+            code = run_in_foreground(["/bin/sh", "-c", f'trap exit INT; {editor} "$1"', "sh", path], console.environ)
+        except KeyboardInterrupt:
+            code = _INTERRUPTED
         is_same = Path(path).read_bytes() == found["text"].encode()
     except OSError as error:
         raise OurFault(f"the {document} cannot be edited: {error.strerror}") from None
     if is_same:
         os.unlink(path)
+        if code == _INTERRUPTED:
+            raise KeyboardInterrupt
     if code:
         raise OurFault(
             f"the editor ended with exit code {code}; nothing was changed",

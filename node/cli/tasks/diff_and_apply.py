@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
@@ -14,6 +13,7 @@ from mesh.base.errors import OurFault, Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
+from node.cli.foreground import run_in_foreground
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
 from node.cli.set_aside import print_losses
@@ -83,7 +83,7 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
     }
     sys.stdout.flush()
     try:
-        code = subprocess.run(words, env=environ, check=False).returncode
+        code = run_in_foreground(words, environ)
     except OSError as error:
         raise OurFault(f"git cannot be started: {error.strerror}", hint="install git, or use --json") from None
     # If the reader closes the pipe, as ``head`` does, git ends with SIGPIPE.

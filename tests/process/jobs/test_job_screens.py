@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from openapi_schema_validator import validate
@@ -151,9 +152,30 @@ def test_a_plan_is_edited_in_the_users_editor_from_the_full_screen(fleet: Fleet)
         window.shows("the editor ended")
         window.keys("e")
         window.shows("Limit per what?")
-        window.keys("address", "Enter")
+        window.keys("device", "Enter")
         window.shows("e edit")
         window.keys("p")
-        window.shows("per address")
+        window.shows("per device")
     assert fleet.show(job)["gate"], "an edit is no approval"
+    fleet.home.ask("job", "cancel", job)
+
+
+@needs_tmux
+@pytest.mark.parametrize("command", ["tui", "job revise edit"])
+def test_an_editor_that_survives_ctrl_c_still_saves_the_plan(fleet: Fleet, tmp_path: Path, command: str) -> None:
+    job = job_at_gate(fleet, f"survivor-{command[:3]}")["job"]
+    (editor := tmp_path / "editor").write_text(
+        'trap : INT; sh -c "echo busy; exec sleep 600"; echo "per what?"; read -r word\n'
+        'sed -i "s/per account/per $word/" "$1"\n'
+    )
+    with open_window(fleet.home, ["env", f"VISUAL=sh {editor}", *fleet.home.words(*command.split(), job)]) as window:
+        if command == "tui":
+            window.shows("e edit")
+            window.keys("e")
+        window.shows("busy")
+        window.keys("C-c")
+        window.shows("per what?")
+        window.keys("device", "Enter")
+        window.shows("e edit" if command == "tui" else "exit=0=")
+    assert "per device" in fleet.home.run("job", "show", job, "--document", "plan").out
     fleet.home.ask("job", "cancel", job)
