@@ -21,6 +21,10 @@ def adopt(turn: Turn, profile: Profile) -> None:
     turn.log("", "the job takes the changed profile")
     if new.check != old.check:
         job.is_check_changed, job.checked = True, -1
+    for gate in job.lead.gates:
+        if gate.kind in ("plan", "part"):  # Its item lists the profile's commands, so it must be shown again.
+            turn.cancel(gate.action)
+            gate.action = ""
     is_at_base = bool(awaited(job, "", ("base",)))
     turn.cancel_all("")
     job.bisect = None

@@ -72,6 +72,14 @@ def test_a_goal_waits_for_its_profile_then_for_one_planner_then_at_one_gate():
     assert len(world.of("gate")) == 1
 
 
+def test_a_plan_that_waits_is_shown_again_with_a_changed_check():
+    world = World(None, text="limit the login", approves=False)
+    world.agents["/plan"] = in_turn(plan(TWO))
+    world.run().send(Conditions(profile=replace(PROFILE, check="make other")))
+    old, new = world.run().of("gate")
+    assert ("make other" in old.text, "make other" in new.text, old.id in world.job.pending) == (False, True, False)
+
+
 def test_one_small_step_needs_no_gate_and_more_promotes_it():
     world = goal(HEAD + task("a"), HEAD + task("b")).run()
     assert (world.job.state, world.of("gate")) == ("ready", [])
